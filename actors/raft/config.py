@@ -27,6 +27,8 @@ class Config:
     commit_delay: float = 0.0
     # Asked with each heartbeat of a leader; see `gathering`.
     processors_are_busy: Callable[[], bool] = never
+    # Whether the disk syncs in less time than a follower takes to answer; see `delegation`.
+    disk_is_quick: Callable[[], bool] = never
     pre_vote: bool = True  # thesis §9.6
     # A leader that hears no quorum steps down (thesis §6.2), and a member that heard a leader
     # within `election_timeout` ignores candidates (the lease of §4.2.3).

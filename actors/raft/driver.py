@@ -131,7 +131,7 @@ class Driver:
                 appended.written(core.log.stable, None if self._is_syncing else now)
             for token, index in ready.read_states:
                 self.reads.answer(token, index)
-            if ready.soft is None and not is_durable:
+            if ready.soft is None and ready.write is None:
                 break  # nothing in this Ready can have led to another one
         if committed:  # applied last: the leader waits for what the writes have acknowledged
             self._apply(committed, None if self._is_syncing else now)
@@ -140,6 +140,7 @@ class Driver:
             self._storage.end_write()
         log = core.log
         self.status.commit_index = log.committed
+        self.status.delegated_index = core.delegated_index
         self.status.awaits_applied = self.reads.update_reads_open() or (
             log.applying < min(log.committed, log.stable)
         )

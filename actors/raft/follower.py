@@ -10,6 +10,7 @@ from trioetcd.actors.raft.errors import NoLeader, TransferRefused
 from trioetcd.actors.raft.types import (
     NO_NODE,
     NO_REPLY,
+    TAKES_DELEGATION,
     AnyConfChange,
     Entry,
     EntryType,
@@ -141,6 +142,8 @@ class Follower:
         """
         raft, log = self._raft, self._raft.log
         reply = Message(MessageType.APPEND_REPLY, message.sender, term=raft.term)
+        reply.context = TAKES_DELEGATION
+        delegated = 0
         if message.index < log.committed:
             reply.index = log.committed  # committed entries are the same in every leader's log
         elif log.merge(message.index, message.log_term, message.entries):
@@ -148,13 +151,15 @@ class Follower:
             log.commit_to(min(message.commit, reply.index))
             if message.context == NO_REPLY:
                 return
+            delegated = min(message.hint, reply.index)
         else:
             reply.index = message.index
             reply.reject = True
             reply.hint, reply.log_term = log.find_conflict_by_term(
                 min(message.index, log.last_index), message.log_term
             )
-        reply.commit = log.committed
+        # What is delegated is committed by this very answer; see `Raft._send_released`.
+        reply.commit = max(log.committed, delegated)
         raft.send_after_write(reply)
 
     def _heartbeat(self, message: Message) -> None:

@@ -22,12 +22,13 @@ from trioetcd.actors.raft.errors import (
     TooManyUncommitted,
 )
 from trioetcd.actors.raft.gathering import Gathering
+from trioetcd.actors.raft.leader_reads import LeaderReads
 from trioetcd.actors.raft.progress import Progress
 from trioetcd.actors.raft.quorum import Vote
-from trioetcd.actors.raft.read_rounds import ReadRounds, WaitingRead, is_proof
 from trioetcd.actors.raft.replication import Replication
 from trioetcd.actors.raft.types import (
     NO_NODE,
+    TAKES_DELEGATION,
     AnyConfChange,
     ConfChangeMalformed,
     ConfChangeV2,
@@ -56,7 +57,6 @@ class Leader:
 
     def __init__(self, raft: Raft, now: float) -> None:
         self._raft = raft
-        self._reads = ReadRounds(raft.id, raft.config.max_waiting_reads)
         self.transferring_to = NO_NODE
         self._transfer_until = math.inf
         self._heartbeat_at = now + raft.config.heartbeat_interval
@@ -77,6 +77,7 @@ class Leader:
         # earlier leaders (thesis §4.1 and its correction of 2015).
         self._pending_conf_index = raft.log.last_index
         self.replication = Replication(raft)
+        self._reads = LeaderReads(raft, self.replication)
 
     # Time
 
@@ -107,7 +108,7 @@ class Leader:
         if now >= self._heartbeat_at:
             self._heartbeat_at = now + config.heartbeat_interval
             self._gathering.check_processors()
-            self.replication.send_heartbeats(self._reads.context)
+            self.replication.send_heartbeats(self._reads.rounds.context)
 
     def _check_quorum(self, now: float) -> None:
         """Step down if no quorum was heard for an election timeout; thesis §6.2.
@@ -195,7 +196,7 @@ class Leader:
             raise ProposalDropped(f"the leadership is passing to {self.transferring_to:x}")
 
     def read_index(self, token: int) -> None:
-        self._reads.add(self._raft.id, token)
+        self._reads.rounds.add(self._raft.id, token)
 
     def transfer_leadership(self, to: NodeID, now: float) -> None:
         """Thesis §3.10: stop taking proposals, bring `to` up to date, tell it to campaign."""
@@ -203,7 +204,7 @@ class Leader:
             return
         self.transferring_to = to
         self._transfer_until = now + self._raft.config.election_timeout
-        self.replication[to].needs_append = True
+        self.replication.progress[to].needs_append = True
         self._send_timeout_now()
 
     def _send_timeout_now(self) -> None:
@@ -212,7 +213,7 @@ class Leader:
         Source: etcd-io/raft `sendTimeoutNow`.
         """
         raft, to = self._raft, self.transferring_to
-        if self.replication[to].match == raft.log.last_index:
+        if self.replication.progress[to].match == raft.log.last_index:
             raft.send(Message(MessageType.TIMEOUT_NOW, to, term=raft.term))
 
     def _end_transfer(self) -> None:
@@ -263,16 +264,14 @@ class Leader:
         That is the index of the last entry that does not wait for others.
         Source: etcd-io/raft `bcastAppend`, `bcastHeartbeatWithCtx`.
         """
-        if self._reads.gathering and self._has_committed_in_term():
-            self._reads.open(self._raft.log.committed)
-            self.replication.send_heartbeats(self._reads.context)
-            self._answer_reads()
+        if self._reads.rounds.gathering:
+            self._reads.open_round()
         log = self._raft.log
         if not self.replication.peers:
             return log.last_index
         # The commit index of a change of configuration is sent before the change is applied here: a
         # removed member would otherwise never hear of it.
-        is_due = not self._commit_news.waits or log.commits_conf_change_after(log.applying)
+        is_due = not self._commit_news.waits or log.committed_change > log.applying
         last = self._gathering.release()
         self.replication.send_appends(last, commit_is_due=is_due)
         return last
@@ -281,7 +280,7 @@ class Leader:
 
     def step(self, message: Message, now: float) -> None:
         """Handle a message of this term, or one without a term; etcd-io/raft `stepLeader`."""
-        progress = self.replication.get(message.sender)
+        progress = self.replication.progress.get(message.sender)
         match message.type:
             case MessageType.PROPOSE:
                 self._append_forwarded(message, now)
@@ -289,24 +288,14 @@ class Leader:
                 return  # the sender is no member
             case MessageType.APPEND_REPLY:
                 self._note_contact(progress, message)
-                if message.reject:
-                    self.replication.rejected(progress, message)
-                elif self.replication.acknowledged(progress, message.index):
-                    self._follower_advanced(message.sender, message.index, now)
+                self._append_answered(progress, message, now)
                 self._maybe_step_down(now)
             case MessageType.HEARTBEAT_REPLY:
                 self._note_contact(progress, message)
                 self._heartbeat_answered(progress, message)
                 self._maybe_step_down(now)
             case MessageType.READ_INDEX:
-                read = WaitingRead(message.sender, message.context)
-                if self._has_committed_in_term() and is_proof(message, self._raft):
-                    self._answer_read(read, self._raft.log.committed)
-                    return
-                try:
-                    self._reads.add(*read)
-                except RaftRefusal:
-                    return  # the follower will ask again
+                self._reads.requested(message)
             case MessageType.TRANSFER_LEADER:
                 if self._raft.configuration.is_voter(message.context):
                     self.transfer_leadership(message.context, now)
@@ -338,7 +327,7 @@ class Leader:
         except ConfChangeMalformed:
             self._raft.decline(message, DeclineReason.NOT_LEGAL)
         else:
-            self.replication.expect_commit(message.sender, self._raft.log.last_index)
+            self.replication.forwarded(message.sender)
 
     def _append_deferred(self) -> None:
         for message in self._deferred.take_all():
@@ -351,6 +340,14 @@ class Leader:
         """
         for message in self._deferred.take_all():
             self._raft.decline(message)
+
+    def _append_answered(self, progress: Progress, message: Message, now: float) -> None:
+        if message.reject:
+            self.replication.rejected(progress, message)
+            return
+        progress.takes_delegation = message.context == TAKES_DELEGATION
+        if self.replication.acknowledged(progress, message.index):
+            self._follower_advanced(message.sender, message.index, now)
 
     def _follower_advanced(self, peer: NodeID, index: int, now: float) -> None:
         log = self._raft.log
@@ -366,7 +363,6 @@ class Leader:
         self.replication.heartbeat_answered(progress)
         if message.context:
             self._reads.returned(message.sender, message.context)
-            self._answer_reads()
 
     # Committing
 
@@ -379,21 +375,6 @@ class Leader:
         index = self.replication.agreed_index()
         if index > raft.log.committed and raft.log.term(index) == raft.term:
             raft.log.commit_to(index)
-            self._commit_news.committed(now)
-
-    def _has_committed_in_term(self) -> bool:
-        return self._raft.log.term(self._raft.log.committed) == self._raft.term
-
-    def _answer_reads(self) -> None:
-        """Answer the reads of confirmed rounds; etcd-io/raft `responseToReadIndexReq`."""
-        for read, index in self._reads.confirmed(self._raft.configuration):
-            self._answer_read(read, index)
-
-    def _answer_read(self, read: WaitingRead, index: int) -> None:
-        raft, (asker, token) = self._raft, read
-        if asker == raft.id:
-            raft.answer_read(token, index)
-            return
-        self.replication.expect_commit(asker, index)
-        reply = MessageType.READ_INDEX_REPLY
-        raft.send(Message(reply, asker, term=raft.term, index=index, context=token))
+            self._commit_news.committed(now, is_news=not self.replication.all_were_told(index))
+            if self._reads.held:
+                self._reads.committed()

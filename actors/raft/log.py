@@ -18,7 +18,6 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterable, Sequence
-from itertools import accumulate
 
 from trioetcd.actors.raft.types import Entry, SnapshotMetadata
 from trioetcd.wire.dataclass import dataclass
@@ -50,7 +49,7 @@ class Log:
         self.applied = start.index
         self._writing: deque[_Write] = deque()
         self.extend(list(entries))
-        self.stable = self._in_progress = self.last_index
+        self.stable = self.in_progress = self.last_index
 
     def _reset(self, start: SnapshotMetadata) -> None:
         self.offset = start.index  # the last compacted index
@@ -60,9 +59,12 @@ class Log:
         self._bytes = [0]
         self._conf_changes: list[int] = []  # indexes of the changes of configuration
         self.committed = start.index
+        # The commit index that may be acted on and sent to others; see `_follow_changes`.
+        self.safe_commit = start.index
+        self.committed_change = 0  # index of the last change of configuration that is committed
         self._stable_commit = start.index
         self.stable = start.index
-        self._in_progress = start.index
+        self.in_progress = start.index  # the last index that was handed out to be written
         self.applying = start.index  # the last index that was handed out to be applied
 
     # Contents
@@ -70,6 +72,11 @@ class Log:
     @property
     def last_term(self) -> int:
         return self._entries[-1].term if self._entries else self._offset_term
+
+    @property
+    def last_change(self) -> int:
+        """Index of the last change of configuration that is not compacted; 0 if there is none."""
+        return self._conf_changes[-1] if self._conf_changes else 0
 
     def term(self, index: int) -> int | None:
         """Term of the entry at `index`; None if it is compacted or does not exist."""
@@ -120,26 +127,31 @@ class Log:
 
     def append_data(self, term: int, datas: Sequence[bytes]) -> None:
         """Append plain data at the end. Hot path of the leader."""
-        entries = enumerate(datas, self.last_index + 1)
-        self._entries += [_new_entry(Entry, (0, term, index, data)) for index, data in entries]
-        self.last_index += len(datas)
-        self._bytes[-1:] = accumulate(map(len, datas), initial=self._bytes[-1])
+        entries, sizes = self._entries, self._bytes
+        index, size = self.last_index, sizes[-1]
+        for data in datas:
+            index += 1
+            size += len(data)
+            entries.append(_new_entry(Entry, (0, term, index, data)))
+            sizes.append(size)
+        self.last_index = index
 
     def extend(self, entries: Sequence[Entry]) -> None:
         """Append entries that continue the log."""
         if not entries:
             return
-        invariant(
-            entries[0].index == self.last_index + 1 and entries[0].term >= self.last_term,
-            "entries continue the log",
-            first=entries[0][:3],
-            last=(self.last_term, self.last_index),
-        )
+        first = entries[0]
+        if first.index != self.last_index + 1 or first.term < self.last_term:
+            state = {"first": first[:3], "last": (self.last_term, self.last_index)}
+            raise InvariantBroken("entries continue the log", state)
         self._entries += entries
         self.last_index += len(entries)
-        lengths = [len(entry[3]) for entry in entries]
-        self._bytes[-1:] = accumulate(lengths, initial=self._bytes[-1])
-        self._conf_changes += [entry[2] for entry in entries if entry[0]]
+        sizes, size = self._bytes, self._bytes[-1]
+        for kind, _, index, data in entries:
+            size += len(data)
+            sizes.append(size)
+            if kind:
+                self._conf_changes.append(index)
 
     def merge(self, index: int, term: int, entries: Sequence[Entry]) -> bool:
         """Append what a leader has after (index, term); returns False if that entry is missing.
@@ -172,15 +184,11 @@ class Log:
         del self._bytes[keep + 1 :]
         del self._conf_changes[bisect_left(self._conf_changes, index) :]
         self.stable = min(self.stable, index - 1)
-        self._in_progress = min(self._in_progress, index - 1)
+        self.in_progress = min(self.in_progress, index - 1)
         for write in self._writing:
             write.last = min(write.last, index - 1)
 
     # Writing
-
-    def lacks_write(self, index: int) -> bool:
-        """Whether the entry at `index` was not handed out for writing."""
-        return self._in_progress < index
 
     @property
     def oldest_write(self) -> int:
@@ -189,17 +197,21 @@ class Log:
 
     def begin_write(self, receipt: int) -> list[Entry]:
         """Return the entries that no write has yet; `end_writes(receipt)` makes them stable."""
-        entries = self._entries[self._in_progress - self.offset :]
-        self._in_progress = self.last_index
-        self._writing.append(_Write(receipt, self._in_progress, self.committed))
+        entries = self._entries[self.in_progress - self.offset :]
+        self.in_progress = self.last_index
+        self._writing.append(_Write(receipt, self.in_progress, self.committed))
         return entries
 
     def end_writes(self, receipt: int) -> None:
         """Record that every write up to this receipt is durable."""
         while self._writing and self._writing[0].receipt <= receipt:
             write = self._writing.popleft()
-            self.stable = max(self.stable, write.last)
-            self._stable_commit = max(self._stable_commit, write.commit)
+            if write.last > self.stable:
+                self.stable = write.last
+            if write.commit > self._stable_commit:
+                self._stable_commit = write.commit
+        if self.safe_commit < self.committed:
+            self._follow_changes()
 
     # Committing and applying
 
@@ -210,35 +222,25 @@ class Log:
         if index > self.last_index:
             why = "what is committed is in this log: was it cut short, or lost?"
             raise InvariantBroken(why, {"index": index, "log": self})
-        self.committed = index
+        self.committed = self.safe_commit = index
+        if self._conf_changes and self._conf_changes[-1] > self._stable_commit:
+            self._follow_changes()
         return True
 
-    @property
-    def safe_commit(self) -> int:
-        """The commit index that may be acted on and sent to others.
+    def _follow_changes(self) -> None:
+        """Set `committed_change` and `safe_commit` where changes of configuration are recent.
 
-        It is `committed`, except that a change of configuration waits until a commit index that
-        covers it is on disk. Otherwise a crash could bring back a member in the old configuration,
-        which needs the vote of a member that the others have let go for good, because they know the
+        `safe_commit` is `committed`, except that a change waits until a commit index that covers it
+        is on disk. Otherwise a crash could bring back a member in the old configuration, which
+        needs the vote of a member that the others have let go for good, because they know the
         change to be committed.
         """
         changes = self._conf_changes
-        if not changes or changes[-1] <= self._stable_commit:
-            return self.committed
-        return min(self.committed, self._next_conf_change(self._stable_commit) - 1)
-
-    def commits_conf_change_after(self, index: int) -> bool:
-        """Whether a change of configuration after `index` is committed."""
-        changes = self._conf_changes
-        if not changes or changes[-1] <= index:
-            return False
-        return self._next_conf_change(index) <= self.committed
-
-    def _next_conf_change(self, index: int) -> int:
-        """Index of the first change after `index`; past the end of the log if there is none."""
-        position = bisect_right(self._conf_changes, index)
-        changes = self._conf_changes
-        return changes[position] if position < len(changes) else self.last_index + 1
+        safe = bisect_right(changes, self._stable_commit)
+        committed = bisect_right(changes, self.committed)
+        if committed:
+            self.committed_change = changes[committed - 1]
+        self.safe_commit = changes[safe] - 1 if safe < committed else self.committed
 
     def begin_apply(self, max_bytes: int) -> list[Entry]:
         """Return the committed entries to apply next. All of them are on disk.
@@ -274,7 +276,7 @@ class Log:
 
         For a leader without other members, once its log was settled before the last write.
         """
-        self.committed = self.applying = self.stable
+        self.committed = self.safe_commit = self.applying = self.stable
         return self.stable
 
     def start_from(self, committed: int, applied: int) -> None:
@@ -287,7 +289,7 @@ class Log:
         """
         changes = self._conf_changes
         self.commit_to(max(committed, applied, changes[-2] if len(changes) > 1 else 0))
-        self._stable_commit = self.committed
+        self._stable_commit = self.safe_commit = self.committed
         self.applied = self.applying = max(applied, self.offset)
 
     def applied_to(self, index: int) -> None:
@@ -295,7 +297,8 @@ class Log:
         if index > self.applying and index > self.offset:
             why = "only what was handed out is applied"
             raise InvariantBroken(why, {"index": index, "log": self})
-        self.applied = max(self.applied, index)
+        if index > self.applied:
+            self.applied = index
 
     # Compaction and snapshots
 

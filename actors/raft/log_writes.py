@@ -55,7 +55,7 @@ class LogWrites:
         voted = term != last_term or vote != last_vote
         # A new commit index alone waits for the next write, unless a change of configuration
         # depends on it.
-        if voted or log.lacks_write(last) or snapshot or log.commits_conf_change_after(last_commit):
+        if voted or log.in_progress < last or snapshot or log.committed_change > last_commit:
             hard_state = None
             if voted or log.committed != last_commit:
                 hard_state = self._last = HardState(term, vote, log.committed)

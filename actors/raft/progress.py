@@ -61,6 +61,7 @@ class Progress:
         "inflights",
         "kept_from",
         "kept_until",
+        "makes_quorum",
         "match",
         "needs_append",
         "next",
@@ -69,6 +70,7 @@ class Progress:
         "recent_active",
         "sent_commit",
         "state",
+        "takes_delegation",
     )
 
     def __init__(self, next_index: int, inflights: Inflights, *, recent_active: bool) -> None:
@@ -76,7 +78,10 @@ class Progress:
         self.match = 0  # the highest index known to be on the follower's disk
         self.next = next_index  # the index of the next entry to send
         self.commit = 0  # the commit index that the follower has reported
-        self.sent_commit = 0  # the highest commit index it was sent, unless that message was lost
+        # The highest index that it was sent as committed or delegated, unless that message was lost
+        self.sent_commit = 0
+        self.makes_quorum = False  # together with the leader
+        self.takes_delegation = False  # as its latest acknowledgement says
         self.awaited_commit = 0  # clients of the follower wait until its commit index is this high
         self.pending_snapshot = 0  # SNAPSHOT: the least index that the snapshot includes
         # The log after `kept_from` is kept for the follower while it receives a snapshot, and for a
@@ -92,7 +97,7 @@ class Progress:
     def may_send(self) -> bool:
         return self.state is not ProgressState.SNAPSHOT and not self.paused
 
-    def lacks(self, last_index: int, commit: int, *, is_due: bool = True) -> bool:
+    def lacks(self, last_index: int, commit: int, is_due: bool = True) -> bool:
         """Whether there is something to send: entries, a probe, or a commit index.
 
         A new commit index is sent alone only if it `is_due`, or if clients of the follower wait for

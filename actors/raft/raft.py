@@ -208,7 +208,8 @@ class Raft:
         last = role.flush() if isinstance(role, Leader) else self.log.last_index
         write, free = self.writes.begin(self.log, last, self.term, self.vote, self._snapshot)
         self._snapshot = None
-        self._outbox += free
+        for message in free:
+            self._send_released(message)
         committed = self.log.begin_apply(self.config.max_apply_bytes)
         if self._published == (self.term, self.leader, role.role):
             if not (write or committed or self._outbox or self._read_states):
@@ -230,7 +231,16 @@ class Raft:
             if message.to == self.id:
                 self.step(message, now)  # a candidate's own vote
             else:
-                self._outbox.append(message)
+                self._send_released(message)
+
+    def _send_released(self, message: Message) -> None:
+        """Send a message that has waited for the disk, and commit what it tells is committed.
+
+        That is news only for an acknowledgement of entries whose commit the leader has delegated.
+        """
+        self._outbox.append(message)
+        if message.commit > self.log.committed and message.term == self.term:
+            self.log.commit_to(message.commit)
 
     def applied(self, index: int) -> None:
         """Record that everything through `index` is in the state machine."""
@@ -275,6 +285,12 @@ class Raft:
     def accepts_proposals(self) -> bool:
         """Whether this member leads and appends proposals."""
         return isinstance(self.role_state, Leader) and self.role_state.accepts_proposals
+
+    @property
+    def delegated_index(self) -> int:
+        """The last index whose commit this leader has delegated; 0 for other members."""
+        role = self.role_state
+        return role.replication.delegation.index if isinstance(role, Leader) else 0
 
     @property
     def soft_state(self) -> SoftState:
@@ -392,5 +408,5 @@ class Raft:
         return (
             self.configuration.is_voter(self.id)
             and self.log.applied >= self.log.offset
-            and not self.log.commits_conf_change_after(self.log.applied)
+            and self.log.committed_change <= self.log.applied
         )

@@ -73,7 +73,7 @@ class ReadIndexes:
         term, has the latest state: no other member can have acknowledged what it has not applied.
         """
         core, log, status = self._core, self._core.log, self._status
-        is_changing = log.commits_conf_change_after(log.applied)
+        is_changing = log.committed_change > log.applied
         if status.reads_open and not is_changing:
             return False  # another role, or other voters, would have closed them
         if core.role is not Role.LEADER or not core.configuration.is_alone(core.id):

@@ -6,34 +6,19 @@ heartbeat sent after that proves it. So reads gather until a round is opened. A 
 commit index, sends its number with every heartbeat from then on, and is confirmed when a quorum has
 returned that number or a later one. A read that comes in while a round is under way waits for the
 next: an earlier round proves nothing about it. In a cluster of three a follower's own request takes
-the place of a round; see `is_proof`.
+the place of a round; see `leader_reads`.
 Source: Raft thesis §6.4; etcd-io/raft read_only.go.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from trioetcd.actors.raft.configuration import Configuration
 from trioetcd.actors.raft.errors import TooManyReads
-from trioetcd.actors.raft.types import Message, NodeID
+from trioetcd.actors.raft.types import NodeID
 from trioetcd.wire.dataclass import dataclass
-
-if TYPE_CHECKING:
-    from trioetcd.actors.raft.raft import Raft
-
-
-def is_proof(request: Message, leader: Raft) -> bool:
-    """Whether a follower's request for a read index is proof enough that `leader` leads.
-
-    It was sent in this term, after the read came in, so until then the follower had not voted for
-    another leader. In a cluster of three that makes a quorum, as an answered heartbeat does.
-    """
-    return (
-        request.term == leader.term
-        and leader.configuration.agreed_index({leader.id: 1, request.sender: 1}) == 1
-    )
 
 
 class WaitingRead(NamedTuple):

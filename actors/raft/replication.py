@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from trioetcd.actors.raft.delegation import Delegation
 from trioetcd.actors.raft.progress import Inflights, Progress, ProgressState
 from trioetcd.actors.raft.ready import PeerStatus
 from trioetcd.actors.raft.types import (
@@ -33,8 +34,9 @@ class Replication:
 
     def __init__(self, raft: Raft) -> None:
         self._raft = raft
-        self._progress: dict[NodeID, Progress] = {}
+        self.progress: dict[NodeID, Progress] = {}
         self.peers: list[tuple[NodeID, Progress]] = []  # the other members, by id
+        self.delegation = Delegation(raft.log, raft.config.disk_is_quick)
         self.follow_configuration(active=False)
 
     def follow_configuration(self, *, active: bool) -> None:
@@ -43,31 +45,35 @@ class Replication:
         New members are probed from the log's end.
         """
         raft, config = self._raft, self._raft.config
-        before, self._progress = self._progress, {}
+        before, self.progress = self.progress, {}
         for member in raft.configuration.members:
-            self._progress[member] = before.get(member) or Progress(
+            self.progress[member] = before.get(member) or Progress(
                 # No other member has the entry of this term, so the first probe is for the one
                 # before.
                 max(raft.log.last_index, 1),
                 Inflights(config.max_inflight_messages, config.max_inflight_bytes),
                 recent_active=active,
             )
-        self.peers = [item for item in self._progress.items() if item[0] != raft.id]
-        own = self._progress.get(raft.id)
+        self.peers = [item for item in self.progress.items() if item[0] != raft.id]
+        for peer, progress in self.peers:
+            progress.makes_quorum = raft.configuration.agreed_index({raft.id: 1, peer: 1}) == 1
+        own = self.progress.get(raft.id)
         if own is not None:
             own.recent_active = True
             own.become_replicate()
         self.persisted()
 
-    def __getitem__(self, node: NodeID) -> Progress:
-        return self._progress[node]
-
-    def get(self, node: NodeID) -> Progress | None:
-        return self._progress.get(node)
+    def forwarded(self, node: NodeID) -> None:
+        """The last entries of the log have come from clients of this follower."""
+        progress = self.progress.get(node)
+        if progress is not None:
+            progress.awaited_commit = self._raft.log.last_index
+            if progress.takes_delegation and progress.makes_quorum:
+                self.delegation.is_wanted = True
 
     def expect_commit(self, node: NodeID, commit: int) -> None:
         """Clients of a follower wait until it knows that this index is committed."""
-        progress = self._progress.get(node)
+        progress = self.progress.get(node)
         if progress is not None:
             progress.awaited_commit = max(progress.awaited_commit, commit)
 
@@ -75,7 +81,7 @@ class Replication:
 
     def persisted(self) -> None:
         """The leader's own log on disk counts like a follower's; thesis §10.2.1."""
-        own = self._progress.get(self._raft.id)
+        own = self.progress.get(self._raft.id)
         if own is not None:
             own.match = self._raft.log.stable
 
@@ -83,12 +89,16 @@ class Replication:
         """The highest index that a quorum has on disk."""
         if not self.peers:
             return self._raft.log.stable  # the leader alone is the quorum
-        reached = {node: progress.match for node, progress in self._progress.items()}
+        reached = {node: progress.match for node, progress in self.progress.items()}
         return self._raft.configuration.agreed_index(reached)
 
     def all_have(self, index: int) -> bool:
         """Whether every follower has all through `index` on disk."""
         return all(progress.match >= index for _, progress in self.peers)
+
+    def all_were_told(self, commit: int) -> bool:
+        """Whether every follower was sent this commit index, or can find it out by itself."""
+        return all(progress.sent_commit >= commit for _, progress in self.peers)
 
     def known_commit(self) -> int:
         """The highest index that a quorum, not counting the leader, knows to be committed."""
@@ -97,7 +107,7 @@ class Replication:
 
     def take_recent_active(self) -> dict[NodeID, bool]:
         """Return the members heard since the last call, for `Configuration.vote_result`."""
-        active = {node: True for node, progress in self._progress.items() if progress.recent_active}
+        active = {node: True for node, progress in self.progress.items() if progress.recent_active}
         for _, progress in self.peers:
             progress.recent_active = False
         return active
@@ -112,8 +122,10 @@ class Replication:
     def send_appends(self, last_index: int, *, commit_is_due: bool) -> None:
         """Send every follower what it lacks up to `last_index`, as far as its window allows."""
         commit = self._raft.log.safe_commit
+        if self.delegation.is_wanted:
+            last_index = self.delegation.sendable(last_index)
         for peer, progress in self.peers:
-            while progress.may_send and progress.lacks(last_index, commit, is_due=commit_is_due):
+            while progress.lacks(last_index, commit, commit_is_due) and progress.may_send:
                 if not self._send_append(peer, progress, last_index):
                     break
 
@@ -129,7 +141,7 @@ class Replication:
             self._send_snapshot(peer, progress)
             return False
         entries: list[Entry] = []
-        size_bytes = 0
+        size_bytes = delegated = 0
         if progress.inflights.full:
             # With a full window only a new commit index is sent, or a message to find out whether
             # one was lost.
@@ -139,13 +151,15 @@ class Replication:
             limits = config.max_message_bytes, config.max_message_entries
             entries = log.slice(progress.next, last_index, *limits)
             size_bytes = log.size_bytes(before, before + len(entries))
+            if log.stable > before and progress.takes_delegation and progress.makes_quorum:
+                delegated = self.delegation.extend(before + len(entries))
         # Nothing depends on the answer to a commit index alone, unless it commits a change of
         # configuration: then the leader may wait until a quorum knows of it.
         wants_reply = (
             entries
             or progress.needs_append
             or progress.state is ProgressState.PROBE
-            or log.commits_conf_change_after(progress.commit)
+            or log.committed_change > progress.commit
         )
         raft.send(
             Message(
@@ -156,10 +170,11 @@ class Replication:
                 log_term=log_term,
                 commit=commit,
                 entries=entries,
+                hint=delegated,
                 context=0 if wants_reply else NO_REPLY,
             )
         )
-        progress.sent(len(entries), size_bytes, commit)
+        progress.sent(len(entries), size_bytes, delegated or commit)
         return True
 
     def _send_snapshot(self, peer: NodeID, progress: Progress) -> None:
@@ -229,13 +244,13 @@ class Replication:
 
     def unreachable(self, peer: NodeID) -> None:
         """Messages to a follower were lost: probe what it has."""
-        progress = self._progress.get(peer)
+        progress = self.progress.get(peer)
         if progress is not None and progress.state is ProgressState.REPLICATE:
             progress.become_probe(paused=True)  # wait for its answer to a heartbeat
 
     def snapshot_done(self, peer: NodeID, now: float, *, arrived: bool) -> None:
         """The sending of a snapshot has ended; `arrived` tells how."""
-        progress = self._progress.get(peer)
+        progress = self.progress.get(peer)
         if progress is None:
             return
         if progress.kept_until:
@@ -273,5 +288,5 @@ class Replication:
                 paused=not progress.may_send or progress.inflights.full,
                 learner=node in learners,
             )
-            for node, progress in self._progress.items()
+            for node, progress in self.progress.items()
         }

@@ -22,6 +22,7 @@ class RaftStatus:
     leader: NodeID = 0
     role: Role = Role.FOLLOWER
     commit_index: int = 0
+    delegated_index: int = 0  # a leader's followers may have committed so much; see `delegation`
     reads_open: bool = False  # local reads are linearizable without a read index
     awaits_applied: bool = False  # raft must hear at once what is applied
     leader_changes: int = 0
@@ -37,6 +38,11 @@ class RaftStatus:
     @property
     def is_leader(self) -> bool:
         return self.role is Role.LEADER
+
+    @property
+    def may_lag(self) -> bool:
+        """Whether a follower may have answered a write that this leader has not committed."""
+        return self.delegated_index > self.commit_index
 
     def may_be_deposed(self, now: float) -> bool:
         """Whether this leader was suspended so long that another member may lead already."""

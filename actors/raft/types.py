@@ -111,9 +111,12 @@ class Snapshot(NamedTuple):
 class MessageType(IntEnum):
     """Kinds of message. Senders: L a leader, C a candidate, F any member that does not lead."""
 
-    # L: entries after (index, log_term), and the commit index; `context` may be NO_REPLY
+    # L: entries after (index, log_term), and the commit index; `context` may be NO_REPLY; the commit
+    # of what follows, up to `hint`, is delegated
     APPEND = 1
-    APPEND_REPLY = 2  # F: durable through `index`, knows `commit`; or a rejection with a hint
+    # F: durable through `index`, knows `commit`; `context` may be TAKES_DELEGATION; or a rejection
+    # with a hint
+    APPEND_REPLY = 2
     # L: keeps followers from campaigning; `context` is the newest round of reads, or 0
     HEARTBEAT = 3
     HEARTBEAT_REPLY = 4  # F: returns `context`, knows `commit`
@@ -144,6 +147,8 @@ class DeclineReason(IntEnum):
 
 # `context` of an APPEND that only tells a commit index; a rejection is sent all the same
 NO_REPLY = 1
+# `context` of an APPEND_REPLY whose sender commits what is delegated; release 0.1.0 and etcd do not
+TAKES_DELEGATION = 1
 # `context` of a VOTE in a leadership transfer, which the leader's lease does not prevent
 TRANSFER = 1
 

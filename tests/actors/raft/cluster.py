@@ -244,6 +244,7 @@ class Cluster:
                 self.apply(member.id)
 
     def _take(self, member: Member, ready: Ready) -> None:
+        self.safety.check(member, self.now)  # an acknowledgement that it releases may commit
         self.safety.check_ready(member, ready)
         for message in ready.messages:
             if message.type is MessageType.SNAPSHOT:

@@ -79,18 +79,26 @@ class Safety:
             assert term is not None
             known = self.committed.setdefault(index, term)
             assert known == term, f"{member.id} commits term {term} at {index}, was {known}"
-        self.last_committed = max(self.last_committed, log.committed)
         index, raft = log.committed, member.raft
-        # (Of an earlier term it may have learnt, with a vote, what another has committed.)
+        # A follower is the first to know if the commit was delegated, by the leader's configuration.
+        if index > self.last_committed and raft.leader in self._leading:
+            raft = self._members[raft.leader].raft
+        self.last_committed = max(self.last_committed, index)
+        # (Of an earlier term a leader may have learnt, with a vote, what another has committed.)
         if raft.role is Role.LEADER and index > log.offset and log.term(index) == raft.term:
-            on_disk = {
-                m.id: index
-                for m in self._members.values()
-                if m.disk.start.index > index or m.disk.term(index) == log.term(index)
-            }
+            on_disk = self._holders(member, index)
             assert raft.configuration.agreed_index(on_disk) >= index, (
                 f"{member.id} commits {index}, which is on {sorted(on_disk)} only"
             )
+
+    def _holders(self, member: Member, index: int) -> dict[NodeID, int]:
+        """The members that have on disk what `member` has at `index`."""
+        term = member.raft.log.term(index)
+        return {
+            m.id: index
+            for m in self._members.values()
+            if m.disk.start.index > index or m.disk.term(index) == term
+        }
 
     def check_ready(self, member: Member, ready: Ready) -> None:
         """Log matching: one entry for a (term, index), with one history."""

@@ -67,4 +67,4 @@ def test_a_leader_that_steps_down_writes_what_it_has_held_back():
         cluster.propose(1, data)
     cluster.run(5.0)
     log = cluster[1].log
-    assert not log.lacks_write(log.last_index)
+    assert log.in_progress == log.last_index

@@ -130,7 +130,7 @@ def test_each_entry_is_written_once_unless_it_is_replaced():
     log = log_of("")
     log.append_data(1, [b"a", b"b"])
     assert [e.index for e in log.begin_write(1)] == [1, 2]
-    assert not log.lacks_write(log.last_index)
+    assert log.in_progress == log.last_index
     log.append_data(1, [b"c"])
     assert [e.index for e in log.begin_write(2)] == [3]
     log.merge(1, 1, entries("2", 2))
@@ -191,7 +191,7 @@ def test_entries_are_handed_out_once_when_committed_and_on_disk():
     log.commit_to(3)
     assert log.begin_apply(NO_LIMIT) == []
     log.end_writes(1)
-    log.committed = 2
+    log.committed = log.safe_commit = 2
     assert [e.index for e in log.begin_apply(NO_LIMIT)] == [1, 2]
     assert log.begin_apply(NO_LIMIT) == []
     log.commit_to(3)

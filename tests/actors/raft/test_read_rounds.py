@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
 import pytest
 
+from tests.actors.raft.cluster import Cluster
 from trioetcd.actors.raft.configuration import Configuration
 from trioetcd.actors.raft.errors import TooManyReads
-from trioetcd.actors.raft.read_rounds import ReadRounds, is_proof
+from trioetcd.actors.raft.read_rounds import ReadRounds
 from trioetcd.actors.raft.types import ConfState, Message, MessageType
 
 THREE = Configuration.of(ConfState((1, 2, 3)))
@@ -110,17 +109,20 @@ def test_the_reads_that_wait_are_limited():
 @pytest.mark.parametrize(
     ("members", "asker", "term", "proves"),
     [
-        ((1, 2, 3), 2, 5, True),
-        ((1, 2, 3), 2, 4, False),  # sent under an earlier leader
+        ((1, 2, 3), 2, 2, True),
+        ((1, 2, 3), 2, 1, False),  # sent under an earlier leader
         ((1, 2, 3), 2, 0, False),  # by a member that names no term
-        ((1, 2, 3), 4, 5, False),  # by a learner
-        ((1, 2, 3, 4, 5), 2, 5, False),
+        ((1, 2, 3), 4, 2, False),  # by a learner
+        ((1, 2, 3, 4, 5), 2, 2, False),
     ],
 )
 def test_a_followers_request_proves_that_the_leader_leads_if_both_are_a_quorum(
     members: tuple[int, ...], asker: int, term: int, proves: bool
 ):
-    configuration = Configuration.of(ConfState(members, learners=(4,) if asker == 4 else ()))
-    leader = SimpleNamespace(id=1, term=5, configuration=configuration)
-    request = Message(MessageType.READ_INDEX, 1, sender=asker, term=term)
-    assert is_proof(request, leader) is proves
+    cluster = Cluster(members, learners=(4,) if asker == 4 else ())
+    cluster.elect(2)
+    cluster.elect(1)
+    request = Message(MessageType.READ_INDEX, 1, sender=asker, term=term, context=7)
+    cluster.act(1, lambda raft: raft.step(request, cluster.now))
+    kinds = {message.type for message in cluster.network}
+    assert (MessageType.READ_INDEX_REPLY in kinds) is proves

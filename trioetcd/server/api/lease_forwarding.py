@@ -67,7 +67,9 @@ class PrimaryLessor:
         return await self._known_here(lambda: self.local.time_to_live(lease_id, keys=keys))
 
     async def _known_here(self, ask: Callable[[], Awaitable[T]]) -> T:
-        """Whether the lease exists, once caught up: a follower may have applied its grant first."""
+        """Ask the lessor, once caught up: a follower may have applied a change of the lease first."""
+        if self._raft.status.may_lag:
+            await self._catch_up()
         try:
             return await ask()
         except LeaseNotFound:
