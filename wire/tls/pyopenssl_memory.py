@@ -16,7 +16,6 @@ from OpenSSL import SSL
 from trioetcd.wire.tls.engine import RECORD_BYTES
 
 BUFFER_BYTES = 65536
-HEADER_BYTES = 5  # of a TLS record; the last two are the length of what follows
 
 
 class Memory(Protocol):
@@ -86,21 +85,17 @@ class DirectMemory:
         self._bio_read, self._bio_write = _lib.BIO_read, _lib.BIO_write
         self._ssl_read, self._ssl_write = _lib.SSL_read, _lib.SSL_write
         self._error_of, self._want_read = _lib.SSL_get_error, _lib.SSL_ERROR_WANT_READ
+        self._unread, self._start = _lib.BIO_get_mem_data, _ffi.new("char**")
         self._view_of = _ffi.from_buffer
         if not hasattr(_thread, "buffer"):
             _thread.buffer = _ffi.new("char[]", BUFFER_BYTES)
             _thread.contents = _ffi.buffer(_thread.buffer)
         self._buffer, self._contents = _thread.buffer, _thread.contents
         self.is_empty = True
-        self._has_one_record = False  # the input is exactly one record
 
     def feed(self, data: bytes) -> None:
-        size = len(data)
-        self._has_one_record = (
-            self.is_empty and size > HEADER_BYTES and size - HEADER_BYTES == data[3] << 8 | data[4]
-        )
         self.is_empty = False
-        self._bio_write(self._input, data, size)  # a memory BIO accepts all data
+        self._bio_write(self._input, data, len(data))  # a memory BIO accepts all data
 
     def drain(self) -> bytes:
         size = self._bio_read(self._output, self._buffer, BUFFER_BYTES)
@@ -115,8 +110,8 @@ class DirectMemory:
     def read(self, limit: int) -> bytes:
         size = self._ssl_read(self._ssl, self._buffer, min(limit, BUFFER_BYTES))
         if size > 0:
-            # Asking OpenSSL whether there is more would take longer than this record did.
-            self.is_empty = self._has_one_record and size < limit
+            # A read that finds nothing would take longer than this record did.
+            self.is_empty = size < limit and not self._unread(self._input, self._start)
             return self._contents[:size]  # type: ignore[no-any-return]
         if self._error_of(self._ssl, size) != self._want_read:
             self._raise_error(self._ssl, size)

@@ -103,6 +103,25 @@ def test_bytes_come_as_they_were_written_however_they_are_cut(engines: Engines, 
     assert server.read(1) is None
 
 
+def test_the_rest_of_a_record_may_look_like_the_header_of_one(engines: Engines):
+    """By chance its fourth and fifth byte may be the length of all that follows them."""
+    client, server = engines.pair()
+    join(client, server)
+    client.write(bytes(RECORD_BYTES))
+    first = client.drain()
+    overhead = len(first) - RECORD_BYTES
+    sizes = {
+        cut: int.from_bytes(first[cut + 3 : cut + 5], "big") + 5 - len(first[cut:]) - overhead
+        for cut in range(100, 1000)
+    }
+    cut, size = next((cut, size) for cut, size in sizes.items() if 0 < size <= RECORD_BYTES)
+    client.write(bytes(size))
+    server.feed(first[:cut])
+    assert server.read(1 << 20) is None
+    server.feed(first[cut:] + client.drain())
+    assert len(server.read(1 << 20) or b"") == RECORD_BYTES + size
+
+
 def test_records_that_have_come_are_read_at_once(engines: Engines):
     client, server = engines.pair()
     join(client, server)
