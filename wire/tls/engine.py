@@ -25,6 +25,9 @@ class TLSFailure(Exception):
 class TLSEngine(Protocol):
     """One side of one connection.  After a `TLSFailure` only `drain` may be called."""
 
+    is_drained: bool
+    """The latest `read` has returned all there is: until the next `feed`, it would return None."""
+
     def feed(self, data: bytes) -> object:
         """Take bytes that the transport has received."""
         ...

@@ -126,6 +126,7 @@ class PyOpenSSLEngine:
         # The peer's certificate, until `identity` is read
         self._accepted: x509.Certificate | None = None
         self._identity = Identity()
+        self.is_drained = False
         self._is_open = False  # from the end of the handshake to the peer's closing alert
         self._ahead = b""  # plaintext that was decrypted before it was asked for
         self._has_ended = False  # the peer has sent its closing alert
@@ -170,8 +171,9 @@ class PyOpenSSLEngine:
             data, self._ahead = self._ahead[:limit], self._ahead[limit:]
             return data
         data = self._decrypt(limit)
+        self.is_drained = self._is_open and self._memory.is_empty
         if data:
-            return data if self._memory.is_empty else read_more_records(self._decrypt, data, limit)
+            return data if self.is_drained else read_more_records(self._decrypt, data, limit)
         if self._failure is not None:
             raise self._failure
         return b"" if self._has_ended else None
@@ -202,6 +204,7 @@ class PyOpenSSLEngine:
         """Decrypt what has come, for later calls of `read`, and send the closing alert."""
         while data := self._decrypt(RECORD_BYTES):
             self._ahead += data
+        self.is_drained = False
         if self._failure is None:
             with suppress(SSL.Error):  # the handshake has not been done
                 self._ssl.shutdown()

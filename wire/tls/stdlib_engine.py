@@ -31,6 +31,12 @@ class StdlibEngine:
         )
         self.feed = self._incoming.write
         self.drain = outgoing.read
+        # The methods of an SSLObject only pass their arguments on to this object.
+        inner = self._ssl._sslobj  # type: ignore[attr-defined]
+        self._read: Callable[[int], bytes] = inner.read
+        self._write: Callable[[bytes | memoryview], int] = inner.write
+        self._decrypted: Callable[[], int] = inner.pending
+        self.is_drained = False
         self._ahead = b""  # plaintext that was decrypted before it was asked for
         self._has_ended = False  # the peer has sent its closing alert
         self._failure: TLSFailure | None = None  # to be raised once `_ahead` is read
@@ -51,10 +57,8 @@ class StdlibEngine:
             data, self._ahead = self._ahead[:limit], self._ahead[limit:]
             return data
         data = self._decrypt(limit)
-        if data and self._incoming.pending and len(data) < limit:
-            return read_more_records(self._decrypt, data, limit)
         if data:
-            return data
+            return data if self.is_drained else read_more_records(self._decrypt, data, limit)
         if self._failure is not None:
             raise self._failure
         return b"" if self._has_ended else None
@@ -63,12 +67,17 @@ class StdlibEngine:
         """Up to one record's plaintext; b"" if there is none, for whatever reason."""
         if self._has_ended or self._failure is not None:
             return b""
-        most = self._incoming.pending + self._ssl.pending()  # plaintext is never longer
+        incoming = self._incoming
+        most = incoming.pending + self._decrypted()
+        self.is_drained = not most
         if not most:
             return b""  # avoids an exception for each call without input
+        # So many bytes are allocated first. A record may be longer if its beginning came earlier.
+        size = min(limit, most, RECORD_BYTES)
         try:
-            data = self._ssl.read(min(limit, most, RECORD_BYTES))  # allocates so many bytes first
+            data = self._read(size)
         except ssl.SSLWantReadError:
+            self.is_drained = True
             return b""
         except ssl.SSLZeroReturnError:
             data = b""
@@ -77,15 +86,16 @@ class StdlibEngine:
             self._failure.__cause__ = error
             return b""
         self._has_ended = not data
+        self.is_drained = 0 < len(data) < size and not incoming.pending
         return data
 
     # -- Writing
 
     def write(self, data: bytes | memoryview) -> None:
         try:
-            count = self._ssl.write(data)
+            count = self._write(data)
             while count < len(data):
-                count += self._ssl.write(memoryview(data)[count:])
+                count += self._write(memoryview(data)[count:])
         except ssl.SSLError as error:
             raise _failure_of(error) from error
 
@@ -96,6 +106,7 @@ class StdlibEngine:
         """
         while data := self._decrypt(RECORD_BYTES):
             self._ahead += data
+        self.is_drained = False
         if self._failure is None:
             with suppress(ssl.SSLError):  # the peer's alert, or the handshake, has not come
                 self._ssl.unwrap()

@@ -80,8 +80,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
 
         Raises:
             trio.BrokenResourceError: the connection has ended without a closing alert, so data may
-            be
-                missing.
+                be missing.
         """
         if max_bytes is not None and max_bytes < 1:
             raise ValueError("max_bytes must be >= 1")
@@ -92,9 +91,9 @@ class TLSStream(trio.abc.HalfCloseableStream):
 
     async def receive(self, limit: int) -> bytes:
         """Do as `receive_some`, without checks, and without a checkpoint if bytes have come."""
-        data = self._decrypt(limit)
+        data = self._read_ahead(limit)
         while data is None:
-            data = self._received(bytes(await self._receive(limit + OVERHEAD_BYTES)), limit)
+            data = self._decrypt(bytes(await self._receive(limit + OVERHEAD_BYTES)), limit)
         return data
 
     def input(self) -> SocketInput | None:
@@ -102,29 +101,32 @@ class TLSStream(trio.abc.HalfCloseableStream):
         source = socket_input(self.transport)
         if source is None:
             return None
+        read_socket, decrypt = source.read, self._decrypt
 
         def read(limit: int) -> bytes | None:
-            received = source.read(limit)
-            return None if received is None else self._received(received, limit)
+            received = read_socket(limit)
+            return None if received is None else decrypt(received, limit)
 
-        return SocketInput(source.descriptor, read, lambda: self._decrypt(RECEIVE_BYTES))
+        return SocketInput(source.descriptor, read, self._read_ahead)
 
-    def _received(self, data: bytes, limit: int) -> bytes | None:
-        """Decrypt what has come; None if it had no complete data."""
-        if not data:
+    def _read_ahead(self, limit: int = RECEIVE_BYTES) -> bytes | None:
+        """Decrypt what has come before; None if that has no complete data."""
+        return None if self.engine.is_drained else self._decrypt(None, limit)
+
+    def _decrypt(self, received: bytes | None, limit: int) -> bytes | None:
+        """Decrypt what has come, and `received`; None if that has no complete data."""
+        if received:
+            self.engine.feed(received)
+        elif received is not None:
             raise _ended("unexpected EOF")
-        self.engine.feed(data)
-        found = self._decrypt(limit)
-        if found is None:
-            self._push_if_idle()  # it may need an answer
-        return found
-
-    def _decrypt(self, limit: int) -> bytes | None:
         try:
-            return self.engine.read(limit)
+            data = self.engine.read(limit)
         except TLSFailure as failure:
             self._push_if_idle()
             raise trio.BrokenResourceError(str(failure)) from failure
+        if data is None:
+            self._push_if_idle()  # it may need an answer
+        return data
 
     def _push_if_idle(self) -> None:
         """Send what reading has produced, unless another task is sending: that sends it, too."""
@@ -143,11 +145,26 @@ class TLSStream(trio.abc.HalfCloseableStream):
         if self._unsent or self._early or self._is_torn or self._has_ended or self._is_closed:
             return 0
         size = len(data)
-        rest = data if size <= PIECE_BYTES else memoryview(data)  # whose slices are no copies
+        if not 0 < size <= RECORD_BYTES:
+            return self._send_records(data)
+        try:
+            self.engine.write(data)
+        except TLSFailure:
+            return 0  # `send_all` raises the failure
+        record = self.engine.drain()
+        sent = self._send_now(record)
+        if sent == len(record):
+            return size
+        self._unsent, self._early = record[sent:], 1
+        return size - 1
+
+    def _send_records(self, data: bytes) -> int:
+        """Do as `send_now` with data of any length."""
+        size, view = len(data), memoryview(data)  # whose slices are no copies
         for start in range(0, size, PIECE_BYTES):
             end = min(start + PIECE_BYTES, size)
             try:
-                self._encrypt(rest if end - start == size else rest[start:end])
+                self._encrypt(view[start:end])
             except TLSFailure:
                 return start  # `send_all` raises the failure
             if not self._push():

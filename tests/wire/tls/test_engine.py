@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import ssl
 from collections.abc import Callable
 from dataclasses import replace
@@ -120,6 +121,27 @@ def test_the_rest_of_a_record_may_look_like_the_header_of_one(engines: Engines):
     assert server.read(1 << 20) is None
     server.feed(first[cut:] + client.drain())
     assert len(server.read(1 << 20) or b"") == RECORD_BYTES + size
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_an_engine_that_is_drained_has_nothing_to_read(engines: Engines, seed: int):
+    client, server = engines.pair()
+    join(client, server)
+    rng = random.Random(seed)
+    sizes = [rng.choice((1, 100, 5000, RECORD_BYTES)) for _ in range(30)]
+    for size in sizes:
+        client.write(bytes(size))
+    client.close()
+    sent, heard, data = client.drain(), 0, None
+    while sent:
+        cut = rng.choice((1, 27, 122, 3000, 40_000))
+        server.feed(sent[:cut])
+        sent = sent[cut:]
+        while data := server.read(rng.choice((100, 5000, 1 << 20))):
+            heard += len(data)
+            if server.is_drained:
+                break
+    assert (heard, data) == (sum(sizes), b"")
 
 
 def test_records_that_have_come_are_read_at_once(engines: Engines):
