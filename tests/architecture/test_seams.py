@@ -80,6 +80,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/server/node/real_seams.py": "hands the wall clock in",
         "trioetcd/server/node/node_server.py": "the validity of certificates made on the spot",
         "trioetcd/cli/log_output.py": "a line's time",
+        "trioetcd/cli/serve/clock.py": "hands Trio its clock",
         "trioetcd/cli/util/commands/certs.py": "certificates are valid from now on",
         "trioetcd/cli/util/commands/database.py": "how long a defragmentation took",
         "trioetcd/cli/util/certificates.py": "the type of a time handed in",

@@ -20,6 +20,7 @@ from trioetcd.actors.cluster.initial_cluster import BadInitialCluster, check_boo
 from trioetcd.actors.kernel import ThreadWorker, describe
 from trioetcd.cli.log_output import BadOutput, LineLog, open_log
 from trioetcd.cli.serve import systemd
+from trioetcd.cli.serve.clock import ProcessClock
 from trioetcd.cli.serve.data_dir_check import BadDataDir, check_data_dir, has_log
 from trioetcd.cli.serve.startup_log import log_command_line, log_settings, version_text
 from trioetcd.cli.standard_streams import say
@@ -105,7 +106,7 @@ def run(config: ServerConfig, log: LineLog) -> int:
     received: list[signal.Signals] = []
     failed = False
     try:
-        trio.run(_main, config, log, received)
+        trio.run(_main, config, log, received, clock=ProcessClock())
     except* StartError as group:
         failed = True
         log.fatal("failed to start etcd", error=describe(group).removeprefix("StartError: "))
