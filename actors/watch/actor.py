@@ -7,6 +7,7 @@ Restarts  yes: its streams end, and clients open new ones with the revision they
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import NoReturn
 
 import trio
@@ -91,7 +92,10 @@ class WatchHub:
 
     def __init__(self) -> None:
         self.inbox = Inbox("watch-hub", calls=INBOX_CALLS)
-        self.watches: WatchSet | None = None  # for metrics, which only read it
+        self.watches: WatchSet | None = None  # also read by the metrics
+        # What a step in another task has left to the hub's own: the rest of it, or its error.
+        self.unfinished: Iterator[None] | None = None
+        self.failure: Exception | None = None
         self._opened = 0
 
     def open(self, sink: ResponseSink) -> Stream:
@@ -133,8 +137,24 @@ class WatchHub:
         await self.inbox.send(Progress(stream))
 
     def revision_exists(self) -> None:
-        """Report that the store has a new revision."""
-        self.inbox.notify(RevisionExists())
+        """Report that the store has a new revision.
+
+        If the hub is idle, the changes are sent in the current task, as far as one step goes.
+        """
+        inbox, watches = self.inbox, self.watches
+        if watches is None or not inbox.begin_inline_step():
+            inbox.notify(RevisionExists())
+            return
+        try:
+            publication = watches.publish()
+            for _ in publication:  # its first pause
+                self.unfinished = publication
+                break
+        except Exception as error:
+            self.failure = error
+        if self.unfinished or self.failure or watches.behind:
+            inbox.wake()
+        inbox.end_inline_step()
 
     def store_replaced(self, store: WatchableStore) -> None:
         """Report that a snapshot from the leader has replaced the store."""
@@ -155,7 +175,7 @@ async def run_watch_hub(
     `progress_schedule` must be new; it says how often watches receive progress.
     """
     watches = WatchSet(store, header, progress_schedule, fragment_bytes=fragment_bytes)
-    hub.watches = watches
+    hub.watches, hub.unfinished, hub.failure = watches, None, None
     messages: list[object] = []
     steps = long_steps()
     with hub.inbox:
@@ -166,7 +186,7 @@ async def run_watch_hub(
                 messages = await hub.inbox.batch(until)
                 # Changes are sent before requests are answered. So when a request is handled, all
                 # changes have been sent that the store had when the request came.
-                for _ in watches.publish():
+                for _ in publish(hub, watches):
                     await trio.lowlevel.checkpoint()
                 now = trio.current_time()
                 for message in messages:
@@ -179,6 +199,15 @@ async def run_watch_hub(
 
 
 # Steps
+
+
+def publish(hub: WatchHub, watches: WatchSet) -> Iterator[None]:
+    """Finish what another task has begun, then send the newer changes; pauses between steps."""
+    if hub.failure is not None:
+        raise hub.failure
+    unfinished, hub.unfinished = hub.unfinished, None
+    yield from unfinished or ()
+    yield from watches.publish()
 
 
 def handle(message: object, watches: WatchSet, now: float) -> None:

@@ -14,6 +14,7 @@ from tests.actors.watch.world import Client, World, header, shown
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.watch import actor
 from trioetcd.actors.watch.actor import WatchHub, run_watch_hub
+from trioetcd.actors.watch.hub import OFFERS_PER_TURN
 from trioetcd.actors.watch.progress_schedule import ProgressSchedule
 from trioetcd.actors.watch.watcher import Stream
 from trioetcd.wire.pb import etcdserverpb
@@ -86,6 +87,44 @@ def create(key: bytes, **fields: object) -> etcdserverpb.WatchCreateRequest:
 @pytest.fixture
 def member() -> Member:
     return Member()
+
+
+async def test_an_idle_hub_sends_a_change_in_the_step_that_reports_it(member, autojump_clock):
+    async with member.running() as hub:
+        client = Waiter(hub)
+        await hub.create(client.stream, create(b"a"))
+        await client.lines(1)
+        await trio.testing.wait_all_tasks_blocked()
+        member.put((b"a", b"1"))
+        assert [shown(response) for response in client.read()] == ["2 #0 +a=1@2"]
+
+
+async def test_what_one_step_cannot_send_is_left_to_the_hub_in_order(member, autojump_clock):
+    keys = [b"%04d" % number for number in range(2 * OFFERS_PER_TURN)]
+    async with member.running() as hub:
+        client = Waiter(hub)
+        for key in keys:
+            await hub.create(client.stream, create(key))
+        await client.lines(len(keys))
+        await trio.testing.wait_all_tasks_blocked()
+        member.put(*[(key, b"1") for key in keys])
+        assert len(client.read()) == OFFERS_PER_TURN
+        member.put((keys[0], b"2"))
+        rest = await client.lines(OFFERS_PER_TURN + 1)
+        assert rest[-2:] == ["1001 #999 +0999=1@1001", "1002 #0 +0000=2@1002"]
+
+
+async def test_a_failure_in_another_tasks_step_ends_the_hub(member, autojump_clock, monkeypatch):
+    async def put() -> None:
+        async with member.running() as hub:
+            await trio.testing.wait_all_tasks_blocked()
+            with monkeypatch.context() as patch:
+                patch.setattr(hub.watches, "publish", lambda: 1 / 0)
+                member.put((b"a", b"1"))
+            await trio.sleep(1)
+
+    with pytest.RaisesGroup(ZeroDivisionError):
+        await put()
 
 
 async def test_changes_reach_a_watch_as_they_happen(member, autojump_clock):
