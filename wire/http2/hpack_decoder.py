@@ -9,6 +9,7 @@ Source: RFC 7541 §3, §5, §6.
 from __future__ import annotations
 
 from functools import lru_cache
+from itertools import chain
 
 from hpack.exceptions import HPACKError
 from hpack.huffman_table import (
@@ -29,10 +30,13 @@ INTEGER_OCTETS = 4  # of a long integer after its prefix; no valid one here has 
 TABLE_STRING_BYTES = TABLE_BYTES * 30 // 8
 MOST_REFERENCES = 2048  # indexed fields that are skipped in a block that is too large
 MOST_LITERALS = 16384  # literal fields that are skipped in a block that is too large
+LEADING_FIELDS = 32  # indexed ones that are decoded together, before their size is looked at
 _TOO_LONG = bytes(TABLE_BYTES)  # stands for any string that does not fit the table
 _CACHED_STRING_BYTES = 64
 _STATIC = HeaderTable.STATIC_TABLE
 _DYNAMIC = len(_STATIC) + 1  # the first index of the dynamic table
+_FIRST = 0x80 | _DYNAMIC  # the byte that names that entry
+_ONE_BYTE = bytes(range(0x81, 0xFF))  # each is a whole indexed field
 
 _Unread = tuple[bytes | int, int]  # a name, or its offset in the block; the value's offset
 
@@ -72,15 +76,19 @@ class BlockDecoder:
             raise BadBlock(str(error)) from error
 
     def _decode(self, block: bytes) -> Headers:
-        fields: list[tuple[bytes, bytes]] = []
-        left = self._list_bytes
-        at, end = 0, len(block)
         entries = self._table.dynamic_entries
+        # Nearly all fields are indexed in one byte, and come before the others.
+        indexed = block[: len(block) - len(block.lstrip(_ONE_BYTE))][:LEADING_FIELDS]
+        fields = [_STATIC[i - 0x81] if i < _FIRST else entries[i - _FIRST] for i in indexed]
+        at, end = len(fields), len(block)
+        left = self._list_bytes - sum(map(len, chain(*fields))) - at * FIELD_BYTES
+        if left < 0:
+            self._skim(block, at)
+            raise TooManyHeaders
         while at < end:
             start, first = at, block[at]
-            if 0x80 < first < 0xFF:  # indexed, in one byte, as nearly all fields are
-                index = first - 0x80
-                field = _STATIC[index - 1] if index < _DYNAMIC else entries[index - _DYNAMIC]
+            if 0x80 < first < 0xFF:  # indexed, in one byte
+                field = _STATIC[first - 0x81] if first < _FIRST else entries[first - _FIRST]
                 at += 1
             elif first & 0x80:  # indexed
                 index, at = _integer(block, at, 0x7F)

@@ -31,7 +31,6 @@ from trioetcd.wire.http2.frames import (
     Flag,
     Type,
     frame,
-    window_update,
 )
 from trioetcd.wire.http2.headers import BlockFrames, HeaderDecoder, StatelessEncoder
 from trioetcd.wire.http2.limits import Limits
@@ -40,7 +39,10 @@ from trioetcd.wire.network import Peer
 
 _END_STREAM, _END_HEADERS = int(Flag.END_STREAM), int(Flag.END_HEADERS)
 _ACK = int(Flag.ACK)
+# grpc-go sends the last two after most responses, and members of an enum are slow to look up.
+_CONTINUATION, _WINDOW_UPDATE, _PING = map(int, (Type.CONTINUATION, Type.WINDOW_UPDATE, Type.PING))
 _PING_BYTES = 8
+_PING_ANSWER = frame(Type.PING, _ACK, 0, bytes(_PING_BYTES))[:HEADER_BYTES]
 _KNOWN = frozenset(Type)  # other frames are ignored, RFC 9113 §5.5
 
 
@@ -90,24 +92,25 @@ class FrameHandler:
 
     def _frame(self, kind: int, flags: int, stream: int, data: bytes, now: float) -> None:
         """Handle one whole frame; `data` is all of it, with its header."""
-        if self._block is not None or kind == Type.CONTINUATION:
+        if self._block is not None or kind == _CONTINUATION:
             self._continue_block(kind, flags, stream, data[HEADER_BYTES:], now)
         elif not self.is_open:
             self._first(kind, flags, data)
+        elif kind == _WINDOW_UPDATE:
+            self._window_update(stream, data)
+        elif kind == _PING:
+            self._controls.spend()
+            self._ping(stream, flags, data)
         elif kind == Type.DATA:
             self._data(stream, flags, data, now)
         elif kind == Type.HEADERS:
             self._headers(stream, flags, data[HEADER_BYTES:], now)
-        elif kind == Type.WINDOW_UPDATE:
-            self._window_update(stream, data)
         elif kind == Type.RST_STREAM:
             self._rst_stream(stream, data)
         else:
             self._controls.spend()
             if kind == Type.GOAWAY:
                 self._goaway(stream, data)
-            elif kind == Type.PING:
-                self._ping(stream, flags, data)
             elif kind == Type.PUSH_PROMISE:
                 raise ConnectionFault(Code.PROTOCOL_ERROR, "PUSH_PROMISE from a client")
             elif kind in _KNOWN:
@@ -220,8 +223,7 @@ class FrameHandler:
             if not self.responses.open_window(stream, increment):
                 self.requests.reset(stream, Code.FLOW_CONTROL_ERROR)
         elif self.h2_adapter.has_stream(stream):
-            # Made anew, since h2 refuses the reserved bit.
-            self.h2_adapter.receive_frame(window_update(stream, increment))
+            self.h2_adapter.open_window(stream, increment)
             self.send_queue.window_opened(stream)
         elif not self.requests.is_late(stream):
             self._refuse_idle(stream, "WINDOW_UPDATE")
@@ -250,7 +252,7 @@ class FrameHandler:
             raise ConnectionFault(Code.FRAME_SIZE_ERROR, "PING of a wrong size")
         if not flags & _ACK:
             self.pings += 1
-            self.responses.put(frame(Type.PING, _ACK, 0, data[HEADER_BYTES:]))
+            self.responses.put(_PING_ANSWER + data[HEADER_BYTES:])
 
     def _goaway(self, stream: int, data: bytes) -> None:
         """Note that the peer will end the connection once its streams are over."""

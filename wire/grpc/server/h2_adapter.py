@@ -28,6 +28,7 @@ from trioetcd.wire.http2.budget import ResetBudget
 from trioetcd.wire.http2.frames import (
     HEADER_BYTES,
     MAX_FRAME_BYTES,
+    MAX_WINDOW,
     Code,
     ConnectionFault,
     Flag,
@@ -221,6 +222,14 @@ class H2Adapter:
             return False
         window.window_consumed(count)
         return True
+
+    def open_window(self, stream: int, increment: int) -> None:
+        """Handle WINDOW_UPDATE of one of h2's streams; a watch gets one every few events."""
+        found = self.connection.streams[stream]
+        if found.outbound_flow_control_window + increment <= MAX_WINDOW:
+            found.outbound_flow_control_window += increment
+        else:  # h2 resets the stream. The frame is made anew, since h2 refuses the reserved bit.
+            self.receive_frame(window_update_frame(stream, increment))
 
     def trailers(self, stream: int, flags: int, headers: Headers) -> None:
         """End a request with its trailers, whose fields mean nothing here."""

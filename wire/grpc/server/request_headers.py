@@ -10,6 +10,7 @@ Source: RFC 9113 §8.2, §8.3; grpc/doc/PROTOCOL-HTTP2.md; golang.org/x/net http
 from __future__ import annotations
 
 from collections.abc import Callable
+from operator import itemgetter
 
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused
 from trioetcd.wire.grpc.metadata import metadata_of, parse_timeout
@@ -29,6 +30,9 @@ from trioetcd.wire.status import Status
 TOO_SHORT = 20e-6  # seconds; a call with less time is answered with DeadlineExceeded at once
 GRPC = b"application/grpc"
 KNOWN_HEADS = 64  # cached per connection; a client with more different headers gains little
+
+_TIMEOUT = b"grpc-timeout"
+_name_of = itemgetter(0)
 
 
 class CallBatch:
@@ -102,10 +106,12 @@ class HeaderClassifier:
         self._known: dict[Headers, ClassifiedHeaders] = {}
 
     def __call__(self, headers: Headers) -> ClassifiedHeaders:
-        timeouts = [field for field in headers if field[0] == b"grpc-timeout"]
-        if len(timeouts) > 1:
+        names = list(map(_name_of, headers))
+        timeouts = names.count(_TIMEOUT)
+        if timeouts > 1:
             return self._understand(headers)
-        others = tuple(field for field in headers if field[0] != b"grpc-timeout")
+        at = names.index(_TIMEOUT) if timeouts else len(names)
+        others = headers[:at] + headers[at + 1 :]
         known = self._known.get(others)
         if known is None:
             known = self._understand(others)
@@ -116,7 +122,7 @@ class HeaderClassifier:
             return known
         if known.fast_call is None:
             return self._understand(headers)
-        return self._with_timeout(headers, known.fast_call, timeouts[0][1])
+        return self._with_timeout(headers, known.fast_call, headers[at][1])
 
     def _with_timeout(
         self, headers: Headers, known: CallHeaders, timeout: bytes
@@ -200,7 +206,7 @@ def context_of(headers: Headers, found: dict[bytes, bytes], peer: Peer) -> Conte
     Raises:
         EtcdError: the call must be answered with this, whatever its message.
     """
-    timeout = found.get(b"grpc-timeout")
+    timeout = found.get(_TIMEOUT)
     seconds = None if timeout is None else seconds_of(timeout)
     encoding = found.get(b"grpc-encoding", b"identity")
     if encoding not in (b"identity", b"gzip"):

@@ -102,7 +102,7 @@ class ServerProtocol(FrameHandler):
                     raise ConnectionFault(Code.FRAME_SIZE_ERROR, f"frame of {end - start} bytes")
                 if end > size:
                     return False
-                if self._calls_left() <= 0:
+                if self.requests.ready and self._calls_left() <= 0:
                     return True
                 self._at = end
                 self._frame(first & 0xFF, flags, stream & STREAM_MASK, buffer[at:end], now)
