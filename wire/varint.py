@@ -8,6 +8,7 @@ Source: protobuf encoding guide, "Base 128 Varints".
 from __future__ import annotations
 
 MAX_BYTES = 10  # of a 64-bit number
+_LAST_SHIFT = 7 * (MAX_BYTES - 1)
 
 # Tables of all varints of one and two bytes, and of the low 14 bits of longer ones: 2 MB.
 # Joined from single bytes: `bytes((low, last))` takes ten times as long, at every start.
@@ -48,13 +49,17 @@ def decode(data: bytes, at: int) -> tuple[int, int]:
     Raises:
         ValueError: the data end inside the number, or it is longer than 64 bits.
     """
-    n = shift = 0
-    for position in range(at, min(at + MAX_BYTES, len(data))):
-        byte = data[position]
-        n |= (byte & 0x7F) << shift
-        if byte < 0x80:
-            if n >> 64:
-                raise ValueError(f"number at {at} is longer than 64 bits")
-            return n, position + 1
-        shift += 7
-    raise ValueError(f"no whole number at {at}")
+    n, shift, end = 0, 0, at
+    try:
+        while (byte := data[end]) > 0x7F and shift < _LAST_SHIFT:
+            n |= (byte & 0x7F) << shift
+            shift += 7
+            end += 1
+    except IndexError:
+        byte = 0x80
+    if byte > 0x7F:
+        raise ValueError(f"no whole number at {at}")
+    n |= byte << shift
+    if n >> 64:
+        raise ValueError(f"number at {at} is longer than 64 bits")
+    return n, end + 1
