@@ -14,7 +14,7 @@ stepping down is one cancellation and nothing of a leadership outlives it.
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
@@ -25,14 +25,7 @@ from trioetcd.actors.raft.proposal_timing import ProposalTiming
 from trioetcd.actors.raft.raft import Raft
 from trioetcd.actors.raft.reply_slot import Results
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.actors.raft.types import (
-    LEADER_MESSAGES,
-    AppliedConfChanges,
-    ConfChange,
-    Message,
-    MessageType,
-    NodeID,
-)
+from trioetcd.actors.raft.types import AppliedConfChanges, ConfChange, Message, NodeID
 from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.sole_source import LatestSource
 
@@ -182,16 +175,10 @@ class RaftActor:
 
     def _run_proposal(self, call: Propose, proposer: object) -> bool:
         """Run raft's next step with a proposal, unless others may come with which to share it."""
-        if self._proposers.is_sole(id(proposer)) and self.inbox.begin_inline_step():
-            self._run_step(call)
-            return True
-        return False
-
-    def _run_step(self, proposal: Propose | None = None) -> None:
-        """Run raft's next step in the current task."""
-        if self.state is not None:
-            self.state.step_inline(proposal)
-        self.inbox.end_inline_step()
+        state = self.state
+        return (
+            state is not None and self._proposers.is_sole(id(proposer)) and state.run_inline(call)
+        )
 
     async def propose_conf_change(self, change: ConfChange) -> Results:
         """Append one change of configuration and return its result."""
@@ -218,26 +205,23 @@ class RaftActor:
         """Transfer the leadership to another voter, and wait until it leads."""
         await self.inbox.call(TransferLeadership(to))
 
-    def step(self, messages: Iterable[Message]) -> bool:
+    def step(self, messages: Sequence[Message]) -> bool:
         """Deliver messages that another member sent together; returns False if any was dropped.
 
         If raft is idle, its step runs in the current task, which spares a change of tasks.
         """
-        inbox = self.inbox
-        is_inline = inbox.begin_inline_step()
-        taken = True
-        for message in messages:
-            taken &= inbox.post(message)
-        if is_inline:
-            self._run_step()
-        return taken
+        if self.state is not None and self.state.run_inline(None, messages):
+            return True
+        return sum(map(self.inbox.post, messages)) == len(messages)
 
     def persisted(self, receipt: int) -> None:
         self.inbox.notify(Persisted(receipt))
 
     def applied(self, index: int, changes: AppliedConfChanges = ()) -> None:
         """Report progress of the state machine. Wakes raft only if something depends on it."""
-        if self.state is None or not self.state.sole_member.applied(index, changes):
+        state = self.state
+        # A notice that waits may have changes of the configuration, which come first.
+        if state is None or changes or self.inbox.depth or not state.driver.took_applied(index):
             wake = bool(changes) or self.status.awaits_applied
             self.inbox.notify(AppliedTo(index, changes), wake=wake)
 
@@ -267,9 +251,8 @@ async def run_raft(
     task_status: trio.TaskStatus[RaftActor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Run raft until it is cancelled or fails; `duties` run while this member leads."""
-    state = _State(
-        raft, Driver(core, raft.status, storage, state_machine, peers, trio.current_time)
-    )
+    clock = trio.lowlevel.current_clock().current_time
+    state = _State(raft, Driver(core, raft.status, storage, state_machine, peers, clock))
     with raft.inbox:
         task_status.started(raft)
         state.step()  # a member that is its own majority leads from the start
@@ -307,8 +290,8 @@ class _State:
         self._clock = trio.lowlevel.current_clock()
         self._status = raft.status
         self._leaderless = raft.leader_waiters
-        self._driver = driver
-        self.sole_member = driver.sole_member
+        self.driver = driver
+        self._sole_member = driver.sole_member
         self._core = driver.core
         config = driver.core.config
         self._stall_seconds = config.heartbeat_interval
@@ -328,7 +311,7 @@ class _State:
             with trio.CancelScope(deadline=self._core.deadline) as self._wait_scope:
                 while self._core.leading_term == leading:
                     await self._inbox.wait()
-                    if self.sole_member.is_sole:
+                    if self._sole_member.is_sole:
                         await self._inbox.gather(_callers_of)
                     if self._failure is not None:
                         raise self._failure
@@ -336,32 +319,37 @@ class _State:
             if self._wait_scope.cancelled_caught:
                 self.step()  # raft's deadline has passed, or was moved
 
-    def step_inline(self, proposal: Propose | None) -> None:
-        """Run a step in another task. The actor is woken only if something is left for it."""
+    def run_inline(self, proposal: Propose | None, arrived: Sequence[Message] = ()) -> bool:
+        """Run a step in another task; returns False, and does nothing, unless the actor is idle.
+
+        The actor is woken only if something is left for it.
+        """
+        inbox = self._inbox
+        if not inbox.begin_inline_step():
+            return False
         try:
             if proposal is None:
-                self.step()
-            elif not self.sole_member.propose(proposal, self._clock.current_time()):
-                self._inbox.try_send(proposal)  # the inbox of an idle actor has no other call
-                self.step()
-            elif not proposal.reply.done:
-                self._inbox.answer_later(proposal.reply)
+                self.step(arrived)
+            elif not self._sole_member.propose(proposal):
+                self.step((proposal,))
         except Exception as error:
             self._failure = error
-        if self._failure is not None or self._core.leading_term != self._loop_term:
-            self._inbox.wake()
+        if proposal is not None and not proposal.reply.done:
+            inbox.answer_later(proposal.reply)
+        if self._failure is not None or self._status.leading_term != self._loop_term:
+            inbox.wake()
+        inbox.end_inline_step()
+        return True
 
-    def step(self) -> None:
+    def step(self, arrived: Sequence[object] = ()) -> None:
         """Handle all messages, then the time, then all that raft asks for. Synchronous."""
-        core, driver, status = self._core, self._driver, self._status
+        core, driver, status = self._core, self.driver, self._status
         now = self._clock.current_time()
         if now > status.stalled_from:
             status.late_heartbeats += 1
             status.on_stall(now - status.stalled_from)
             status.quorum_checked_at = now + self._quorum_check_seconds
-        messages = self._inbox.drain()
-        if messages:
-            handle(messages, driver, now)
+        handle([*self._inbox.drain(), *arrived], driver, now)
         if now >= self._deadline:
             core.wake(now)
         if driver.process_ready(now):
@@ -369,10 +357,11 @@ class _State:
         if status.awaits_applied and self._inbox.depth:
             self._inbox.wake()  # it was reported within this step, when the notice woke no task
         before, self._deadline = self._deadline, core.deadline
-        status.stalled_from = self._deadline + self._stall_seconds if status.is_leader else math.inf
+        is_leader = status.leading_term > 0
+        status.stalled_from = self._deadline + self._stall_seconds if is_leader else math.inf
         # Each message of the leader postpones a follower's election. The scope ends at the old time
         # once per timeout, which is cheaper than to move its deadline for every message.
-        if self._deadline < before or (status.is_leader and self._deadline != before):
+        if self._deadline < before or (is_leader and self._deadline != before):
             self._wait_scope.deadline = self._deadline
 
 
@@ -386,18 +375,14 @@ def handle(messages: list[object], driver: Driver, now: float) -> None:
     readers: list[Reply[int]] = []
     for message in messages:
         match message:
+            case Message():
+                driver.receive(message, now)
             case Propose():
                 proposer.propose(message, now)
             case Persisted(receipt=receipt):
                 driver.persisted(receipt, now)
             case AppliedTo(index=index, changes=changes):
                 driver.applied(index, changes, now)
-            case Message():
-                core.step(message, now)
-                if message.type is MessageType.PROPOSE_REPLY:
-                    proposer.declined(message, now)
-                elif message.sender == proposer.lost_leader and message.type in LEADER_MESSAGES:
-                    proposer.leader_heard(now)
             case ReadIndex(reply=reply):
                 readers.append(reply)
             case ProposeConfChange(change=change, reply=reply):

@@ -76,7 +76,7 @@ class Configuration:
 
     def is_alone(self, node: NodeID) -> bool:
         """Whether `node` is the only voter, and so a quorum by itself."""
-        return self.voters == {node} and not self.outgoing
+        return len(self.voters) == 1 and node in self.voters and not self.outgoing
 
     def agreed_index(self, reached: Mapping[NodeID, int]) -> int:
         """The highest index that a quorum has reached."""

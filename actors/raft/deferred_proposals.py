@@ -17,7 +17,7 @@ class DeferredProposals:
 
     def __init__(self, max_bytes: int) -> None:
         self._max_bytes = max_bytes
-        self._messages: list[Message] = []
+        self.messages: list[Message] = []
         self._bytes = 0
 
     def add(self, message: Message) -> bool:
@@ -26,15 +26,13 @@ class DeferredProposals:
         A single message may be of any size.
         """
         size = sum(len(entry.data) for entry in message.entries)
-        if self._messages and self._bytes + size > self._max_bytes:
+        if self.messages and self._bytes + size > self._max_bytes:
             return False
-        self._messages.append(message)
+        self.messages.append(message)
         self._bytes += size
         return True
 
     def take_all(self) -> list[Message]:
         """Remove all messages and return them in order."""
-        if not self._messages:
-            return []
-        messages, self._messages, self._bytes = self._messages, [], 0
+        messages, self.messages, self._bytes = self.messages, [], 0
         return messages

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable
 
 from trioetcd.actors.raft.errors import TransferRefused
 from trioetcd.actors.raft.interfaces import Peers, StableStorage, StateMachine
+from trioetcd.actors.raft.leader import Leader
 from trioetcd.actors.raft.proposer import Proposer
 from trioetcd.actors.raft.raft import Raft
 from trioetcd.actors.raft.read_indexes import ReadIndexes
@@ -18,13 +19,23 @@ from trioetcd.actors.raft.ready import SoftState, Write
 from trioetcd.actors.raft.reply_slot import ReplySlot
 from trioetcd.actors.raft.sole_member import SoleMember
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.actors.raft.types import AppliedConfChanges, Entry, NodeID, Role
+from trioetcd.actors.raft.types import (
+    LEADER_MESSAGES,
+    AppliedConfChanges,
+    Entry,
+    Message,
+    MessageType,
+    NodeID,
+    Role,
+)
 from trioetcd.wire.errors import NotLeader, TimeoutLeaderTransfer
 
 # Callers that wait for a transfer; raft ends a transfer after an election timeout.
 MAX_WAITING_TRANSFERS = 64
 APPLIED_MEANWHILE = 16  # entries that are applied in less time than an fdatasync takes
 HASTENED_SHARE = 0.3  # part of the random wait that remains when the connection to the leader broke
+
+_PROPOSE_REPLY = MessageType.PROPOSE_REPLY  # members of an enum are slow to look up
 
 
 class Driver:
@@ -57,6 +68,15 @@ class Driver:
 
     # Events
 
+    def receive(self, message: Message, now: float) -> None:
+        """Handle a message of another member."""
+        proposer = self.proposer
+        self.core.step(message, now)
+        if message.type is _PROPOSE_REPLY:
+            proposer.declined(message, now)
+        elif message.sender == proposer.lost_leader and message.type in LEADER_MESSAGES:
+            proposer.leader_heard(now)
+
     def persisted(self, receipt: int, now: float) -> None:
         """Writes up to `receipt` are durable; leaders' snapshots among them are installed."""
         self.core.persisted(receipt, now)
@@ -76,6 +96,15 @@ class Driver:
         self.core.applied(index)
         if changes:
             self.reads.voters_changed()
+
+    def took_applied(self, index: int) -> bool:
+        """Do as `applied` without changes; False, and nothing done, if a step has to follow it."""
+        log = self.core.log
+        is_last = index == log.applying == log.committed
+        if not is_last or self.status.awaits_applied or log.applied < log.offset:
+            return False
+        self.core.applied(index)
+        return True
 
     def unreachable(self, peers: Iterable[NodeID], now: float) -> None:
         """Connections to these members broke. If the leader's did, the leader has probably stopped.
@@ -140,7 +169,10 @@ class Driver:
             self._storage.end_write()
         log = core.log
         self.status.commit_index = log.committed
-        self.status.delegated_index = core.delegated_index
+        role = core.role_state
+        self.status.may_lag = (
+            isinstance(role, Leader) and role.replication.delegation.index > log.committed
+        )
         self.status.awaits_applied = self.reads.update_reads_open() or (
             log.applying < min(log.committed, log.stable)
         )
@@ -183,6 +215,7 @@ class Driver:
         if soft.leader not in (0, status.leader):
             status.leader_changes += 1
         status.term, status.leader, status.role = soft
+        status.leading_term = soft.term if soft.role is Role.LEADER else 0
         status.on_change()
         self.proposer.local_batches.stop_timing()
         self.reads.give_up()

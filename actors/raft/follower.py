@@ -42,9 +42,10 @@ class Follower:
 
     @property
     def deadline(self) -> float:
-        if not self._raft.may_campaign:
+        raft = self._raft
+        if not raft.may_campaign:
             return math.inf
-        if self._told_to_campaign or self._raft.configuration.is_alone(self._raft.id):
+        if self._told_to_campaign or raft.configuration.is_alone(raft.id):
             return self._since  # no other member needs to be waited for
         return self.election_at
 
@@ -81,23 +82,39 @@ class Follower:
     # Requests
 
     def propose(self, datas: Sequence[bytes], now: float) -> int:
-        self._raft.forward_proposal([Entry(EntryType.NORMAL, 0, 0, data) for data in datas])
+        self._send_proposal([Entry(EntryType.NORMAL, 0, 0, data) for data in datas])
         return 0
 
     def propose_conf_change(self, change: AnyConfChange) -> int:
-        self._raft.forward_proposal([Entry(change.entry_type, 0, 0, change.marshal())])
+        self._send_proposal([Entry(change.entry_type, 0, 0, change.marshal())])
         return 0
 
     def read_index(self, token: int) -> None:
         # With the term the request is proof, too; see `read_rounds.is_proof`.
         term = self._raft.term
-        self._raft.forward(Message(MessageType.READ_INDEX, NO_NODE, term=term, context=token))
+        self._send_to_leader(Message(MessageType.READ_INDEX, NO_NODE, term=term, context=token))
 
     def transfer_leadership(self, to: NodeID, now: float) -> None:
         try:
-            self._raft.forward(Message(MessageType.TRANSFER_LEADER, NO_NODE, context=to))
+            self._send_to_leader(Message(MessageType.TRANSFER_LEADER, NO_NODE, context=to))
         except NoLeader as error:
             raise TransferRefused(str(error)) from error
+
+    def _send_proposal(self, entries: list[Entry]) -> None:
+        """Send entries to the leader with those that wait to be sent, or raise NoLeader."""
+        message = self._raft.forwarder.add(entries, self._known_leader())
+        if message is not None:
+            self._raft.send(message)
+
+    def _send_to_leader(self, message: Message) -> None:
+        """Raises NoLeader."""
+        message.to = self._known_leader()
+        self._raft.send(message)
+
+    def _known_leader(self) -> NodeID:
+        if self._raft.leader == NO_NODE:
+            raise NoLeader(f"no leader in term {self._raft.term}")
+        return self._raft.leader
 
     def configuration_changed(self, now: float) -> None:
         """Nothing to do: `deadline` reads the configuration."""

@@ -234,7 +234,8 @@ class Leader:
         raft = self._raft
         if raft.configuration.auto_leave and raft.log.applied >= self._pending_conf_index:
             self._append_conf_change(ConfChangeV2())
-        self._append_deferred()
+        if self._deferred.messages:
+            self._append_deferred()
 
     def configuration_changed(self, now: float) -> None:
         raft = self._raft

@@ -142,8 +142,7 @@ class Log:
             return
         first = entries[0]
         if first.index != self.last_index + 1 or first.term < self.last_term:
-            state = {"first": first[:3], "last": (self.last_term, self.last_index)}
-            raise InvariantBroken("entries continue the log", state)
+            raise InvariantBroken("entries continue the log", {"first": first[:3], "log": self})
         self._entries += entries
         self.last_index += len(entries)
         sizes, size = self._bytes, self._bytes[-1]

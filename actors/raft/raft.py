@@ -21,7 +21,7 @@ from collections.abc import Iterable, Sequence
 from trioetcd.actors.raft.candidate import Candidate
 from trioetcd.actors.raft.config import Config
 from trioetcd.actors.raft.configuration import Configuration
-from trioetcd.actors.raft.errors import NoLeader, TransferRefused
+from trioetcd.actors.raft.errors import TransferRefused
 from trioetcd.actors.raft.follower import Follower
 from trioetcd.actors.raft.leader import Leader
 from trioetcd.actors.raft.log import Log
@@ -234,10 +234,7 @@ class Raft:
                 self._send_released(message)
 
     def _send_released(self, message: Message) -> None:
-        """Send a message that has waited for the disk, and commit what it tells is committed.
-
-        That is news only for an acknowledgement of entries whose commit the leader has delegated.
-        """
+        """Send a message that has waited for the disk; an acknowledgement commits the delegated."""
         self._outbox.append(message)
         if message.commit > self.log.committed and message.term == self.term:
             self.log.commit_to(message.commit)
@@ -285,12 +282,6 @@ class Raft:
     def accepts_proposals(self) -> bool:
         """Whether this member leads and appends proposals."""
         return isinstance(self.role_state, Leader) and self.role_state.accepts_proposals
-
-    @property
-    def delegated_index(self) -> int:
-        """The last index whose commit this leader has delegated; 0 for other members."""
-        role = self.role_state
-        return role.replication.delegation.index if isinstance(role, Leader) else 0
 
     @property
     def soft_state(self) -> SoftState:
@@ -345,14 +336,6 @@ class Raft:
         message.sender = message.sender or self.id
         self.writes.send_after_write(message)
 
-    def forward_proposal(self, entries: list[Entry]) -> None:
-        """Send entries to the leader with those that wait to be sent, or raise NoLeader."""
-        if self.leader == NO_NODE:
-            raise NoLeader(f"no leader in term {self.term}")
-        message = self.forwarder.add(entries, self.leader)
-        if message is not None:
-            self.send(message)
-
     def decline(self, message: Message, why: DeclineReason = DeclineReason.NOT_LEADING) -> None:
         """Tell a member that its entries were neither appended nor passed on here.
 
@@ -372,13 +355,6 @@ class Raft:
 
     def answer_read(self, token: int, index: int) -> None:
         self._read_states.append(ReadState(token, index))
-
-    def forward(self, message: Message) -> None:
-        """Send a message on to the leader, or raise NoLeader."""
-        if self.leader == NO_NODE:
-            raise NoLeader(f"no leader in term {self.term}")
-        message.to = self.leader
-        self.send(message)
 
     def restore_snapshot(self, snapshot: Snapshot) -> bool:
         """Restart the log from a leader's snapshot; returns False if the snapshot has nothing new.

@@ -57,6 +57,10 @@ class Replication:
         self.peers = [item for item in self.progress.items() if item[0] != raft.id]
         for peer, progress in self.peers:
             progress.makes_quorum = raft.configuration.agreed_index({raft.id: 1, peer: 1}) == 1
+        # The usual cluster: three members, of which any two are a quorum.
+        self._is_of_three = len(raft.configuration.voters) == len(self.progress) == 3 and (
+            raft.id in self.progress and not raft.configuration.joint
+        )
         own = self.progress.get(raft.id)
         if own is not None:
             own.recent_active = True
@@ -87,8 +91,12 @@ class Replication:
 
     def agreed_index(self) -> int:
         """The highest index that a quorum has on disk."""
+        stable = self._raft.log.stable
         if not self.peers:
-            return self._raft.log.stable  # the leader alone is the quorum
+            return stable  # the leader alone is the quorum
+        if self._is_of_three:
+            one, other = self.peers[0][1].match, self.peers[1][1].match
+            return sorted((stable, one, other))[1]
         reached = {node: progress.match for node, progress in self.progress.items()}
         return self._raft.configuration.agreed_index(reached)
 

@@ -15,7 +15,6 @@ from trioetcd.actors.raft.proposed_batches import ProposedBatch, ProposedBatches
 from trioetcd.actors.raft.proposer import Proposal
 from trioetcd.actors.raft.raft import Raft
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.actors.raft.types import AppliedConfChanges
 
 
 class SoleMember:
@@ -36,7 +35,6 @@ class SoleMember:
         self._state_machine = state_machine
         self._batches = batches
         self._clock = clock
-        self._is_applying = False
 
     @property
     def is_sole(self) -> bool:
@@ -44,7 +42,7 @@ class SoleMember:
         leader = self._core.role_state
         return isinstance(leader, Leader) and not leader.replication.peers
 
-    def propose(self, proposal: Proposal, now: float) -> bool:
+    def propose(self, proposal: Proposal) -> bool:
         """Append entries. Returns False, and has done nothing, if the usual way must be taken.
 
         Call it between two steps of the driver. The reply may have been given when it returns.
@@ -62,6 +60,7 @@ class SoleMember:
             or not log.is_settled(core.config.max_apply_bytes)
         ):
             return False
+        now = self._clock()
         term, first, timing = core.term, log.last_index + 1, proposal.timing
         log.append_data(term, proposal.entries)
         batch = ProposedBatch(first, log.last_index, term, proposal.reply, timing)
@@ -80,15 +79,6 @@ class SoleMember:
                 timing.written = timing.committed = storage.latest[1]
         core.writes.finish(log, write.receipt)
         status.commit_index = log.commit_written()
-        self._is_applying = True
         self._state_machine.committed(write.entries, [batch])
-        self._is_applying = False
         storage.end_write()  # if the entries could not be applied in this step
-        return True
-
-    def applied(self, index: int, changes: AppliedConfChanges) -> bool:
-        """Take the state machine's report if it comes from within `propose`; else return False."""
-        if not self._is_applying or changes:
-            return False
-        self._core.log.applied_to(index)
         return True

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
+from trioetcd.actors.raft.config import Config
 from trioetcd.actors.raft.types import NodeID, Role
 from trioetcd.wire.dataclass import dataclass
 
@@ -21,8 +22,9 @@ class RaftStatus:
     term: int = 0
     leader: NodeID = 0
     role: Role = Role.FOLLOWER
+    leading_term: int = 0  # `term` while this member leads, else 0
     commit_index: int = 0
-    delegated_index: int = 0  # a leader's followers may have committed so much; see `delegation`
+    may_lag: bool = False  # followers of this leader may have committed more; see `delegation`
     reads_open: bool = False  # local reads are linearizable without a read index
     awaits_applied: bool = False  # raft must hear at once what is applied
     leader_changes: int = 0
@@ -39,10 +41,12 @@ class RaftStatus:
     def is_leader(self) -> bool:
         return self.role is Role.LEADER
 
-    @property
-    def may_lag(self) -> bool:
-        """Whether a follower may have answered a write that this leader has not committed."""
-        return self.delegated_index > self.commit_index
+    def note_stall(self, now: float, config: Config) -> None:
+        """This leader makes its first step since `stalled_from`."""
+        self.late_heartbeats += 1
+        self.on_stall(now - self.stalled_from)
+        # The check after a suspension counts members heard before it; only the next one is certain.
+        self.quorum_checked_at = now + 2 * config.election_timeout + config.heartbeat_interval
 
     def may_be_deposed(self, now: float) -> bool:
         """Whether this leader was suspended so long that another member may lead already."""

@@ -8,8 +8,9 @@ Source: etcd-io/raft raftpb/raft.proto, raftpb/confchange.go; Raft thesis §3.4 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import IntEnum
+from operator import itemgetter
 from typing import NamedTuple, TypeAlias
 
 from google.protobuf.message import DecodeError
@@ -42,6 +43,9 @@ class Entry(NamedTuple):
     term: int
     index: int  # type: ignore[assignment]  # hides tuple.index
     data: bytes
+
+
+data_of: Callable[[Entry], bytes] = itemgetter(3)
 
 
 class HardState(NamedTuple):
@@ -111,8 +115,8 @@ class Snapshot(NamedTuple):
 class MessageType(IntEnum):
     """Kinds of message. Senders: L a leader, C a candidate, F any member that does not lead."""
 
-    # L: entries after (index, log_term), and the commit index; `context` may be NO_REPLY; the commit
-    # of what follows, up to `hint`, is delegated
+    # L: entries after (index, log_term), and the commit index; `context` may be NO_REPLY; the
+    # commit of what follows, up to `hint`, is delegated
     APPEND = 1
     # F: durable through `index`, knows `commit`; `context` may be TAKES_DELEGATION; or a rejection
     # with a hint

@@ -131,7 +131,7 @@ def test_proposals_of_a_sole_member_take_any_way(seed: int):
         size = rng.choice((1, 1, 3))
         proposal = Propose([b"x"] * size, reply=Reply())
         proposed += size
-        if rng.random() < 0.7 and driver.sole_member.propose(proposal, 0.0):
+        if rng.random() < 0.7 and driver.sole_member.propose(proposal):
             short += 1
         else:
             driver.proposer.propose(proposal, 0.0)
@@ -150,7 +150,7 @@ def test_only_a_sole_member_takes_the_short_way():
     member = SlowDisk(1, 2)
     member.driver.core.wake(0.0)
     member.driver.process_ready(0.0)
-    assert not member.driver.sole_member.propose(Propose([b"x"], reply=Reply()), 0.0)
+    assert not member.driver.sole_member.propose(Propose([b"x"], reply=Reply()))
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -10,7 +10,7 @@ rate.
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import field
 from typing import TYPE_CHECKING, Protocol
@@ -59,7 +59,7 @@ class Raft(Protocol):
 
     async def wait_leader(self) -> None: ...
 
-    def step(self, messages: Iterable[Message]) -> bool: ...
+    def step(self, messages: Sequence[Message]) -> bool: ...
 
     def unreachable(self, peer: NodeID) -> None: ...
 

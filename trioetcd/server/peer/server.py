@@ -7,7 +7,7 @@ Source: etcd server/etcdserver/api/rafthttp/http.go (checks), api/etcdhttp/peer.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
 import trio
@@ -38,7 +38,7 @@ Question = Callable[[bytes], Awaitable[bytes]]
 
 
 class Raft(Protocol):
-    def step(self, messages: Iterable[Message]) -> bool:
+    def step(self, messages: Sequence[Message]) -> bool:
         """Never waits; False if any was dropped."""
         ...
 
