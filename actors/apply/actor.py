@@ -33,7 +33,14 @@ from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun
 from trioetcd.actors.raft.interfaces import DeclinedProposal
 from trioetcd.actors.raft.proposed_batches import ProposedBatch
 from trioetcd.actors.raft.reply_slot import ReplySlot, Results
-from trioetcd.actors.raft.types import ConfChange, ConfState, Entry, Snapshot, SnapshotMetadata
+from trioetcd.actors.raft.types import (
+    ConfChange,
+    ConfState,
+    Entry,
+    Snapshot,
+    SnapshotMetadata,
+    data_of,
+)
 from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.long_steps import long_steps
 
@@ -228,7 +235,7 @@ async def run_apply(
 
 def _slice(entries: list[Entry]) -> list[Entry]:
     """The first entries, as many as one step can apply by the size of their values."""
-    if sum([len(entry.data) for entry in entries]) <= SLICE_BYTES:
+    if sum(map(len, map(data_of, entries))) <= SLICE_BYTES:
         return entries
     sizes = accumulate(len(entry.data) for entry in entries)
     return entries[: next(at for at, size in enumerate(sizes, 1) if size >= SLICE_BYTES)]
@@ -277,7 +284,8 @@ class _State:
 
         Returns False, and has done nothing, if they need more than one step.
         """
-        if len(entries) > SLICE_ENTRIES or len(_slice(entries)) < len(entries):
+        count = len(entries)
+        if count > SLICE_ENTRIES or (count > 1 and len(_slice(entries)) < count):
             return False
         if self._rows.pending_bytes > BACKLOG_BYTES:
             return False

@@ -11,6 +11,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import suppress
+from functools import cache
 
 PART_BYTES = 8 << 20  # written at a time; other syncs wait for one part, not for the whole file
 FREED_BYTES = 32 << 20  # freed at a time; 1 GB at once makes other syncs wait for a quarter second
@@ -44,9 +45,10 @@ def begin_sync(file: int) -> None:
         write_part(file, 0, 0, _WRITE)  # 0 bytes: to the end
 
 
+@cache
 def _find_sync_file_range() -> Callable[[int, int, int, int], int] | None:
     """Return the C library's function if it has one; releases the interpreter lock."""
-    import ctypes  # only here: it is slow to load and rarely used
+    import ctypes  # only here: it is slow to load
 
     try:
         function = ctypes.CDLL(None).sync_file_range

@@ -2,7 +2,15 @@
 
 from __future__ import annotations
 
-from trioetcd.actors.raft.types import NO_NODE, Entry, EntryType, Message, MessageType, NodeID
+from trioetcd.actors.raft.types import (
+    NO_NODE,
+    Entry,
+    EntryType,
+    Message,
+    MessageType,
+    NodeID,
+    data_of,
+)
 
 
 class ProposalForwarder:
@@ -26,7 +34,7 @@ class ProposalForwarder:
         messages.
         """
         is_normal = entries[0].type == EntryType.NORMAL
-        size = sum([len(entry.data) for entry in entries])
+        size = sum(map(len, map(data_of, entries)))
         if is_normal and self._leader == leader and self._bytes + size <= self._max_bytes:
             self._entries += entries
             self._bytes += size

@@ -66,17 +66,13 @@ class SoleMember:
         batch = ProposedBatch(first, log.last_index, term, proposal.reply, timing)
         write, _ = core.writes.begin(log, log.last_index, term, core.vote, None)
         assert write is not None  # it has the entries
-        # One entry is applied sooner than the system begins to sync in the background.
-        storage, is_quick = self._storage, len(write.entries) == 1
-        is_durable = storage.write(write) if is_quick else storage.begin_write(write)
-        if not is_durable:  # `Driver.persisted` will be called
+        storage = self._storage
+        if not storage.begin_write(write):  # `Driver.persisted` will be called
             self._batches.append(batch, now)
             self._batches.proposed(self._clock())
             return True
         if timing is not None:
             timing.queued, timing.proposed = now, storage.latest[0]
-            if is_quick:
-                timing.written = timing.committed = storage.latest[1]
         core.writes.finish(log, write.receipt)
         status.commit_index = log.commit_written()
         self._state_machine.committed(write.entries, [batch])

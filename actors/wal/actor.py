@@ -21,7 +21,7 @@ import trio
 
 from trioetcd.actors.kernel import Call, Inbox, Notice, Worker
 from trioetcd.actors.raft.ready import Write
-from trioetcd.actors.raft.types import Snapshot
+from trioetcd.actors.raft.types import Snapshot, data_of
 from trioetcd.actors.wal.fsync_policy import FsyncPolicy
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.stalls import Stalls
@@ -122,6 +122,8 @@ class WalActor:
         """
         state = self._state
         if state is not None and self.inbox.is_idle and state.may_write_at_once(write):
+            if meanwhile and len(write.entries) == 1 and self.stalls.are_remembered(state.now()):
+                return self.write(write)  # so little is gained that reads come first
             if not state.begin_write(write, self.inbox, meanwhile=meanwhile):
                 return False
             self.latest = state.wrote_at, state.written_at
@@ -222,14 +224,15 @@ async def _commit_group(
     await state.cut_if_full()
     for call in calls:
         if isinstance(call, ReleaseSegments):
-            call.reply.answer(await state.release(call.index, call.keep))
+            # A file system may need long to remove a large file.
+            call.reply.answer(await state.on_worker(state.writer.release, call.index, call.keep))
         else:
             call.reply.answer(None)
 
 
 def _size(write: Write) -> int:
     """Return the bytes of data in the entries."""
-    return sum([len(entry[3]) for entry in write.entries])
+    return sum(map(len, map(data_of, write.entries)))
 
 
 class _State:
@@ -248,7 +251,7 @@ class _State:
         self._worker = worker
         self._times = times
         self._save_snapshot = save_snapshot
-        self._clock = trio.lowlevel.current_clock()  # may be read on the worker, too
+        self.now = trio.lowlevel.current_clock().current_time  # may be read on the worker, too
         self._steps = long_steps()
         self._policy = wal.policy
         self._stalls = wal.stalls
@@ -265,14 +268,14 @@ class _State:
         return (
             write.snapshot is None
             and self._policy.is_inline(len(write.entries), _size(write))
-            and not self._stalls.are_likely(self._clock.current_time())
+            and not self._stalls.are_likely(self.now())
         )
 
     async def finish_sync(self, persisted: Callable[[int], None]) -> None:
         """Wait on the worker for a sync that `end_write` has left, and report it."""
         if self._left_receipt:
-            await self._on_worker(self.writer.sync)
-            self.durable_at = self._clock.current_time()
+            await self.on_worker(self.writer.sync)
+            self.durable_at = self.now()
             seconds = self.durable_at - self.written_at
             self._policy.note(seconds, inline=True)  # the event loop has seen that it took long
             self._count_sync(seconds, seconds)
@@ -284,8 +287,11 @@ class _State:
         try:
             self.writer.append(write.entries, write.hard_state)
             self.written_at = self._timed_write()
-            # Only a sync that the kernel does can be left, which takes 40 µs more.
-            if meanwhile or self._stalls.are_remembered(self.written_at):
+            # Only a sync that the kernel does can be left, but it takes 40 µs more: as long as
+            # the work for one entry.
+            if meanwhile and len(write.entries) == 1:
+                self.writer.begin_writeback()
+            elif meanwhile or self._stalls.are_remembered(self.written_at):
                 self.writer.begin_sync()
         except BaseException as error:
             self._fail(error, inbox)  # nothing may follow a half written record
@@ -300,7 +306,7 @@ class _State:
 
         With a receipt, a long wait is left to `finish_sync`, which also returns False.
         """
-        waited_from = self._clock.current_time()
+        waited_from = self.now()
         if receipt and not self.writer.is_synced_within(PATIENCE_SECONDS):
             self.is_syncing = False
             self._left_receipt = receipt
@@ -312,7 +318,7 @@ class _State:
             self._fail(error, inbox)
             return False
         self.is_syncing = False
-        self.durable_at = self._clock.current_time()
+        self.durable_at = self.now()
         waited, seconds = self.durable_at - waited_from, self.durable_at - self.written_at
         if waited > SEEN_SECONDS:
             self._seen_seconds = seconds
@@ -342,20 +348,20 @@ class _State:
             # The log's record promises that the file exists, so the file is saved first.
             if self._save_snapshot is None:
                 raise InvariantBroken("a snapshot and nowhere to save it", {"snapshot": snapshot})
-            await self._on_worker(self._save_snapshot, snapshot)
+            await self.on_worker(self._save_snapshot, snapshot)
             record = SnapshotRecord(*snapshot.metadata)
         self.writer.append(write.entries, write.hard_state, record)
 
     async def write_and_sync(self, entries: int, size: int) -> None:
         """Write the group, which has `size` bytes of data."""
-        began = self._clock.current_time()
+        began = self.now()
         inline = self._policy.next_is_inline(entries, size) and not self._stalls.are_likely(began)
         # The write blocks, too, if the system has too much that is not on the disk yet.
         work = self._timed_write_and_sync
-        seconds = work() if inline else await self._on_worker(work)
+        seconds = work() if inline else await self.on_worker(work)
         if inline:
             self._steps.ended("log", began)
-        self.durable_at = self._clock.current_time()
+        self.durable_at = self.now()
         self._policy.note(seconds, inline=inline)
         self._count_sync(seconds, seconds)
 
@@ -370,9 +376,9 @@ class _State:
 
     def _timed_write(self) -> float:
         """Write the group and return the time at which that was done."""
-        self.wrote_at = self._clock.current_time()
+        self.wrote_at = self.now()
         self.writer.write()
-        now = self._clock.current_time()
+        now = self.now()
         self._wal.writes.note(now - self.wrote_at)
         return now
 
@@ -380,9 +386,9 @@ class _State:
         """Return how long the sync took, without the way to the worker and back."""
         began = self._timed_write()
         self.writer.sync()
-        return self._clock.current_time() - began
+        return self.now() - began
 
-    async def _on_worker(self, function: Callable[..., T], *args: object) -> T:
+    async def on_worker(self, function: Callable[..., T], *args: object) -> T:
         """Run a function on the worker to its end, even if the actor is cancelled."""
         with trio.CancelScope(shield=True):
             result = await self._worker.run(function, *args)
@@ -390,9 +396,5 @@ class _State:
 
     async def cut_if_full(self) -> None:
         if self.writer.is_full:
-            await self._on_worker(self.writer.cut)
+            await self.on_worker(self.writer.cut)
             self._wal.on_segment(self.writer.path)
-
-    async def release(self, index: int, keep: int) -> list[str]:
-        """Remove segments on the worker, since a file system may need long for a large file."""
-        return await self._on_worker(self.writer.release, index, keep)

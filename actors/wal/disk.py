@@ -2,7 +2,7 @@
 
 The simulator has another implementation, which loses at a crash what was not synced. Paths are
 strings. Errors are OSError; a full disk raises its subclass `DiskFull`.
-Source: etcd client/pkg/fileutil (fileutil.go, preallocate_unix.go, lock_flock.go).
+Source: etcd client/pkg/fileutil (fileutil.go, preallocate_unix.go).
 """
 
 from __future__ import annotations
@@ -14,7 +14,9 @@ import os.path
 from contextlib import suppress
 from typing import Protocol
 
+from trioetcd.actors.backend import file_sync
 from trioetcd.actors.wal.device_load import DeviceLoad
+from trioetcd.actors.wal.file_lock import RealLock
 from trioetcd.actors.wal.kernel_sync import KernelSync, begin_sync, end_sync
 from trioetcd.wire.file_replacement import copy_access, replace_file
 
@@ -23,6 +25,8 @@ from trioetcd.wire.file_replacement import copy_access, replace_file
 # writes mostly stay within a block, and long ones lose more by the zeros than they gain.
 ZEROED_BEFORE = range(1024, 64 * 1024)  # lengths of writes that have zeros written ahead of them
 ZEROED_BYTES = 256 * 1024  # at a time
+
+_NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 
 class DataDirLocked(Exception):
@@ -48,6 +52,10 @@ class WritableFile(Protocol):
         Raises:
             DiskFull: the file has not grown; a part may be written in the space it had already.
         """
+        ...
+
+    def begin_writeback(self) -> None:
+        """Have the disk begin to write; the next `datasync` waits for that, and flushes it."""
         ...
 
     def begin_datasync(self) -> None:
@@ -228,7 +236,7 @@ def read_file(disk: Disk, path: str) -> bytes:
 
 
 class _DiskFullErrors:
-    """Context manager that turns an OSError for lack of space into `DiskFull`. Reusable."""
+    """Context manager that turns an OSError for lack of space into `DiskFull`."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -237,7 +245,7 @@ class _DiskFullErrors:
         pass
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
+        if isinstance(error, OSError) and error.errno in _NO_SPACE:
             raise DiskFull(self._path) from error
 
 
@@ -245,7 +253,7 @@ class RealFile:
     """A file that is written with `pwrite`."""
 
     def __init__(self, path: str, descriptor: int, offset: int, fsync: bool) -> None:
-        self._disk_full_errors = _DiskFullErrors(path)
+        self._path = path
         self._descriptor = descriptor
         self._offset = offset
         self._fsync = fsync
@@ -260,15 +268,16 @@ class RealFile:
             self.datasync()  # the one that was begun may leave out what is written now
         offset = self._offset
         try:
-            with self._disk_full_errors:
-                written = os.pwrite(self._descriptor, data, offset)
-                while written < len(data):
-                    rest = memoryview(data)[written:]
-                    written += os.pwrite(self._descriptor, rest, offset + written)
-        except DiskFull:
+            written = os.pwrite(self._descriptor, data, offset)
+            while written < len(data):
+                rest = memoryview(data)[written:]
+                written += os.pwrite(self._descriptor, rest, offset + written)
+        except OSError as error:
+            if error.errno not in _NO_SPACE:
+                raise
             with suppress(OSError):  # the full disk is the error to report; a torn end is repaired
                 os.ftruncate(self._descriptor, max(self._offset, self._size))
-            raise
+            raise DiskFull(self._path) from error
         self._offset += written
         if self._offset > self._zeroed and len(data) in ZEROED_BEFORE:
             self._write_zeros()
@@ -281,6 +290,10 @@ class RealFile:
                 os.pwrite(self._descriptor, bytes(count), self._offset)
             self._zeroed = self._offset + count
 
+    def begin_writeback(self) -> None:
+        if self._fsync:
+            file_sync.begin_sync(self._descriptor)
+
     def begin_datasync(self) -> None:
         if self._begins and self._begun is None:
             self._begun = begin_sync(self._descriptor)
@@ -290,13 +303,16 @@ class RealFile:
         return self._begun is None or self._begun.is_done_within(seconds)
 
     def datasync(self) -> None:
-        if self._fsync:
-            with self._disk_full_errors:
-                if self._begun is None:
-                    os.fdatasync(self._descriptor)
-                else:
-                    begun, self._begun = self._begun, None
-                    end_sync(begun)
+        begun, self._begun = self._begun, None
+        try:
+            if begun is not None:
+                end_sync(begun)
+            elif self._fsync:
+                os.fdatasync(self._descriptor)
+        except OSError as error:
+            if error.errno in _NO_SPACE:
+                raise DiskFull(self._path) from error
+            raise
 
     def is_disk_busy(self) -> bool:
         return self._fsync and self._load.is_busy()
@@ -304,7 +320,7 @@ class RealFile:
     def truncate(self, size: int) -> None:
         if self._begun is not None:
             self.datasync()
-        with self._disk_full_errors:
+        with _DiskFullErrors(self._path):
             if size > os.fstat(self._descriptor).st_size:
                 self._preallocate(size)
             else:
@@ -315,7 +331,7 @@ class RealFile:
 
     def allocate(self, size: int) -> None:
         """Fill a new file with zeros; not durable when this returns."""
-        with self._disk_full_errors:
+        with _DiskFullErrors(self._path):
             self._preallocate(size)
         self._size = size
 
@@ -357,37 +373,3 @@ class RealReader:
 
     def close(self) -> None:
         os.close(self._descriptor)
-
-
-class RealLock:
-    """A lock of this process; its child processes do not share it."""
-
-    def __init__(self, descriptor: int) -> None:
-        self._descriptor = descriptor
-        _locks.add(self)
-
-    def release(self) -> None:
-        """Release the lock at once, even if a new child process still has the file open."""
-        if self in _locks:
-            fcntl.flock(self._descriptor, fcntl.LOCK_UN)
-            self.drop()
-
-    def drop(self) -> None:
-        """Close the file without unlocking it: the parent process keeps the lock."""
-        _locks.remove(self)
-        os.close(self._descriptor)
-
-
-_locks = set[RealLock]()  # locks of this process
-
-
-def _after_fork() -> None:
-    """Close the lock files of the parent process.
-
-    A lock lasts until every process that has the file open has closed it.
-    """
-    for lock in tuple(_locks):
-        lock.drop()
-
-
-os.register_at_fork(after_in_child=_after_fork)

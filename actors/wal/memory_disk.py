@@ -118,6 +118,9 @@ class MemoryFile:
         self._content.write(self._offset, data)
         self._offset += len(data)
 
+    def begin_writeback(self) -> None:
+        pass
+
     def begin_datasync(self) -> None:
         pass
 

@@ -239,6 +239,9 @@ class _File:
     def is_disk_busy(self) -> bool:
         return False
 
+    def begin_writeback(self) -> None:
+        pass  # a crash may keep any of what was written, with or without this
+
     def begin_datasync(self) -> None:
         self._has_begun = True  # a crash until `datasync` is what a crash during it would be
 

@@ -134,6 +134,9 @@ class _MountedFile:
         self._mount.touch()
         self._file.write(data)
 
+    def begin_writeback(self) -> None:
+        self._file.begin_writeback()
+
     def begin_datasync(self) -> None:
         self._file.begin_datasync()
 

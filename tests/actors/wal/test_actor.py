@@ -355,6 +355,23 @@ async def test_a_write_that_was_begun_is_durable_at_its_end(monkeypatch):
         nursery.cancel_scope.cancel()
 
 
+async def test_a_lone_entry_is_applied_meanwhile_unless_the_disk_has_stalled(monkeypatch):
+    bench = Bench()
+    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+    async with trio.open_nursery() as nursery:
+        wal = await bench.start(nursery)
+        assert wal.begin_write(Write(1, None, entries(1, 1), HardState(1, 1, 0)))
+        assert bench.durable() == 0
+        assert wal.until_durable(1)
+        assert bench.durable() == 1
+        wal.stalls.note(trio.current_time() - 1, 0.03)
+        monkeypatch.setattr(LogWriter, "is_synced_within", lambda *_: False)
+        assert not wal.begin_write(Write(2, None, entries(2, 1), None)), "left to the actor"
+        await trio.testing.wait_all_tasks_blocked()
+        assert (bench.durable(), bench.persisted) == (2, [(2, 2)])
+        nursery.cancel_scope.cancel()
+
+
 async def test_a_write_that_was_begun_and_fails_is_the_last(monkeypatch):
     bench, failures = Bench(), []
     monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)

@@ -39,6 +39,13 @@ def test_the_kernel_syncs_what_was_begun(file: RealFile, own_syncs: list[int]):
     assert len(own_syncs) == 1
 
 
+def test_a_writeback_is_no_sync(file: RealFile, own_syncs: list[int]):
+    file.write(b"x")
+    file.begin_writeback()
+    file.datasync()
+    assert len(own_syncs) == 1
+
+
 def test_a_sync_can_be_waited_for_in_parts(file: RealFile, own_syncs: list[int]):
     assert file.is_synced_within(0)  # nothing has begun
     file.write(b"x")
