@@ -7,7 +7,10 @@ Source: protobuf encoding guide, "Base 128 Varints".
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 MAX_BYTES = 10  # of a 64-bit number
+RUN = 0x80  # numbers whose varints differ in the first byte only
 _LAST_SHIFT = 7 * (MAX_BYTES - 1)
 
 # Tables of all varints of one and two bytes, and of the low 14 bits of longer ones: 2 MB.
@@ -33,9 +36,24 @@ def encode(n: int) -> bytes:
     return _LOW[n & 0x3FFF] + encode(n >> 14)
 
 
-def encode_low_28(n: int) -> bytes:
-    """Encode the low 28 bits of a longer number in four bytes; `encode(n >> 28)` has to follow."""
-    return _LOW[n & 0x3FFF] + _LOW[n >> 14 & 0x3FFF]
+class _Lengths(dict[int, bytes]):
+    """The varints of short lengths that were asked for."""
+
+    def __missing__(self, n: int) -> bytes:
+        if n >= len(_TWO):
+            return encode(n)
+        found = self[n] = encode(n)
+        return found
+
+
+encode_length: Callable[[int], bytes] = _Lengths().__getitem__
+"""`encode` for numbers that are mostly below 16,384; for those it takes half the time."""
+
+
+def encode_run(first: int) -> list[bytes]:
+    """Encode RUN numbers from `first` on, which is a positive multiple of RUN."""
+    rest = encode(first // RUN)
+    return [low + rest for low in _MORE]
 
 
 def encode_signed(n: int) -> bytes:

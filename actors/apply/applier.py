@@ -17,7 +17,7 @@ from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.apply.apply_times import PUT, ApplyTimes
 from trioetcd.actors.apply.auth_applier import AuthApplier
 from trioetcd.actors.apply.checked_txns import CheckedTxns
-from trioetcd.actors.apply.operation import FIELDS, Malformed, unwrap, user_of
+from trioetcd.actors.apply.operation import FIELDS, Malformed, locate, unwrap, user_of
 from trioetcd.actors.apply.ranges_of_txn import is_done_without_ranges, remove_ranges
 from trioetcd.actors.apply.v2_request import UnknownEntry, apply_v2, v2_of
 from trioetcd.actors.auth.access_checks import AccessChecks
@@ -27,6 +27,7 @@ from trioetcd.actors.cluster.versions import has_rules_of_3_5
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.actors.mvcc.flat_txn import run_flat_txn
 from trioetcd.actors.mvcc.incremental_txn import apply_txn
+from trioetcd.actors.mvcc.put_decoder import find_put
 from trioetcd.actors.mvcc.size_estimate import has_put
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices, run_to_end
 from trioetcd.actors.mvcc.store import Store
@@ -80,8 +81,7 @@ class Applier:
         # Called with the field and the bytes of each request about users and roles, once it is
         # applied.
         self.authority_applied: Callable[[int, bytes], None] = lambda *_: None
-        self._apply: dict[int, Callable[[bytes], tuple[int, bytes]]] = {PUT: self._put}
-        self._apply |= {
+        self._apply: dict[int, Callable[[bytes], tuple[int, bytes]]] = {
             FIELDS[name]: self.times.counted(FIELDS[name], step)
             for name, step in {
                 "range": self._range,
@@ -120,11 +120,12 @@ class Applier:
             UnknownEntry: it is no request, or of a kind that this release does not know.
         """
         try:
-            number, payload = unwrap(data)
-            if self.auth.enabled:
-                checked = self._apply_for.get(number)
-                if checked is not None:
-                    return checked(payload, Identity(*user_of(data)))
+            number, start, end = locate(data)
+            if self.auth.enabled and number in self._apply_for:
+                return self._apply_for[number](data[start:end], Identity(*user_of(data)))
+            if number == PUT:  # the hot path, which is not counted
+                return self._put(data, start, end)
+            payload = data[start:end]
             if number == TXN:
                 answer = self._txn(payload, self.checked_txns.take(data) or decode_txn(payload))
                 self.times.count(TXN)
@@ -177,12 +178,16 @@ class Applier:
         self.times.v2_requests += 1
         return self.store.revision, b""
 
-    # `_put` is the hot path and is not counted; the others follow the order of the table above.
-
-    def _put(self, payload: bytes) -> tuple[int, bytes]:
+    def _put(self, data: bytes, start: int, end: int) -> tuple[int, bytes]:
+        """Apply the PutRequest data[start:end]."""
         if self.alarms.active:
             self._refuse_write(grows=True)
-        return self.store.apply_put(etcdserverpb.PutRequest.FromString(payload))
+        found = find_put(data, start, end)
+        if found is None:
+            return self.store.apply_put(etcdserverpb.PutRequest.FromString(data[start:end]))
+        key_end, value_start, value_end, lease = found
+        key, value = data[start + 2 : key_end], data[value_start:value_end]
+        return self.store.apply_plain_put(key, value, lease)
 
     def _range(self, payload: bytes) -> tuple[int, bytes]:
         return self.store.apply_range(etcdserverpb.RangeRequest.FromString(payload))

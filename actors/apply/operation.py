@@ -7,13 +7,11 @@ Source: etcd api/etcdserverpb/raft_internal.proto.
 
 from __future__ import annotations
 
-from functools import lru_cache
-
 from google.protobuf.message import DecodeError
 
 from trioetcd.wire.lenient_parser import parse
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import decode, encode, encode_low_28
+from trioetcd.wire.varint import decode, encode, encode_length, encode_run
 
 FIELDS: dict[str, int] = {
     field.name: field.number for field in etcdserverpb.InternalRaftRequest.DESCRIPTOR.fields
@@ -36,29 +34,22 @@ def tag_of(name: str) -> bytes:
 
 def wrap(tag: bytes, payload: bytes, header: bytes) -> bytes:
     """Build an entry's data around a client's request, which is not parsed."""
-    return b"".join((tag, encode(len(payload)), payload, header))
+    return b"".join((tag, encode_length(len(payload)), payload, header))
 
 
 def header_field(request_id: int, username: str = "", auth_revision: int = 0) -> bytes:
     """Encode the field `header` of an InternalRaftRequest."""
-    if not username and not auth_revision:
-        if request_id >> 28:
-            before, after = _around_id(request_id >> 28)
-            return before + encode_low_28(request_id) + after
-        # RequestHeader: ID = 1.
-        number = b"\x08" + encode(request_id)
-        return _HEADER_TAG + encode(len(number)) + number
     header = etcdserverpb.RequestHeader(
         ID=request_id, username=username, auth_revision=auth_revision
     ).SerializeToString()
     return _HEADER_TAG + encode(len(header)) + header
 
 
-@lru_cache(maxsize=64)
-def _around_id(high: int) -> tuple[bytes, bytes]:
-    """The bytes around the low 28 bits of a request id; they stay the same for hours."""
-    after = encode(high)
-    return _HEADER_TAG + encode(5 + len(after)) + b"\x08", after
+def header_fields(first_id: int) -> list[bytes]:
+    """Return `header_field` without a user for a run of ids; see `varint.encode_run`."""
+    numbers = encode_run(first_id)
+    before = _HEADER_TAG + encode(1 + len(numbers[0])) + b"\x08"  # RequestHeader: ID = 1
+    return [before + number for number in numbers]
 
 
 def unwrap(data: bytes) -> tuple[int, bytes]:
@@ -67,6 +58,12 @@ def unwrap(data: bytes) -> tuple[int, bytes]:
     Raises:
         Malformed: the data holds no request.
     """
+    number, start, end = locate(data)
+    return number, data[start:end]
+
+
+def locate(data: bytes) -> tuple[int, int, int]:
+    """Do as `unwrap`, but return where the request starts and ends."""
     if len(data) > 2:
         first, length, more = data[0], data[1], data[2]
         # A one-byte tag, which all requests have.
@@ -76,8 +73,8 @@ def unwrap(data: bytes) -> tuple[int, bytes]:
                 length, start = length & 0x7F | more << 7, 3
             end = start + length
             if end <= len(data) and (start == 2 or more < 0x80):
-                return first >> 3, data[start:end]
-    return _unwrap_any(data)
+                return first >> 3, start, end
+    return _locate_any(data)
 
 
 def request_id(data: bytes) -> int:
@@ -118,8 +115,8 @@ def user_of(data: bytes) -> tuple[str, int]:
     return "", 0
 
 
-def _unwrap_any(data: bytes) -> tuple[int, bytes]:
-    """`unwrap` for any order of the fields."""
+def _locate_any(data: bytes) -> tuple[int, int, int]:
+    """`locate` for any order of the fields."""
     at = 0
     try:
         while at < len(data):
@@ -132,7 +129,7 @@ def _unwrap_any(data: bytes) -> tuple[int, bytes]:
                 if at + length > len(data):
                     raise Malformed("request is cut short")
                 if number != HEADER:
-                    return number, data[at : at + length]
+                    return number, at, at + length
                 at += length
             else:
                 raise Malformed(f"wire type {kind}")

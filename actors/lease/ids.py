@@ -11,6 +11,8 @@ Source: etcd pkg/idutil/id.go.
 
 from __future__ import annotations
 
+from trioetcd.wire.varint import RUN
+
 START_BITS = 40
 _SUFFIX_BITS = START_BITS + 8  # of the counter, which may carry over into the start
 _SUFFIX_MASK = (1 << _SUFFIX_BITS) - 1
@@ -32,6 +34,15 @@ class IDGenerator:
         """Return the next id: any uint64 except 0."""
         self._suffix = (self._suffix + 1) & _SUFFIX_MASK
         return self._prefix | self._suffix or self.next()
+
+    def next_run(self) -> int:
+        """Take the next RUN ids that begin with a positive multiple of RUN; return the first."""
+        self._suffix |= RUN - 1
+        first = self.next()
+        if first % RUN:  # 0 was skipped
+            return self.next_run()
+        self._suffix += RUN - 1
+        return first
 
     def next_lease(self) -> int:
         """Return the next id that is a positive int64."""

@@ -98,7 +98,8 @@ def _check(store: Store, operations: list[Operation]) -> None:
             check_operation(store, kind, request, historical)
         elif lease and not store.leases.exists(lease):
             raise LeaseNotFound
-    check_readable(store, historical)
+    if historical:
+        check_readable(store, historical)
 
 
 def _execute(store: Store, operations: list[Operation], pieces: list[bytes]) -> None:

@@ -9,7 +9,7 @@ Source: etcd api/mvccpb/kv.proto.
 from __future__ import annotations
 
 from trioetcd.wire.pb import mvccpb
-from trioetcd.wire.varint import decode, encode, encode_signed
+from trioetcd.wire.varint import decode, encode, encode_length, encode_signed
 
 _join = b"".join
 
@@ -18,12 +18,12 @@ def encode_put(key: bytes, value: bytes, create: int, mod: int, version: int, le
     """Return the stored form of a put."""
     mod_bytes = encode(mod)
     create_bytes = mod_bytes if create == mod else encode(create)
-    size, version_bytes = encode(len(key)), encode(version)
+    size, version_bytes = encode_length(len(key)), encode(version)
     # Two complete tuples, because concatenating tuples costs as much as the join.
     if value:
         row = _join(
             (b"\x0a", size, key, b"\x10", create_bytes, b"\x18", mod_bytes, b"\x20", version_bytes,
-             b"\x2a", encode(len(value)), value)
+             b"\x2a", encode_length(len(value)), value)
         )  # fmt: skip
     else:
         row = _join(

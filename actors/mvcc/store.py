@@ -46,7 +46,7 @@ from trioetcd.actors.mvcc.step_limits import (
 )
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb, mvccpb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.varint import encode, encode_length
 
 Answer = tuple[int, bytes]
 
@@ -79,18 +79,24 @@ class Store:
 
     def apply_put(self, request: etcdserverpb.PutRequest) -> Answer:
         key, lease = request.key, request.lease
+        if not (request.prev_kv or request.ignore_value or request.ignore_lease):
+            return self.apply_plain_put(key, request.value, lease)
         if lease and not self.leases.exists(lease):
             raise LeaseNotFound
-        if request.prev_kv or request.ignore_value or request.ignore_lease:
-            if (request.ignore_value or request.ignore_lease) and not self.is_alive(key):
-                raise KeyNotFound
-            body = self.put_with_previous(request)
-            self.counts.transactions += 1
-        else:
-            self.put(key, request.value, lease)
-            body = b""
+        if (request.ignore_value or request.ignore_lease) and not self.is_alive(key):
+            raise KeyNotFound
+        body = self.put_with_previous(request)
+        self.counts.transactions += 1
         self.end_revision()
         return self.revision, body
+
+    def apply_plain_put(self, key: bytes, value: bytes, lease: int) -> Answer:
+        """Do as `apply_put` for a request without options."""
+        if lease and not self.leases.exists(lease):
+            raise LeaseNotFound
+        self.put(key, value, lease)
+        self.end_revision()
+        return self.revision, b""
 
     def apply_range(self, request: etcdserverpb.RangeRequest) -> Answer:
         """Answer a range that came through the log, whole and in this step."""
@@ -172,7 +178,7 @@ class Store:
             return b""
         row = self.backend.row(row_key(record[0], record[1]))
         assert row is not None
-        return b"\x12%b%b\x20\x01" % (encode(len(row)), row)  # field 2, kvs; field 4, count = 1
+        return b"\x12%b%b\x20\x01" % (encode_length(len(row)), row)  # kvs = 2, count = 4
 
     def is_alive(self, key: bytes) -> bool:
         record = self.index.get(key)

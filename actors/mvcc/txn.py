@@ -18,7 +18,7 @@ from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, ReadableStore, bo
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.varint import encode, encode_length
 
 # Field 1 of a response, a ResponseHeader that has the revision alone (its field 3), as far as the
 # revision, by the length of the revision.
@@ -209,9 +209,9 @@ def add_response(pieces: list[bytes], tag: bytes, header: bytes, body: bytes) ->
     `tag` is its field: response_range 1, response_put 2, response_delete_range 3.
     """
     length = len(header) + len(body)
-    size = encode(length)
+    size = encode_length(length)
     # TxnResponse field 3, responses.
-    pieces += b"\x1a", encode(1 + len(size) + length), tag, size, header, body
+    pieces += b"\x1a", encode_length(1 + len(size) + length), tag, size, header, body
 
 
 def add_nested(pieces: list[bytes], nested: list[bytes]) -> None:

@@ -49,8 +49,9 @@ def decode_txn(data: bytes) -> FlatTxn | None:
         for _ in range(SLICE_OPERATIONS):
             if at == size:
                 return comparisons, success, failure
-            field = data[at]
-            length, start = decode_length(data, at + 1)
+            field, length, start = data[at], data[at + 1], at + 2
+            if length > 0x7F:
+                length, start = decode_length(data, at + 1)
             at = start + length
             # compare = 1, success = 2, failure = 3.
             if field == 0x12:
@@ -74,7 +75,9 @@ def _comparison(data: bytes, at: int, end: int) -> Comparison:
         result, at = data[at + 1], at + 2
     if data[at] == 0x10:
         target, at = data[at + 1], at + 2
-    length, start = decode_length(data, at + 1)
+    length, start = data[at + 1], at + 2
+    if length > 0x7F:
+        length, start = decode_length(data, at + 1)
     stop = start + length
     if data[at] != 0x1A or not length or result > 0x7F or data[stop] != _GIVEN[target]:
         raise ValueError("not flat")
@@ -85,7 +88,7 @@ def _comparison(data: bytes, at: int, end: int) -> Comparison:
         stop = start + length
         given = data[start:stop]
     else:
-        given, stop = _decode_signed(data, stop + 1)
+        given, stop = decode_signed(data, stop + 1)
     if stop != end:
         raise ValueError("not flat")
     return result, target, key, given
@@ -94,10 +97,14 @@ def _comparison(data: bytes, at: int, end: int) -> Comparison:
 def _operation(data: bytes, at: int, end: int) -> Operation:
     """Decode the RequestOp data[at:end]."""
     kind, message = _KINDS[data[at]]
-    length, start = decode_length(data, at + 1)
+    length, start = data[at + 1], at + 2
+    if length > 0x7F:
+        length, start = decode_length(data, at + 1)
     if start + length != end or data[start] != 0x0A:  # key = 1
         raise ValueError("not flat")
-    length, at = decode_length(data, start + 1)
+    length, at = data[start + 1], start + 2
+    if length > 0x7F:
+        length, at = decode_length(data, start + 1)
     stop = at + length
     key, value, lease = data[at:stop], b"", 0
     if kind == "request_put" and stop != end:
@@ -106,7 +113,7 @@ def _operation(data: bytes, at: int, end: int) -> Operation:
             stop = at + length
             value = data[at:stop]
         if stop != end and data[stop] == 0x18:  # lease = 3
-            lease, stop = _decode_signed(data, stop + 1)
+            lease, stop = decode_signed(data, stop + 1)
     if not key:
         raise ValueError("no key")
     return kind, key, value, lease, None if stop == end else _parse(message, data[start:end])
@@ -128,6 +135,8 @@ def _parse(kind: Any, data: bytes) -> Any:
 def decode_length(data: bytes, at: int) -> tuple[int, int]:
     """Decode the length at `at`, of up to three bytes; return it and its end.
 
+    Where a length mostly has one byte, callers read that themselves: a call takes twice as long.
+
     Raises:
         ValueError: it has more bytes.  Some of protobuf's parsers refuse more than five.
     """
@@ -143,7 +152,7 @@ def decode_length(data: bytes, at: int) -> tuple[int, int]:
     return low & 0x7F | (middle & 0x7F) << 7 | high << 14, at + 3
 
 
-def _decode_signed(data: bytes, at: int) -> tuple[int, int]:
+def decode_signed(data: bytes, at: int) -> tuple[int, int]:
     """Decode the int64 at `at`; return it and its end."""
     number = data[at]
     if number < 0x80:

@@ -19,7 +19,7 @@ import google_crc32c
 
 from trioetcd.actors.raft.types import ConfState, Entry, HardState
 from trioetcd.wire.pb import raftpb, walpb
-from trioetcd.wire.varint import decode, encode
+from trioetcd.wire.varint import decode, encode, encode_length
 
 FRAME = struct.Struct("<Q")
 LENGTH_MASK = (1 << 56) - 1
@@ -85,7 +85,7 @@ class Encoder:
                 out += (before, crc_bytes, between, fields, data, after)
                 continue
             if size:
-                payload = join((start, encode(index), b"\x22", encode(size), data))
+                payload = join((start, encode(index), b"\x22", encode_length(size), data))
             else:
                 payload = start + encode(index)
             crc = _extend(crc, payload)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from trioetcd.wire.varint import encode, encode_signed
+from trioetcd.wire.varint import encode, encode_length, encode_signed
 
 Header = Callable[[int], bytes]  # revision -> field 1 of a response, `header`
 
@@ -36,10 +36,10 @@ def encode_event(
     if is_deletion:
         kind = _DELETE
         keyvalue = b"%b\x18%b" % (keyvalue, encode(main))  # KeyValue: field 3, mod_revision
-    content = b"%b\x12%b%b" % (kind, encode(len(keyvalue)), keyvalue)  # field 2, kv
+    content = b"%b\x12%b%b" % (kind, encode_length(len(keyvalue)), keyvalue)  # kv = 2
     if previous is not None:
-        content = b"%b\x1a%b%b" % (content, encode(len(previous)), previous)  # field 3, prev_kv
-    return b"\x5a%b%b" % (encode(len(content)), content)
+        content = b"%b\x1a%b%b" % (content, encode_length(len(previous)), previous)  # prev_kv = 3
+    return b"\x5a%b%b" % (encode_length(len(content)), content)
 
 
 def id_field(watch_id: int) -> bytes:

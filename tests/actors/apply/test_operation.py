@@ -4,7 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.actors.apply.operation import FIELDS, Malformed, header_field, tag_of, unwrap, wrap
+from trioetcd.actors.apply.operation import (
+    FIELDS,
+    Malformed,
+    header_field,
+    header_fields,
+    tag_of,
+    unwrap,
+    wrap,
+)
+from trioetcd.wire.varint import RUN
 
 
 @pytest.mark.parametrize("size", [0, 1, 127, 128, 129, 16_383, 16_384, 70_000])
@@ -12,6 +21,11 @@ from trioetcd.actors.apply.operation import FIELDS, Malformed, header_field, tag
 def test_a_request_comes_out_as_it_went_in(name: str, size: int):
     request = b"r" * size
     assert unwrap(wrap(tag_of(name), request, header_field(1))) == (FIELDS[name], request)
+
+
+@pytest.mark.parametrize("first", [RUN, 1 << 14, 5 << 48, (1 << 64) - RUN])
+def test_headers_of_a_run_of_ids_are_those_of_each(first: int):
+    assert header_fields(first) == [header_field(one) for one in range(first, first + RUN)]
 
 
 @pytest.mark.parametrize("size", [5, 127, 128, 16_384])

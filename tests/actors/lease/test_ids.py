@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import pytest
+
 from trioetcd.actors.lease.ids import IDGenerator
+from trioetcd.wire.varint import RUN
 
 
 def test_an_id_has_the_layout_of_etcd():
@@ -21,6 +24,17 @@ def test_lease_ids_are_positive():
     ids = IDGenerator(0xFFFF, start=5)
     assert ids.next() >> 63
     assert 0 < ids.next_lease() < 1 << 63
+
+
+@pytest.mark.parametrize(("member", "start"), [(1, 5), (0x10000, (1 << 40) - 1)])
+def test_runs_and_single_ids_never_meet(member: int, start: int):
+    ids, taken = IDGenerator(member, start), []
+    for singles in (0, 1, 0, RUN - 1, RUN, 3):
+        taken += [ids.next() for _ in range(singles)]
+        first = ids.next_run()
+        assert first % RUN == 0 < first
+        taken += range(first, first + RUN)
+    assert len(set(taken)) == len(taken)
 
 
 def test_no_id_is_zero():

@@ -7,15 +7,17 @@ Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce).
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from itertools import chain
 from typing import Protocol
 
 import trio
 
-from trioetcd.actors.apply.operation import header_field, tag_of, wrap
+from trioetcd.actors.apply.operation import header_field, header_fields, tag_of, wrap
 from trioetcd.actors.auth.identity import ANONYMOUS, Identity
 from trioetcd.actors.auth.store import ROOT
 from trioetcd.actors.kernel import ActorStopped, Reply
+from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.raft.proposal_timing import ProposalTiming
 from trioetcd.actors.raft.reply_slot import Result
 from trioetcd.server.api.permissions import Permissions
@@ -62,14 +64,15 @@ class Proposals:
     def __init__(
         self,
         raft: RaftHandle,
-        next_id: Callable[[], int],
+        ids: IDGenerator,
         permissions: Permissions,
         *,
         request_timeout: float,
         max_request_bytes: int = DEFAULT_MAX_REQUEST_BYTES,
     ) -> None:
         self.raft = raft
-        self._next_id = next_id
+        self._next_id = ids.next
+        self._anonymous_headers = chain.from_iterable(map(header_fields, iter(ids.next_run, 0)))
         self._permissions = permissions
         self.timeout = request_timeout
         self._max_bytes = max_request_bytes
@@ -87,7 +90,7 @@ class Proposals:
             RequestTooLarge: the whole entry is over the limit.
         """
         if who is ANONYMOUS:
-            header = header_field(self._next_id())
+            header = next(self._anonymous_headers)
         else:
             header = header_field(self._next_id(), who.username, who.revision)
         data = wrap(tag, payload, header)

@@ -7,9 +7,8 @@ Source: etcd api/etcdserverpb/rpc.proto.
 
 from __future__ import annotations
 
+from trioetcd.actors.mvcc.put_decoder import find_put
 from trioetcd.actors.mvcc.size_estimate import KEY_BYTES
-from trioetcd.actors.mvcc.txn_decoder import decode_length
-from trioetcd.wire.varint import decode
 
 _ONE_ROW = b"\x18\x01"  # of a RangeRequest: limit = 3, which is 1
 
@@ -29,17 +28,8 @@ def key_of_usual_range(payload: bytes) -> bytes | None:
 
 def cost_of_usual_put(payload: bytes) -> int | None:
     """Return `cost_of_put` of a PutRequest that has a key and a value, and perhaps a lease."""
-    # key = 1, value = 2, lease = 3.
-    end = len(payload)
-    try:
-        key_bytes = payload[1]
-        value = 2 + key_bytes
-        if payload[0] != 0x0A or not 0 < key_bytes < 0x80 or payload[value] != 0x12:
-            return None
-        value_bytes, start = decode_length(payload, value + 1)
-        stop = start + value_bytes
-        if stop == end or (payload[stop] == 0x18 and decode(payload, stop + 1)[1] == end):
-            return KEY_BYTES + key_bytes + value_bytes
-    except (IndexError, ValueError):
-        pass
-    return None
+    found = find_put(payload, 0, len(payload))
+    if found is None:
+        return None
+    key_end, value_start, value_end, _ = found
+    return KEY_BYTES + key_end - 2 + value_end - value_start

@@ -227,7 +227,7 @@ class Components:
         )
         self.proposals = Proposals(
             self.raft,
-            self.ids.next,
+            self.ids,
             self.permissions,
             request_timeout=settings.request_timeout,
             max_request_bytes=settings.max_request_bytes,

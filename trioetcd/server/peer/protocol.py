@@ -23,7 +23,7 @@ from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.status import Status
 from trioetcd.wire.varint import decode as decode_varint
-from trioetcd.wire.varint import encode as encode_varint
+from trioetcd.wire.varint import encode_length
 from trioetcd.wire.version import ETCD_VERSION
 
 _SERVICE = "/trioetcd.Peer"
@@ -124,7 +124,7 @@ def join_messages(messages: Iterable[Message]) -> bytes:
     parts: list[bytes] = []
     for message in messages:
         data = encode(message)
-        parts += (encode_varint(len(data)), data)
+        parts += (encode_length(len(data)), data)
     return b"".join(parts)
 
 
