@@ -25,10 +25,8 @@ class Config:
     heartbeat_interval: float = 0.1
     # How long a new commit index may wait for entries to travel with, when no follower needs it.
     commit_delay: float = 0.0
-    # Asked with each heartbeat of a leader; see `gathering`.
+    # Asked with each heartbeat of a leader; see `gathering` and `precedence`.
     processors_are_busy: Callable[[], bool] = never
-    # Whether the disk syncs in less time than a follower takes to answer; see `delegation`.
-    disk_is_quick: Callable[[], bool] = never
     pre_vote: bool = True  # thesis §9.6
     # A leader that hears no quorum steps down (thesis §6.2), and a member that heard a leader
     # within `election_timeout` ignores candidates (the lease of §4.2.3).

@@ -160,7 +160,7 @@ class Driver:
                 appended.written(core.log.stable, None if self._is_syncing else now)
             for token, index in ready.read_states:
                 self.reads.answer(token, index)
-            if ready.soft is None and ready.write is None:
+            if ready.soft is None and not is_durable:
                 break  # nothing in this Ready can have led to another one
         if committed:  # applied last: the leader waits for what the writes have acknowledged
             self._apply(committed, None if self._is_syncing else now)

@@ -166,16 +166,18 @@ class Follower:
         elif log.merge(message.index, message.log_term, message.entries):
             reply.index = message.index + len(message.entries)
             log.commit_to(min(message.commit, reply.index))
-            if message.context == NO_REPLY:
-                return
             delegated = min(message.hint, reply.index)
+            if message.context == NO_REPLY:
+                if delegated <= log.committed:
+                    return
+                reply.to = raft.id  # only this member counts it
         else:
             reply.index = message.index
             reply.reject = True
             reply.hint, reply.log_term = log.find_conflict_by_term(
                 min(message.index, log.last_index), message.log_term
             )
-        # What is delegated is committed by this very answer; see `Raft._send_released`.
+        # What is delegated is committed once this answer may leave; see `Raft._release`.
         reply.commit = max(log.committed, delegated)
         raft.send_after_write(reply)
 

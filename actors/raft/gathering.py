@@ -22,17 +22,17 @@ class Gathering:
     def __init__(self, log: Log, is_busy: Callable[[], bool]) -> None:
         self._log = log
         self._ask_busy = is_busy
-        self._is_busy = False
+        self.is_busy = False
         self.sent = 0  # index of the last entry that may be written and sent
 
     def check_processors(self) -> None:
         """Called with each heartbeat."""
-        self._is_busy = self._ask_busy()
+        self.is_busy = self._ask_busy()
 
     def release(self) -> int:
         """Return the index up to which entries are to be sent now."""
         log = self._log
         waiting = log.last_index - self.sent
-        if not self._is_busy or log.committed >= self.sent or waiting >= GATHERED:
+        if not self.is_busy or log.committed >= self.sent or waiting >= GATHERED:
             self.sent = log.last_index
         return self.sent

@@ -312,7 +312,7 @@ class Leader:
         Proposals that this leader could append a little later, or the next leader could, are
         deferred. `now` is infinite for those.
         """
-        entries = message.entries
+        entries, first = message.entries, self._raft.log.last_index + 1
         try:
             if entries and all(entry.type == EntryType.NORMAL for entry in entries):
                 self.propose([entry.data for entry in entries], now)
@@ -328,7 +328,7 @@ class Leader:
         except ConfChangeMalformed:
             self._raft.decline(message, DeclineReason.NOT_LEGAL)
         else:
-            self.replication.forwarded(message.sender)
+            self.replication.forwarded(message.sender, first, is_busy=self._gathering.is_busy)
 
     def _append_deferred(self) -> None:
         for message in self._deferred.take_all():

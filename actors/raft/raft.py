@@ -209,7 +209,7 @@ class Raft:
         write, free = self.writes.begin(self.log, last, self.term, self.vote, self._snapshot)
         self._snapshot = None
         for message in free:
-            self._send_released(message)
+            self._release(message)
         committed = self.log.begin_apply(self.config.max_apply_bytes)
         if self._published == (self.term, self.leader, role.role):
             if not (write or committed or self._outbox or self._read_states):
@@ -228,14 +228,15 @@ class Raft:
         if isinstance(self.role_state, Leader):
             self.role_state.persisted(now)
         for message in free:
-            if message.to == self.id:
+            if message.to == self.id and message.type is MessageType.VOTE_REPLY:
                 self.step(message, now)  # a candidate's own vote
             else:
-                self._send_released(message)
+                self._release(message)
 
-    def _send_released(self, message: Message) -> None:
+    def _release(self, message: Message) -> None:
         """Send a message that has waited for the disk; an acknowledgement commits the delegated."""
-        self._outbox.append(message)
+        if message.to != self.id:
+            self._outbox.append(message)
         if message.commit > self.log.committed and message.term == self.term:
             self.log.commit_to(message.commit)
 

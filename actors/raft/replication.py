@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from trioetcd.actors.raft.delegation import Delegation
+from trioetcd.actors.raft.precedence import Precedence
 from trioetcd.actors.raft.progress import Inflights, Progress, ProgressState
 from trioetcd.actors.raft.ready import PeerStatus
 from trioetcd.actors.raft.types import (
@@ -36,7 +37,8 @@ class Replication:
         self._raft = raft
         self.progress: dict[NodeID, Progress] = {}
         self.peers: list[tuple[NodeID, Progress]] = []  # the other members, by id
-        self.delegation = Delegation(raft.log, raft.config.disk_is_quick)
+        self.delegation = Delegation(raft.log)
+        self._precedence = Precedence()
         self.follow_configuration(active=False)
 
     def follow_configuration(self, *, active: bool) -> None:
@@ -67,13 +69,13 @@ class Replication:
             own.become_replicate()
         self.persisted()
 
-    def forwarded(self, node: NodeID) -> None:
-        """The last entries of the log have come from clients of this follower."""
-        progress = self.progress.get(node)
+    def forwarded(self, node: NodeID, first: int, *, is_busy: bool) -> None:
+        """The entries from `first` on have come from clients of this follower."""
+        progress, last = self.progress.get(node), self._raft.log.last_index
         if progress is not None:
-            progress.awaited_commit = self._raft.log.last_index
-            if progress.takes_delegation and progress.makes_quorum:
-                self.delegation.is_wanted = True
+            progress.awaited_commit = last
+            if is_busy and progress.makes_quorum:
+                self._precedence.give(progress, first, last)
 
     def expect_commit(self, node: NodeID, commit: int) -> None:
         """Clients of a follower wait until it knows that this index is committed."""
@@ -129,12 +131,18 @@ class Replication:
 
     def send_appends(self, last_index: int, *, commit_is_due: bool) -> None:
         """Send every follower what it lacks up to `last_index`, as far as its window allows."""
-        commit = self._raft.log.safe_commit
-        if self.delegation.is_wanted:
-            last_index = self.delegation.sendable(last_index)
+        log, precedence = self._raft.log, self._precedence
+        for_others = last_index
+        if precedence.follower is not None:
+            for_others = min(last_index, precedence.last_for_others(log.last_index))
         for peer, progress in self.peers:
-            while progress.lacks(last_index, commit, commit_is_due) and progress.may_send:
-                if not self._send_append(peer, progress, last_index):
+            last = last_index if progress is precedence.follower else for_others
+            commit = log.safe_commit
+            # With more entries waiting, the commit index will travel with those.
+            if progress.awaited_commit > commit < log.stable and last_index == log.last_index:
+                commit = self.delegation.limit(progress, progress.next - 1) or commit
+            while progress.lacks(last, commit, commit_is_due) and progress.may_send:
+                if not self._send_append(peer, progress, last):
                     break
 
     def _send_append(self, peer: NodeID, progress: Progress, last_index: int) -> bool:
@@ -149,7 +157,7 @@ class Replication:
             self._send_snapshot(peer, progress)
             return False
         entries: list[Entry] = []
-        size_bytes = delegated = 0
+        size_bytes = 0
         if progress.inflights.full:
             # With a full window only a new commit index is sent, or a message to find out whether
             # one was lost.
@@ -159,8 +167,8 @@ class Replication:
             limits = config.max_message_bytes, config.max_message_entries
             entries = log.slice(progress.next, last_index, *limits)
             size_bytes = log.size_bytes(before, before + len(entries))
-            if log.stable > before and progress.takes_delegation and progress.makes_quorum:
-                delegated = self.delegation.extend(before + len(entries))
+        last = before + len(entries)
+        delegated = self.delegation.delegate(progress, last) if log.stable > commit else 0
         # Nothing depends on the answer to a commit index alone, unless it commits a change of
         # configuration: then the leader may wait until a quorum knows of it.
         wants_reply = (
@@ -206,6 +214,7 @@ class Replication:
         Source: etcd-io/raft `sendHeartbeat`.
         """
         raft = self._raft
+        self._precedence.end()  # that follower may never answer
         for peer, progress in self.peers:
             raft.send(
                 Message(

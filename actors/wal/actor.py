@@ -88,7 +88,6 @@ class WalActor:
         # Start and end (Trio time) of the latest write that `write` itself has made durable.
         self.latest = 0.0, 0.0
         self.stalls = Stalls()
-        self.policy = FsyncPolicy()
         self._state: _State | None = None
 
     @contextmanager
@@ -253,7 +252,7 @@ class _State:
         self._save_snapshot = save_snapshot
         self.now = trio.lowlevel.current_clock().current_time  # may be read on the worker, too
         self._steps = long_steps()
-        self._policy = wal.policy
+        self._policy = FsyncPolicy()
         self._stalls = wal.stalls
         self._stalls.is_disk_busy = writer.is_disk_busy
         self.failure: BaseException | None = None  # of a write in another task

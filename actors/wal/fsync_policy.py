@@ -39,10 +39,6 @@ class FsyncPolicy:
         self._since_probe = 0
         self._probe_every = FIRST_PROBE
 
-    def is_quick(self) -> bool:
-        """Whether an fdatasync takes less time than a message to another member and back."""
-        return self._typical < INLINE_SECONDS
-
     def is_inline(self, entries: int, size: int) -> bool:
         """Whether the disk is fast enough for an fdatasync of such a group on the event loop.
 

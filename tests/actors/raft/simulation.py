@@ -57,7 +57,6 @@ class Schedule:
             # Drawn apart: seeds stay good.
             commit_delay=random.Random(seed).choice([0.0, 0.01]),
             processors_are_busy=partial(random.Random(f"busy {seed}").choice, (False, True)),
-            disk_is_quick=partial(random.Random(f"quick {seed}").choice, (False, True, True)),
         )
         self._proposed = 0
         # How wild this run is: each kind of trouble has its own rate.

@@ -8,8 +8,8 @@ from tests.actors.raft.cluster import Cluster
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Message, MessageType
 
 
-def led_by_1(voters: int = 3, *, is_quick: bool = True, **settings: object) -> Cluster:
-    cluster = Cluster(voters, disk_is_quick=lambda: is_quick, **settings)
+def led_by_1(voters: int = 3, **settings: object) -> Cluster:
+    cluster = Cluster(voters, **settings)
     cluster.elect(1)
     return cluster
 
@@ -25,38 +25,29 @@ def appends(cluster: Cluster) -> list[Message]:
     return [message for message in cluster.network if message.type is MessageType.APPEND]
 
 
-def test_followers_apply_a_forwarded_entry_before_the_leader_hears_of_them():
+def test_a_follower_applies_its_entry_before_the_leader_hears_of_it():
     cluster = led_by_1()
     forward_and_append(cluster)
-    assert [cluster.applied_data(node) for node in (1, 2, 3)] == [[], [b"a"], [b"a"]]
-    cluster.deliver_all()
-    assert cluster.applied_data(1) == [b"a"]
-
-
-@pytest.mark.parametrize("commit_delay", [0.0, 0.001])
-def test_no_message_tells_a_commit_index_that_was_delegated(commit_delay: float):
-    cluster = led_by_1(commit_delay=commit_delay)
-    cluster.run(0.01)
-    forward_and_append(cluster)
-    cluster.deliver_all()
-    assert cluster.network == []
-    assert cluster[1].deadline > cluster.now + 0.01
-
-
-def test_a_leader_with_a_slow_disk_sends_first():
-    cluster = led_by_1(is_quick=False)
-    forward_and_append(cluster)
-    assert cluster.applied_data(2) == []
+    assert [cluster.applied_data(node) for node in (1, 2, 3)] == [[], [b"a"], []]
     cluster.settle()
-    assert cluster.applied_data(2) == [b"a"]
+    assert [cluster.applied_data(node) for node in (1, 2, 3)] == [[b"a"]] * 3
 
 
-def test_entries_leave_though_a_quick_disk_stalls():
+def test_no_message_tells_a_commit_index_that_was_delegated():
+    cluster = led_by_1()
+    forward_and_append(cluster)
+    cluster.deliver_all()
+    assert [message.to for message in cluster.network] == [3]
+
+
+def test_a_leader_delegates_nothing_that_its_disk_lacks():
     cluster = led_by_1()
     cluster.auto = False
     cluster.propose(2, b"a")
     cluster.deliver_all()
     assert [(len(one.entries), one.hint) for one in appends(cluster)] == [(1, 0), (1, 0)]
+    cluster.write(1)
+    assert (appends(cluster)[-1].to, appends(cluster)[-1].hint) == (2, cluster[1].log.last_index)
 
 
 def test_a_follower_commits_nothing_that_its_own_disk_lacks():
@@ -71,6 +62,14 @@ def test_a_follower_commits_nothing_that_its_own_disk_lacks():
     assert log.committed == log.last_index
 
 
+def test_a_follower_that_has_missed_the_entry_commits_nothing():
+    cluster = led_by_1()
+    cluster.lose = lambda message: message.type is MessageType.APPEND and bool(message.entries)
+    committed = cluster[2].log.committed
+    forward_and_append(cluster)
+    assert cluster[2].log.committed == committed
+
+
 def test_two_of_five_commit_nothing():
     cluster = led_by_1(5)
     forward_and_append(cluster)
@@ -79,8 +78,12 @@ def test_two_of_five_commit_nothing():
 
 def test_a_learner_commits_nothing():
     cluster = led_by_1(learners=[4])
-    forward_and_append(cluster)
-    assert (cluster.applied_data(3), cluster.applied_data(4)) == ([b"a"], [])
+    cluster.propose(4, b"a")
+    cluster.deliver_all()
+    cluster.deliver_all()
+    assert cluster.applied_data(4) == []
+    cluster.settle()
+    assert cluster.applied_data(4) == [b"a"]
 
 
 def test_nothing_is_delegated_while_the_configuration_changes():

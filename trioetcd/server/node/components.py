@@ -115,7 +115,6 @@ class Components:
         self._build_state(settings, seams)
         tell_recovered(storage, self.store, log)
         tell_quota(settings.quota_bytes, log)
-        self.wal = WalActor()
         self.core = Raft.restore(
             Config(
                 node_id=storage.member_id,
@@ -123,7 +122,6 @@ class Components:
                 heartbeat_interval=settings.heartbeat_interval,
                 commit_delay=COMMIT_DELAY,
                 processors_are_busy=seams.processors_are_busy,
-                disk_is_quick=self.wal.policy.is_quick,
                 pre_vote=settings.pre_vote,
             ),
             seams.rng,
@@ -177,6 +175,7 @@ class Components:
     def _build_actors(self, storage: Storage) -> None:
         """Build the actors' handles; the supervision tree starts the actors."""
         settings = self.settings
+        self.wal = WalActor()
         self.backend = BackendActor(self.rows, settings.batch_rows)
         self.backend.large_writes = self.wal.beside_large_writes
         self.backend.large_commits = partial(self.wal.beside_large_writes, 0.0)
