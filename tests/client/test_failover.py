@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from contextlib import AsyncExitStack
 
 import pytest
@@ -322,6 +323,26 @@ async def test_a_member_without_a_leader_holds_nobody_up(autojump_clock):
                 await client.put("a", "1")
             with trio.fail_after(1):
                 await client.get("a")
+
+
+@pytest.mark.parametrize("seed", range(6))
+async def test_a_write_waits_for_an_election_though_a_removed_member_refuses_it(
+    seed: int, autojump_clock
+):
+    async with open_cluster(4) as cluster:
+        await trio.sleep(10)  # a member is removed when the others have been connected for a while
+        leader = await cluster.wait_leader()
+        removed, *others = [node for node in cluster if node is not leader]
+        named = zip(cluster.names, cluster, strict=True)
+        urls = [f"http://{name}:2379" for name, node in named if node is not leader]
+        network, rng = cluster._network.host("client"), random.Random(seed)
+        async with leader.client() as first, open_client(*urls, network=network, rng=rng) as client:
+            await first.cluster.remove(removed.member_id)
+            await trio.sleep(0.1)
+            for node in others:  # as while they elect a leader
+                node.parts.raft.status.leader = 0
+            await client.put("a", "1")
+            assert await first.text("a") == "1"
 
 
 async def unheard_for(seconds: float, client, monkeypatch) -> None:

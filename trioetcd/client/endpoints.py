@@ -163,7 +163,7 @@ class Endpoints:
         The call has a token, or `given` header fields, which are not renewed.  A member without a
         leader would keep a call that needs one for seconds, so members are asked to refuse it at
         once.  When all have refused, an election is under way, and the next member may wait for its
-        end.
+        end.  One that was removed refuses all the same, so each member gets a second turn.
 
         Raises:
             NotApplied, MaybeApplied: no server has answered a write.
@@ -179,7 +179,7 @@ class Endpoints:
             while True:
                 try:
                     channel = self._ready_channel() or await self._first_reached()
-                    fields = HAS_LEADER + metadata if may_refuse else metadata
+                    fields = HAS_LEADER + metadata if may_refuse > 0 else metadata
                     link = channel.free_connection() or await channel.usable_connection()
                     return kind.FromString(await link.call(path, request, fields))
                 except DecodeError as error:
@@ -188,7 +188,7 @@ class Endpoints:
                     await checkpoint_if_late()  # see `Channel._unary`
                     if self.passes_over(error, channel):
                         continue
-                    if may_refuse and isinstance(error, NoLeader):
+                    if isinstance(error, NoLeader) and may_refuse > 1 - self._may_refuse:
                         may_refuse -= 1
                         continue
                     retries = retries or _RetryState(self, call_kind is WRITE)
