@@ -36,7 +36,6 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
         "wire/grpc/server/connection.py:Connection._write",
         "wire/grpc/server/responses.py",
         "wire/grpc/server/service.py:UnaryCall.reply",
-        "wire/grpc/server/service.py:answer_in_pieces",
         "wire/http2/send_queue.py",
     ),
     "messages between members": (

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
 
 import trio
 
@@ -190,7 +191,10 @@ class RaftActor:
         Raises:
             NoLeader: ask again when `wait_leader` returns.
         """
-        return await self.inbox.call(ReadIndex())
+        call = ReadIndex()
+        if self.state is None or not self.state.run_inline(call):
+            await self.inbox.send(call)
+        return await call.reply.wait()
 
     async def wait_leader(self) -> None:
         """Wait until this member knows a leader.
@@ -293,10 +297,7 @@ class _State:
         self.driver = driver
         self._sole_member = driver.sole_member
         self._core = driver.core
-        config = driver.core.config
-        self._stall_seconds = config.heartbeat_interval
-        # The check after a suspension counts members heard before it; only the next one is certain.
-        self._quorum_check_seconds = 2 * config.election_timeout + self._stall_seconds
+        self._stall_seconds = driver.core.config.heartbeat_interval
         self._deadline = -math.inf  # raft's, after the latest step
         self._loop_term = 0  # the term in which `run_while` continues; 0: while not leading
         # Waits for the next step. Its deadline is raft's, or an earlier one that raft had before.
@@ -319,7 +320,7 @@ class _State:
             if self._wait_scope.cancelled_caught:
                 self.step()  # raft's deadline has passed, or was moved
 
-    def run_inline(self, proposal: Propose | None, arrived: Sequence[Message] = ()) -> bool:
+    def run_inline(self, call: Call[Any] | None, arrived: Sequence[Message] = ()) -> bool:
         """Run a step in another task; returns False, and does nothing, unless the actor is idle.
 
         The actor is woken only if something is left for it.
@@ -328,14 +329,12 @@ class _State:
         if not inbox.begin_inline_step():
             return False
         try:
-            if proposal is None:
-                self.step(arrived)
-            elif not self._sole_member.propose(proposal):
-                self.step((proposal,))
+            if not (isinstance(call, Propose) and self._sole_member.propose(call)):
+                self.step(arrived if call is None else (call,))
         except Exception as error:
             self._failure = error
-        if proposal is not None and not proposal.reply.done:
-            inbox.answer_later(proposal.reply)
+        if call is not None and not call.reply.done:
+            inbox.answer_later(call.reply)
         if self._failure is not None or self._status.leading_term != self._loop_term:
             inbox.wake()
         inbox.end_inline_step()
@@ -346,9 +345,7 @@ class _State:
         core, driver, status = self._core, self.driver, self._status
         now = self._clock.current_time()
         if now > status.stalled_from:
-            status.late_heartbeats += 1
-            status.on_stall(now - status.stalled_from)
-            status.quorum_checked_at = now + self._quorum_check_seconds
+            status.note_stall(now, core.config)
         handle([*self._inbox.drain(), *arrived], driver, now)
         if now >= self._deadline:
             core.wake(now)

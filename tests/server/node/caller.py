@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 
 import trio
 
@@ -37,6 +38,9 @@ class Caller:
     def refuse(self, call: UnaryCall, status: Status, text: str) -> None:
         self._answers[call.stream_id] = status, b"", text
         self._answered[call.stream_id].set()
+
+    def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
+        self.answer(call, b"".join(pieces))
 
     def cork(self) -> None:
         pass
@@ -91,6 +95,8 @@ class Nobody:
     def answer(self, call: UnaryCall, message: bytes) -> None: ...
 
     def refuse(self, call: UnaryCall, status: Status, text: str) -> None: ...
+
+    def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None: ...
 
     def cork(self) -> None: ...
 

@@ -22,7 +22,6 @@ from trioetcd.wire.grpc.server.service import (
     Rest,
     ServerStream,
     UnaryCall,
-    answer_in_pieces,
     finish,
 )
 from trioetcd.wire.status import Status
@@ -207,7 +206,7 @@ class _Answers:
 
     def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
         self._ended(call, Status.OK, pieces[0], "")
-        answer_in_pieces(self._connection, call, pieces)
+        self._connection.answer_in_pieces(call, pieces)
 
     def refuse(self, call: UnaryCall, status: Status, text: str) -> None:
         self._ended(call, status, b"", text)

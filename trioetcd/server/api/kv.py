@@ -275,11 +275,21 @@ class KVService:
 
     def _range(self, call: UnaryCall, batch: _Batch) -> None:
         key, store = key_of_usual_range(call.payload), self._store
-        if key and self._status.reads_open and not store.has_unpublished:
+        if not key:
+            self._any_range(call, batch)
+        elif self._status.reads_open and not store.has_unpublished:
             # A read of one key, the most common request.
             call.reply(self._header(store.revision) + store.read_key(key))
-            return
-        self._any_range(call, batch)
+        else:
+            self._now_or_later(_Read(call, partial(self._answer_key, call, key)), False, batch)
+
+    def _answer_key(self, call: UnaryCall, key: bytes) -> None:
+        """Answer a read of one key that may have waited."""
+        store = self._store
+        if store.has_unpublished or self._auth.enabled or call.connection.is_backlogged:
+            self._start_range(call, _RangeRequest(key=key))
+        else:
+            call.reply(self._header(store.revision) + store.read_key(key))
 
     def _any_range(self, call: UnaryCall, batch: _Batch) -> None:
         request = parse_flat(_RangeRequest, call)
@@ -331,6 +341,8 @@ class KVService:
 
         def answer(_: None) -> None:
             judge()
+            connection = calls[0].connection
+            connection.cork()
             for read in waiting:
                 try:
                     read.answer()
@@ -338,6 +350,7 @@ class KVService:
                     read.call.refuse(refusal)
                 except NotYetApplied as early:
                     self._hold(read.call, early.index)
+            connection.uncork()
 
         self._reads.ask(Reply(answer, refuse))
 

@@ -138,7 +138,8 @@ async def _settle(reads: Reads, waiting: list[Reply[None]]) -> None:
     try:
         with trio.move_on_after(reads.timeout):
             index = await _read_index(reads)
-            await reads.apply_actor.wait_applied(index)
+            if index > reads.apply_actor.applier.store.backend.applied_index:
+                await reads.apply_actor.wait_applied(index)
             refusal = None
     except EtcdError as error:
         refusal = error

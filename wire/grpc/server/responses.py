@@ -178,7 +178,7 @@ class Responses:
             self.wake()
 
     def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
-        """Send OK and a long message without joining it; see `PieceResponder`."""
+        """Send OK and a long message without joining it; see `UnaryCall.reply_in_pieces`."""
         count = sum(map(len, pieces))
         size = count + PREFIX_BYTES
         if size <= self._most:

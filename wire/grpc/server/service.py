@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import field
-from typing import Protocol, runtime_checkable
+from typing import Protocol
 
 from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import EtcdError, Refused
@@ -42,6 +42,10 @@ class Responder(Protocol):
 
     def answer(self, call: UnaryCall, message: bytes) -> None: ...
 
+    def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
+        """Answer with a message that may be long, without joining its pieces."""
+        ...
+
     def refuse(self, call: UnaryCall, status: Status, text: str) -> None: ...
 
     @property
@@ -64,21 +68,6 @@ class Responder(Protocol):
     def uncork(self) -> None:
         """Send what was kept back, at once if the socket takes it."""
         ...
-
-
-@runtime_checkable
-class PieceResponder(Protocol):
-    """A `Responder` that sends a long message in its pieces, without joining them."""
-
-    def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None: ...
-
-
-def answer_in_pieces(connection: Responder, call: UnaryCall, pieces: Sequence[bytes]) -> None:
-    """Answer with a message in pieces; they are joined if the connection takes only whole ones."""
-    if isinstance(connection, PieceResponder):
-        connection.answer_in_pieces(call, pieces)
-    else:
-        connection.answer(call, b"".join(pieces))
 
 
 class UnaryCall:
@@ -128,7 +117,7 @@ class UnaryCall:
         """Answer with an encoded message in pieces, which may be long."""
         if not self.closed:
             self.closed = True
-            answer_in_pieces(self.connection, self, pieces)
+            self.connection.answer_in_pieces(self, pieces)
 
     def refuse(self, error: EtcdError) -> None:
         if not self.closed:

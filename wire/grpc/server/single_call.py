@@ -6,6 +6,8 @@ themselves.  This is for calls on h2's streams, and for those that this process 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import trio
 
 from trioetcd.wire.errors import EtcdError, Refused
@@ -26,6 +28,9 @@ class ResponseSlot:
     def answer(self, call: UnaryCall, message: bytes) -> None:
         self.message = message
         self.answered.set()
+
+    def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
+        self.answer(call, b"".join(pieces))
 
     def refuse(self, call: UnaryCall, status: Status, text: str) -> None:
         self.error = Refused(status, text)
