@@ -34,7 +34,8 @@ class Server:
     home: Path
     members: int = 1
     security: Security = field(default_factory=Security)
-    port: int = 0  # of the leader's clients
+    is_asked_at_follower: bool = False
+    port: int = 0  # for clients, of the member that is asked
     leader: int = 0  # its number
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
     figures: dict[str, list[float]] = field(default_factory=dict)
@@ -53,7 +54,8 @@ class Server:
         for port, _ in self._ports:
             self._wait(port, began)
         took = time.perf_counter() - began
-        self.port = self._leaders_port()
+        self.leader = self._find_leader()
+        self.port, _ = self._ports[(self.leader + self.is_asked_at_follower) % self.members]
         return took
 
     def _start(self, number: int, cluster: str) -> subprocess.Popen[bytes]:
@@ -85,12 +87,11 @@ class Server:
                 if time.perf_counter() - began > READY_DEADLINE:
                     raise SystemExit(f"{self.name} is not ready") from None
 
-    def _leaders_port(self) -> int:
+    def _find_leader(self) -> int:
         for number, (port, _) in enumerate(self._ports):
             [status] = json.loads(etcdctl(port, "endpoint", "status", "-w=json", by=self.security))
             if status["Status"]["leader"] == status["Status"]["header"]["member_id"]:
-                self.leader = number
-                return port
+                return number
         raise SystemExit(f"{self.name} has no leader")
 
     @property

@@ -16,7 +16,7 @@ import trio
 from google.protobuf.message import Message
 
 from scripts.bench_servers import Server
-from scripts.bench_tls import OBJECT_BYTES, update
+from scripts.bench_tls import OBJECT_BYTES, processor_seconds, update
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.network import Address, RealNetwork
 from trioetcd.wire.pb import etcdserverpb
@@ -33,6 +33,8 @@ def measure(shape: str) -> Callable[[list[Server], str, argparse.Namespace], Non
         return measure_memory
     if shape == "restart":
         return measure_restart
+    if shape == "start":
+        return measure_start
     if shape.startswith("watch:"):
         return measure_watches
     return measure_calls
@@ -220,6 +222,15 @@ def fill(server: Server, keys: int, prefix: bytes = b"memory/", size: int = 100)
                 pending.clear()
         for call in pending:
             call.result()
+
+
+def measure_start(servers: list[Server], shape: str, options: argparse.Namespace) -> None:
+    """Processor seconds of a member without data, from its start to its first answers."""
+    for _ in range(options.rounds):
+        for server in servers:
+            server.stop()
+            server.start()
+            server.note(shape, processor_seconds(server.processes[0].pid))
 
 
 def measure_restart(servers: list[Server], shape: str, options: argparse.Namespace) -> None:

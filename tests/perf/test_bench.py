@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.bench import parse_arguments, ratios_to_plain
+from scripts.bench import parse_arguments, ratios_to_go, ratios_to_plain
 from scripts.bench_servers import PLAIN, Server, commands
 
 
@@ -34,6 +34,19 @@ def test_without_tls_there_is_nothing_to_compare(
     with pytest.raises(SystemExit):
         started(monkeypatch, f"--only=trioetcd,{PLAIN}")
     assert f"{PLAIN} is for runs with --tls" in capsys.readouterr().err
+
+
+def test_a_whole_shape_is_no_beginning_of_others(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("sys.argv", ["bench.py", "put:10x1", "objects"])
+    assert parse_arguments().shapes == ["put:10x1", "objects:1x1", "objects:10x1"]
+
+
+def test_ours_are_compared_with_the_better_go_server_round_by_round():
+    rounds = {"go-3.4": [50.0, 50.0, 500.0], "go-3.5": [100.0, 200.0, 400.0]}
+    rounds["trioetcd"] = [200.0, 200.0, 800.0]
+    servers = [Server(name, [], Path(), figures={"put": found}) for name, found in rounds.items()]
+    assert ratios_to_go("put", servers, max) == ["trioetcd 2.00x"]
+    assert ratios_to_go("put", servers[2:], max) == []
 
 
 def test_the_ratio_is_that_of_the_rounds():
