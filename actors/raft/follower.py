@@ -90,7 +90,7 @@ class Follower:
         return 0
 
     def read_index(self, token: int) -> None:
-        # With the term the request is proof, too; see `read_rounds.is_proof`.
+        # With the term the request is proof, too; see `LeaderReads.requested`.
         term = self._raft.term
         self._send_to_leader(Message(MessageType.READ_INDEX, NO_NODE, term=term, context=token))
 
