@@ -65,7 +65,13 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
         "wire/long_steps.py",
     ),
     REST: ("cli/", "server/audit/", "server/config/", "server/discovery/"),
-    CALLER: ("wire/", "wire/pb/", "wire/grpc/framing.py", "wire/http2/frames.py"),
+    CALLER: (
+        "actors/backend/file_sync.py",
+        "wire/",
+        "wire/pb/",
+        "wire/grpc/framing.py",
+        "wire/http2/frames.py",
+    ),
 }
 _PART_OF_KEY = {key: part for part, keys in PARTS.items() for key in keys}
 
