@@ -26,8 +26,6 @@ from trioetcd.wire.file_replacement import copy_access, replace_file
 ZEROED_BEFORE = range(1024, 64 * 1024)  # lengths of writes that have zeros written ahead of them
 ZEROED_BYTES = 256 * 1024  # at a time
 
-_NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
-
 
 class DataDirLocked(Exception):
     """Another process uses the data directory."""
@@ -236,7 +234,7 @@ def read_file(disk: Disk, path: str) -> bytes:
 
 
 class _DiskFullErrors:
-    """Context manager that turns an OSError for lack of space into `DiskFull`."""
+    """Context manager that turns an OSError for lack of space into `DiskFull`. Reusable."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -245,7 +243,7 @@ class _DiskFullErrors:
         pass
 
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        if isinstance(error, OSError) and error.errno in _NO_SPACE:
+        if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
             raise DiskFull(self._path) from error
 
 
@@ -253,7 +251,7 @@ class RealFile:
     """A file that is written with `pwrite`."""
 
     def __init__(self, path: str, descriptor: int, offset: int, fsync: bool) -> None:
-        self._path = path
+        self._disk_full_errors = _DiskFullErrors(path)
         self._descriptor = descriptor
         self._offset = offset
         self._fsync = fsync
@@ -268,16 +266,15 @@ class RealFile:
             self.datasync()  # the one that was begun may leave out what is written now
         offset = self._offset
         try:
-            written = os.pwrite(self._descriptor, data, offset)
-            while written < len(data):
-                rest = memoryview(data)[written:]
-                written += os.pwrite(self._descriptor, rest, offset + written)
-        except OSError as error:
-            if error.errno not in _NO_SPACE:
-                raise
+            with self._disk_full_errors:
+                written = os.pwrite(self._descriptor, data, offset)
+                while written < len(data):
+                    rest = memoryview(data)[written:]
+                    written += os.pwrite(self._descriptor, rest, offset + written)
+        except DiskFull:
             with suppress(OSError):  # the full disk is the error to report; a torn end is repaired
                 os.ftruncate(self._descriptor, max(self._offset, self._size))
-            raise DiskFull(self._path) from error
+            raise
         self._offset += written
         if self._offset > self._zeroed and len(data) in ZEROED_BEFORE:
             self._write_zeros()
@@ -303,16 +300,13 @@ class RealFile:
         return self._begun is None or self._begun.is_done_within(seconds)
 
     def datasync(self) -> None:
-        begun, self._begun = self._begun, None
-        try:
-            if begun is not None:
-                end_sync(begun)
-            elif self._fsync:
-                os.fdatasync(self._descriptor)
-        except OSError as error:
-            if error.errno in _NO_SPACE:
-                raise DiskFull(self._path) from error
-            raise
+        if self._fsync:
+            with self._disk_full_errors:
+                if self._begun is None:
+                    os.fdatasync(self._descriptor)
+                else:
+                    begun, self._begun = self._begun, None
+                    end_sync(begun)
 
     def is_disk_busy(self) -> bool:
         return self._fsync and self._load.is_busy()
@@ -320,7 +314,7 @@ class RealFile:
     def truncate(self, size: int) -> None:
         if self._begun is not None:
             self.datasync()
-        with _DiskFullErrors(self._path):
+        with self._disk_full_errors:
             if size > os.fstat(self._descriptor).st_size:
                 self._preallocate(size)
             else:
@@ -331,7 +325,7 @@ class RealFile:
 
     def allocate(self, size: int) -> None:
         """Fill a new file with zeros; not durable when this returns."""
-        with _DiskFullErrors(self._path):
+        with self._disk_full_errors:
             self._preallocate(size)
         self._size = size
 
