@@ -39,7 +39,7 @@ from trioetcd.actors.raft.types import (
     Entry,
     Snapshot,
     SnapshotMetadata,
-    data_of,
+    data_bytes,
 )
 from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.long_steps import long_steps
@@ -235,7 +235,7 @@ async def run_apply(
 
 def _slice(entries: list[Entry]) -> list[Entry]:
     """The first entries, as many as one step can apply by the size of their values."""
-    if sum(map(len, map(data_of, entries))) <= SLICE_BYTES:
+    if data_bytes(entries) <= SLICE_BYTES:
         return entries
     sizes = accumulate(len(entry.data) for entry in entries)
     return entries[: next(at for at, size in enumerate(sizes, 1) if size >= SLICE_BYTES)]

@@ -6,7 +6,7 @@ be applied first. Pure.
 
 from __future__ import annotations
 
-from trioetcd.actors.raft.types import Message
+from trioetcd.actors.raft.types import Message, data_bytes
 
 
 class DeferredProposals:
@@ -25,7 +25,7 @@ class DeferredProposals:
 
         A single message may be of any size.
         """
-        size = sum(len(entry.data) for entry in message.entries)
+        size = data_bytes(message.entries)
         if self.messages and self._bytes + size > self._max_bytes:
             return False
         self.messages.append(message)

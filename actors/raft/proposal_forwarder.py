@@ -9,7 +9,7 @@ from trioetcd.actors.raft.types import (
     Message,
     MessageType,
     NodeID,
-    data_of,
+    data_bytes,
 )
 
 
@@ -34,7 +34,7 @@ class ProposalForwarder:
         messages.
         """
         is_normal = entries[0].type == EntryType.NORMAL
-        size = sum(map(len, map(data_of, entries)))
+        size = data_bytes(entries)
         if is_normal and self._leader == leader and self._bytes + size <= self._max_bytes:
             self._entries += entries
             self._bytes += size

@@ -8,7 +8,7 @@ Source: etcd-io/raft raftpb/raft.proto, raftpb/confchange.go; Raft thesis §3.4 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from enum import IntEnum
 from operator import itemgetter
 from typing import NamedTuple, TypeAlias
@@ -45,7 +45,12 @@ class Entry(NamedTuple):
     data: bytes
 
 
-data_of: Callable[[Entry], bytes] = itemgetter(3)
+_data_of = itemgetter(3)
+
+
+def data_bytes(entries: Sequence[Entry]) -> int:
+    """Return the size of the entries' data."""
+    return sum(map(len, map(_data_of, entries)))
 
 
 class HardState(NamedTuple):

@@ -21,7 +21,7 @@ import trio
 
 from trioetcd.actors.kernel import Call, Inbox, Notice, Worker
 from trioetcd.actors.raft.ready import Write
-from trioetcd.actors.raft.types import Snapshot, data_of
+from trioetcd.actors.raft.types import Snapshot, data_bytes
 from trioetcd.actors.wal.fsync_policy import FsyncPolicy
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.stalls import Stalls
@@ -207,7 +207,7 @@ async def _commit_group(
                 for write in writes:
                     await state.append(write)
                     entries += len(write.entries)
-                    size += _size(write)
+                    size += data_bytes(write.entries)
                     receipt = write.receipt
             case SaveSnapshotRecord(record=record):
                 # Raft may not have written yet that so much is committed.
@@ -227,11 +227,6 @@ async def _commit_group(
             call.reply.answer(await state.on_worker(state.writer.release, call.index, call.keep))
         else:
             call.reply.answer(None)
-
-
-def _size(write: Write) -> int:
-    """Return the bytes of data in the entries."""
-    return sum(map(len, map(data_of, write.entries)))
 
 
 class _State:
@@ -266,7 +261,7 @@ class _State:
     def may_write_at_once(self, write: Write) -> bool:
         return (
             write.snapshot is None
-            and self._policy.is_inline(len(write.entries), _size(write))
+            and self._policy.is_inline(len(write.entries), data_bytes(write.entries))
             and not self._stalls.are_likely(self.now())
         )
 
