@@ -221,9 +221,8 @@ class KVService:
                 self._now_or_later(read, is_serializable, batch)
             else:
                 self._propose(TXN, call, cost, batch)
-                if (
-                    self._status.leading_term and not batch.checked
-                ):  # it will apply this very object
+                # A leader will apply this very object.
+                if self._status.leading_term and not batch.checked:
                     self._checked_txns.keep(batch.entries[-1], flat)
             return
         request = parse(etcdserverpb.TxnRequest, call)
