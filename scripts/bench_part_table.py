@@ -10,7 +10,11 @@ CALLER = "the caller's"  # helpers of many parts: the time counts for the functi
 REST = "the rest"
 
 PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets them
-    "Trio: waiting, task switches, inboxes": ("trio/_core/", "actors/kernel/"),
+    "Trio: waiting, task switches, inboxes": (
+        "trio/_core/",
+        "actors/kernel/",
+        "wire/input_callbacks.py",
+    ),
     "sockets read and written": (
         "wire/acceptor.py",
         "wire/ready_sockets.py",

@@ -15,11 +15,13 @@ import select
 import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 
 import outcome
 import trio
 
 from trioetcd.wire.http2.transport import input_of, receiver_of
+from trioetcd.wire.input_callbacks import call_on_input, has_shortcut
 from trioetcd.wire.socket_io import HasDescriptor, SocketInput
 from trioetcd.wire.sole_source import LatestSource
 
@@ -27,6 +29,8 @@ WOKEN = 64  # sockets looked after in one pass: about a millisecond of work if t
 BUSY_SECONDS = 0.005  # of handling input, after which other tasks have a turn
 READ_BYTES = 65536
 LONG_READ_BYTES = 2 * READ_BYTES  # once so much came: a value of 64 KiB then takes one read
+
+_ALONE = nullcontext()
 
 Handle = Callable[[bytes], bool]
 """Handles input without waiting; returns False if the connection's task has to go on."""
@@ -84,7 +88,9 @@ class ReadySockets:
     def __init__(self) -> None:
         self._epoll: select.epoll | None = None
         self._waiting: dict[int, _Waiting] = {}  # by file descriptor
-        self._busy = LatestSource()  # file descriptors of busy connections
+        # Whether a connection is the only busy one.  Its own task then reads with less work than
+        # `run`, unless that has the shortcut of `input_callbacks`.
+        self._is_sole: Callable[[int], bool] = LatestSource().is_sole
         # Entered while the input of several connections is handled without a pause.
         self.together: AbstractContextManager[object] = nullcontext()
 
@@ -114,8 +120,7 @@ class ReadySockets:
         descriptor, own = source.descriptor, _Input(source, handle)
         found = own.hand_over(source.ahead())
         while found is None:
-            # `run` reads from several sockets with less work, but a single one takes it longer.
-            if self._epoll is None or self._busy.is_sole(descriptor):
+            if self._epoll is None or self._is_sole(descriptor):
                 await trio.lowlevel.wait_readable(descriptor)
                 found = own.read()
             else:
@@ -150,27 +155,27 @@ class ReadySockets:
         """Look after the sockets until cancelled."""
         if sys.platform != "linux":
             return
+        now = trio.lowlevel.current_clock().current_time
         with select.epoll() as epoll:
             self._epoll = epoll
+            if has_shortcut():
+                self._is_sole = lambda _: False
             try:
-                while True:
-                    await trio.lowlevel.wait_readable(epoll.fileno())
-                    ready = epoll.poll(0, WOKEN)[::-1]
-                    self._look_after(ready)
-                    while ready:
-                        await trio.lowlevel.checkpoint()
-                        self._look_after(ready)
+                await call_on_input(epoll.fileno(), partial(self._look_after, epoll, now, []))
             finally:
                 self._epoll = None
                 for descriptor in list(self._waiting):
                     self._wake(descriptor, outcome.Value(None))
 
-    def _look_after(self, ready: list[tuple[int, int]]) -> None:
-        """Look after sockets and remove them from `ready`, for BUSY_SECONDS."""
-        clock = trio.lowlevel.current_clock()
-        until = clock.current_time() + BUSY_SECONDS
-        with self.together:
-            while ready and clock.current_time() < until:
+    def _look_after(
+        self, epoll: select.epoll, now: Callable[[], float], ready: list[tuple[int, int]]
+    ) -> None:
+        """Look after sockets for BUSY_SECONDS; those that `ready` has from last time come first."""
+        if not ready:
+            ready += epoll.poll(0, WOKEN)[::-1]
+        until = now() + BUSY_SECONDS
+        with self.together if len(ready) > 1 else _ALONE:
+            while ready and now() < until:
                 descriptor, _ = ready.pop()
                 waiting = self._waiting.get(descriptor)
                 if waiting is None:  # its connection has ended with another one's input
@@ -189,5 +194,5 @@ class ReadySockets:
             self._wake(descriptor, outcome.Error(error))
             return
         waiting.is_reading = False
-        if found is not None or waiting.is_cancelled or self._busy.is_sole(descriptor):
+        if found is not None or waiting.is_cancelled or self._is_sole(descriptor):
             self._wake(descriptor, outcome.Value(found))

@@ -16,6 +16,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "wire/network.py": "the network seam",
         "wire/acceptor.py": "the network seam: connections that wait to be accepted",
         "wire/dns.py": "the network seam: a host's address",
+        "wire/input_callbacks.py": "the network seam: waiting for input",
         "wire/ready_sockets.py": "the network seam: which sockets have input",
         "trioetcd/cli/serve/systemd.py": "sd_notify is a datagram",
         "trioetcd/cli/standard_streams.py": "waits until standard output takes more",
