@@ -1,8 +1,8 @@
 """One server connection: a reader task, a timer task, a writer task, and a task per long call.
 
 - The reader feeds `ServerProtocol` and hands complete calls to their methods.  It stops reading
-  while a method asks for it, or while the peer takes too little of what is sent.  If the port has
-  several busy connections, one task reads for all of them; see `ready_sockets.py`.
+  while a method asks for it, or while the peer takes too little of what is sent.  Mostly one task
+  reads for all busy connections of a port; see `ready_sockets.py`.
 - After each chunk that was read, all output goes out as one write: at once if the socket takes it,
   else by the writer.  The writer is the only task that waits for the socket, and starts when it is
   first needed.
@@ -229,6 +229,8 @@ class Connection:
             self._streams.handle(event)
         if protocol.pings:
             self._check_pings(now)
+        if protocol.bandwidth_pings.unanswered:
+            self._timer.answer_bandwidth_pings(now)
         if requests.soonest < self._timer.next_sweep:
             self._timer.change()
         self._flush()

@@ -1,4 +1,4 @@
-"""The timer of a server connection: ends overdue calls, pings a silent peer, notices draining."""
+"""The timer of a server connection: ends overdue calls, sends what pings need, notices draining."""
 
 from __future__ import annotations
 
@@ -47,10 +47,21 @@ class ConnectionTimer:
         self._pings = pings
         self._lifecycle = lifecycle
         self.next_sweep = math.inf  # Trio time at which it looks for overdue calls
+        self._wakes_at = math.inf
         self._changed = trio.Event()
 
     def change(self) -> None:
         self._changed.set()
+
+    def answer_bandwidth_pings(self, now: float) -> bool:
+        """Add the answers that are due to the output, and return whether there were any."""
+        protocol, pings = self._protocol, self._protocol.bandwidth_pings
+        answers = pings.take_answers(now, is_output_waiting=protocol.send_queue.size > 0)
+        if answers:
+            protocol.responses.put(answers)
+        elif pings.deadline < self._wakes_at:
+            self.change()
+        return bool(answers)
 
     async def run(self) -> None:
         requests, pings, is_draining = self._protocol.requests, self._pings, False
@@ -60,11 +71,15 @@ class ConnectionTimer:
                 self._connection.drain()
             self.next_sweep = requests.soonest
             self._changed = trio.Event()
-            with trio.move_on_at(min(self.next_sweep, pings.next_check)):
+            next_answer = self._protocol.bandwidth_pings.deadline
+            self._wakes_at = min(self.next_sweep, pings.next_check, next_answer)
+            with trio.move_on_at(self._wakes_at):
                 await self._changed.wait()
                 continue
             now = trio.current_time()
             self._check_peer(now)
+            if self.answer_bandwidth_pings(now):
+                self._connection.wake_writer()
             if now >= self.next_sweep:
                 self._end_overdue_calls(now)
                 await trio.sleep(SWEEP_SECONDS)

@@ -22,6 +22,7 @@ from trioetcd.wire.grpc.server.request_headers import (
 from trioetcd.wire.grpc.server.responses import Responses
 from trioetcd.wire.grpc.server.service import BatchHandler, Registry
 from trioetcd.wire.grpc.server.unary_requests import UnaryRequests
+from trioetcd.wire.http2 import bandwidth_pings
 from trioetcd.wire.http2.budget import Budget, ResetBudget
 from trioetcd.wire.http2.frames import (
     HEADER_BYTES,
@@ -39,7 +40,7 @@ from trioetcd.wire.network import Peer
 
 _END_STREAM, _END_HEADERS = int(Flag.END_STREAM), int(Flag.END_HEADERS)
 _ACK = int(Flag.ACK)
-# grpc-go sends the last two after most responses, and members of an enum are slow to look up.
+# grpc-go sends the last two often, and members of an enum are slow to look up.
 _CONTINUATION, _WINDOW_UPDATE, _PING = map(int, (Type.CONTINUATION, Type.WINDOW_UPDATE, Type.PING))
 _PING_BYTES = 8
 _PING_ANSWER = frame(Type.PING, _ACK, 0, bytes(_PING_BYTES))[:HEADER_BYTES]
@@ -55,6 +56,7 @@ class FrameHandler:
     def __init__(self, registry: Registry, limits: Limits, peer: Peer, tasks: BatchHandler) -> None:
         """`tasks` takes the calls of unary methods that are coroutines."""
         self.pings = 0  # received; the connection's keepalive policy has not counted them yet
+        self.bandwidth_pings = bandwidth_pings.BandwidthPings()  # the connection answers them
         self.is_open = False  # preface and SETTINGS have come
         self.is_accepting = True  # False: draining, new streams are refused
         self.peer_leaves = False  # its GOAWAY has come
@@ -242,16 +244,17 @@ class FrameHandler:
             self._resets.peer_reset(stream)  # our response has ended it; the two have crossed
 
     def _ping(self, stream: int, flags: int, data: bytes) -> None:
-        """Answer a ping.
-
-        grpc-go sends one after most responses, and h2 would take longer for it than a call takes.
-        """
+        """Answer a ping, or leave it to `bandwidth_pings`; h2 would take as long as for a call."""
         if stream:
             raise ConnectionFault(Code.PROTOCOL_ERROR, "PING on a stream")
         if len(data) - HEADER_BYTES != _PING_BYTES:
             raise ConnectionFault(Code.FRAME_SIZE_ERROR, "PING of a wrong size")
-        if not flags & _ACK:
-            self.pings += 1
+        if flags & _ACK:
+            return
+        self.pings += 1
+        if data == bandwidth_pings.PING:
+            self.bandwidth_pings.unanswered += 1
+        else:
             self.responses.put(_PING_ANSWER + data[HEADER_BYTES:])
 
     def _goaway(self, stream: int, data: bytes) -> None:

@@ -1,0 +1,71 @@
+"""The pings by which grpc-go measures a connection are all answered, but rarely."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from hyperframe.frame import PingFrame
+
+from tests.wire.hostile.peer import attacked, call, data, headers, message, ping, window_update
+from trioetcd.wire.http2.bandwidth_pings import PAUSE_SECONDS, PING
+
+INITIAL_WINDOW = 4
+
+
+def answered(peer) -> list[PingFrame]:
+    return [frame for frame in peer.of(PingFrame) if frame.opaque_data != b"settled!"]
+
+
+async def measured(peer, stream: int) -> None:
+    """Do as grpc-go: call, and ping when the response has come."""
+    await peer.send(call(stream))
+    await peer.response(stream)
+    await peer.send(PING)
+    await peer.settled()
+
+
+async def test_one_is_answered_at_once_and_the_next_after_a_pause(autojump_clock):
+    async with attacked() as peer:
+        await peer.hello()
+        began = trio.current_time()
+        await measured(peer, 1)
+        await measured(peer, 3)
+        assert len(answered(peer)) == 1
+        await peer.until(lambda: len(answered(peer)) == 2)
+
+        assert trio.current_time() - began == pytest.approx(PAUSE_SECONDS, rel=0.2)
+        for answer in answered(peer):
+            assert (answer.opaque_data, set(answer.flags)) == (PING[-8:], {"ACK"})
+
+
+async def test_pings_far_apart_are_answered_at_once(autojump_clock):
+    async with attacked() as peer:
+        await peer.hello()
+        for count in range(1, 5):
+            await measured(peer, 2 * count - 1)
+            assert len(answered(peer)) == count
+            await trio.sleep(PAUSE_SECONDS)
+
+
+async def test_the_answer_leaves_when_the_clients_window_is_too_small(autojump_clock):
+    async with attacked() as peer:
+        await peer.hello((INITIAL_WINDOW, 1000))
+        await measured(peer, 1)
+        await measured(peer, 3)
+        await peer.send(headers(5), data(5, message(bytes(5000))))
+        await peer.settled()
+        await peer.send(window_update(5, 1000))
+        await peer.settled()
+        assert len(answered(peer)) == 2
+
+
+@pytest.mark.parametrize(("other", "answers"), [(ping(7), 2), (PING, 3)], ids=["other", "same"])
+async def test_other_pings_do_not_wait(other: bytes, answers: int, autojump_clock):
+    async with attacked() as peer:
+        await peer.hello()
+        await measured(peer, 1)
+        await measured(peer, 3)
+        await peer.send(other)
+        await peer.settled()
+        assert len(answered(peer)) == answers
+        assert answered(peer)[-1].opaque_data == other[-8:]
