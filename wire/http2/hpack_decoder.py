@@ -90,6 +90,9 @@ class BlockDecoder:
             if 0x80 < first < 0xFF:  # indexed, in one byte
                 field = _STATIC[first - 0x81] if first < _FIRST else entries[first - _FIRST]
                 at += 1
+            elif first == 0xFF and block[at + 1] < 0x80:  # in two: timeouts have filled the table
+                field = entries[block[at + 1] + 0xFF - _FIRST]
+                at += 2
             elif first & 0x80:  # indexed
                 index, at = _integer(block, at, 0x7F)
                 field = self._entry(index)

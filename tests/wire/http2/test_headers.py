@@ -189,3 +189,11 @@ def test_a_change_of_table_size_is_owed_once() -> None:
 
     assert encoder.encode([(b"a", b"b")]) == b"\x20" + encode([(b"a", b"b")])
     assert encoder.encode([(b"a", b"b")]) == encode([(b"a", b"b")])
+
+
+def test_fields_far_back_in_the_table_are_found() -> None:
+    """Go's clients fill it with timeouts, so that their other fields take two bytes to name."""
+    encoder, decoder = hpack.Encoder(), BlockDecoder(LIST_BYTES)
+    for number in range(300):
+        fields = ((b"te", b"trailers"), (b"x", b"%d" % number), (b"user-agent", b"grpc-go"))
+        assert decoder.decode(encoder.encode(fields)) == fields
