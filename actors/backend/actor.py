@@ -7,6 +7,7 @@ Restarts  no: after a failed commit the disk cannot be trusted.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from itertools import islice
@@ -16,6 +17,7 @@ import trio
 
 from trioetcd.actors.backend.backend import Backend, Layer, limit_bytes
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import MapFull, Snapshot
 from trioetcd.actors.kernel import Call, Inbox, Notice, Worker
 from trioetcd.wire.dataclass import dataclass
@@ -98,6 +100,8 @@ class BackendActor:
         self.large_writes: Callable[[], AbstractContextManager[None]] = nullcontext
         # Entered while a large commit is written, all of which is on the disk at the end.
         self.large_commits: Callable[[], AbstractContextManager[None]] = nullcontext
+        self.changed_at = -math.inf  # Trio's time
+        self._clock = trio.lowlevel.current_clock()
         self._is_notified = False
         backend.engine.released = self.changed
 
@@ -106,6 +110,7 @@ class BackendActor:
 
         Wakes the actor at the first change, and when a batch is full.
         """
+        self.changed_at = self._clock.current_time()
         if not self._is_notified or self.backend.pending_rows >= self.batch_rows:
             self._is_notified = True
             self.inbox.notify(Changed())
@@ -162,11 +167,11 @@ async def run_backend(
     handle: BackendActor,
     worker: Worker,
     *,
-    batch_interval: float,
+    schedule: CommitSchedule,
     times: CommitTimes,
     task_status: trio.TaskStatus[BackendActor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Commit `batch_interval` seconds after a change, or when a batch is full.
+    """Commit changes when `schedule` says so, or when a batch is full.
 
     `worker` must be a single thread.  A cancelled actor makes a last commit before it ends.
     """
@@ -175,7 +180,7 @@ async def run_backend(
         task_status.started(handle)
         try:
             while True:
-                calls = await _gather(handle, batch_interval)
+                calls = await _gather(handle, schedule)
                 handle.reset_notice()
                 written = await commit(backend, worker, times, handle.large_commits)
                 for call in calls:
@@ -186,19 +191,18 @@ async def run_backend(
             raise
 
 
-async def _gather(handle: BackendActor, interval: float) -> list[Call[Any]]:
+async def _gather(handle: BackendActor, schedule: CommitSchedule) -> list[Call[Any]]:
     """Wait for a change, and then for more of them, unless a caller waits for the commit."""
-    inbox = handle.inbox
+    inbox, backend = handle.inbox, handle.backend
     await inbox.wait()
-    deadline = trio.current_time() + interval
+    first = trio.current_time()
     while True:
         calls = [message for message in inbox.drain() if isinstance(message, Call)]
-        if calls or handle.backend.pending_rows >= handle.batch_rows:
+        due = schedule.due(first, handle.changed_at, backend.pending_bytes)
+        if calls or backend.pending_rows >= handle.batch_rows or trio.current_time() >= due:
             return calls
-        with trio.move_on_at(deadline) as waiting:
+        with trio.move_on_at(due):
             await inbox.wait()
-        if waiting.cancelled_caught:
-            return []
 
 
 async def commit(

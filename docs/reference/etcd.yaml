@@ -20,7 +20,7 @@
 #listen-client-urls: http://localhost:2379  # URLs to listen on for clients.
 #listen-client-http-urls: ''  # URLs to listen on for clients' plain HTTP alone.
 #quota-backend-bytes: 0  # Size at which the NOSPACE alarm is raised (0: 2 GiB).
-#backend-batch-interval: 0  # Longest time between backend commits (0: 100ms).
+#backend-batch-interval: 0  # Longest time between backend commits (0: 1s).
 #backend-batch-limit: 0  # Most changes between backend commits (0: 10000).
 #max-txn-ops: 128  # Most operations in a transaction.
 #max-request-bytes: 1572864  # Largest request, in bytes.

@@ -19,6 +19,7 @@ from trioetcd.actors.backend.actor import (
 )
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import MapFull, MemoryEngine, Row
 from trioetcd.actors.kernel import ActorStopped, InlineWorker
 from trioetcd.wire.errors import Refused
@@ -39,7 +40,7 @@ async def start(
         await run_backend(
             BackendActor(backend, rows),
             InlineWorker(),
-            batch_interval=0.1,
+            schedule=CommitSchedule(1.0),
             times=times or Times(),
             task_status=task_status,
         )
@@ -47,7 +48,7 @@ async def start(
     return await nursery.start(run)
 
 
-async def test_changes_are_committed_after_the_interval(autojump_clock):
+async def test_changes_are_committed_after_a_pause(autojump_clock):
     backend, times = Backend(MemoryEngine()), Times()
     async with trio.open_nursery() as nursery:
         handle = await start(nursery, backend, times)
@@ -58,8 +59,21 @@ async def test_changes_are_committed_after_the_interval(autojump_clock):
         assert times.at == []
         handle.changed()
         await trio.sleep(1)
-        assert [at - began for at in times.at] == [pytest.approx(0.1)]
+        assert [at - began for at in times.at] == [pytest.approx(0.15)]
         assert backend.engine.get(KEY, b"r1") == b"v"
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_trickle_of_changes_is_committed_once_in_the_interval(autojump_clock):
+    backend, times = Backend(MemoryEngine()), Times()
+    async with trio.open_nursery() as nursery:
+        handle = await start(nursery, backend, times)
+        began = trio.current_time()
+        for number in range(40):
+            backend.put_row(b"r%02d" % number, b"v")
+            handle.changed()
+            await trio.sleep(0.06)
+        assert [at - began for at in times.at] == pytest.approx([1.0, 2.02])
         nursery.cancel_scope.cancel()
 
 

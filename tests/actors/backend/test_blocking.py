@@ -16,6 +16,7 @@ from trioetcd.actors.backend import lmdb_engine
 from trioetcd.actors.backend.actor import BackendActor, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backend.lmdb_environment import OpenDatabase
 from trioetcd.actors.kernel.worker import ThreadWorker
@@ -85,7 +86,7 @@ async def started(nursery: trio.Nursery, backend: Backend) -> BackendActor:
         await run_backend(
             BackendActor(backend, 100),
             ThreadWorker(1),
-            batch_interval=0.01,
+            schedule=CommitSchedule(0.01),
             times=Times(),
             task_status=task_status,
         )

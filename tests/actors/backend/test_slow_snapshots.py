@@ -15,6 +15,7 @@ from trioetcd.actors.backend import lmdb_snapshot
 from trioetcd.actors.backend.actor import BackendActor, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import ALL, META
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import Row, Snapshot
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.kernel import InlineWorker
@@ -37,7 +38,11 @@ async def running(engine: LMDBEngine) -> AsyncIterator[BackendActor]:
 
         async def run(*, task_status: trio.TaskStatus[BackendActor]) -> None:
             await run_backend(
-                handle, InlineWorker(), batch_interval=0.1, times=Times(), task_status=task_status
+                handle,
+                InlineWorker(),
+                schedule=CommitSchedule(0.1),
+                times=Times(),
+                task_status=task_status,
             )
 
         await nursery.start(run)

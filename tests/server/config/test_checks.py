@@ -192,7 +192,7 @@ def test_zero_is_the_default_where_zero_makes_no_sense():
         "--self-signed-cert-validity=0",
     )
     assert (config.node.compaction.batch_keys, config.node.compaction.pause) == (0, 0)
-    assert (config.node.batch_rows, config.node.batch_interval) == (10_000, 0.1)
+    assert (config.node.batch_rows, config.node.batch_interval) == (10_000, 1.0)
     assert config.listen.certificate_years == 1
 
 

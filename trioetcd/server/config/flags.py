@@ -61,7 +61,7 @@ MEMBER = section(
         "The database is not bbolt.",
         old("backend-bbolt-freelist-type"),
     ),
-    seconds("backend-batch-interval", 0.0, "Longest time between backend commits (0: 100ms)."),
+    seconds("backend-batch-interval", 0.0, "Longest time between backend commits (0: 1s)."),
     integer("backend-batch-limit", 0, "Most changes between backend commits (0: 10000)."),
     count("max-txn-ops", 128, "Most operations in a transaction."),
     count("max-request-bytes", 1_572_864, "Largest request, in bytes."),

@@ -64,7 +64,7 @@ class NodeSettings:
     hasten_first_election: bool = True  # do not wait a whole election timeout at the start
 
     fsync: bool = True  # False: writes may be lost with the machine, for tests alone
-    batch_interval: float = 0.1  # between backend commits
+    batch_interval: float = 1.0  # longest time between backend commits
     batch_rows: int = 10_000  # changes after which the backend commits earlier
     quota_bytes: int = 0  # 0: etcd's default; negative: none
     retention: Retention = field(default_factory=Retention)

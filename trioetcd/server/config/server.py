@@ -26,7 +26,7 @@ from trioetcd.wire.http2.limits import MAX_STREAMS, Limits
 from trioetcd.wire.tls.factory import TLSSettings
 
 BODY_PER_REQUEST = 4  # bytes of JSON for each byte of a request: base64, names, escapes
-DEFAULT_BATCH_SECONDS = 0.1
+DEFAULT_BATCH_SECONDS = 1.0
 DEFAULT_BATCH_ROWS = 10_000
 MEGABYTE = 1 << 20
 

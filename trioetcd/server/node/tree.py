@@ -23,6 +23,7 @@ import trio
 from trioetcd.actors.apply.actor import run_apply
 from trioetcd.actors.auth.actor import run_tokens
 from trioetcd.actors.backend.actor import run_backend
+from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.kernel import Child, Strategy, Supervisor, TreeNode
 from trioetcd.actors.lease.actor import run_lessor
 from trioetcd.actors.raft.actor import run_raft
@@ -96,7 +97,7 @@ def durable(parts: Components) -> list[Child]:
         run_backend,
         parts.backend,
         parts.backend_worker,
-        batch_interval=parts.settings.batch_interval,
+        schedule=CommitSchedule(parts.settings.batch_interval, parts.quota.limit_bytes),
         times=parts.commit_times,
     )
     apply_actor = partial(
