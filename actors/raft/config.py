@@ -49,6 +49,8 @@ class Config:
     # follower would need another snapshot when it has installed this one, and so on.
     max_kept_bytes: int = 256 * MIB  # a follower that is further behind is too slow to catch up
     catch_up_seconds: float = 30.0  # after the snapshot's arrival; etcd's value
+    # Applied entries that a leader without others keeps. A member that joins later gets a snapshot.
+    max_sole_bytes: int = 4 * MIB
 
     def __post_init__(self) -> None:
         invariant(self.node_id != NO_NODE, "a member has an id")

@@ -229,13 +229,16 @@ class Leader:
     def applied(self) -> None:
         """Append the end of a joint configuration as soon as that configuration is in use here.
 
-        Source: etcd-io/raft `appliedTo`. Deferred proposals get another chance.
+        Source: etcd-io/raft `appliedTo`. Deferred proposals get another chance. A leader without
+        others drops applied entries early, since no member will ask for them.
         """
         raft = self._raft
         if raft.configuration.auto_leave and raft.log.applied >= self._pending_conf_index:
             self._append_conf_change(ConfChangeV2())
         if self._deferred.messages:
             self._append_deferred()
+        if not self.replication.peers:
+            raft.log.limit_applied(raft.config.max_sole_bytes)
 
     def configuration_changed(self, now: float) -> None:
         raft = self._raft

@@ -313,6 +313,12 @@ class Log:
         del self._conf_changes[: bisect_right(self._conf_changes, index)]
         self.offset, self._offset_term = index, term
 
+    def limit_applied(self, max_bytes: int) -> None:
+        """Drop the applied entries if they have more than `max_bytes`."""
+        count = self.applied - self.offset
+        if count > 0 and self._bytes[count] - self._bytes[0] > max_bytes:
+            self.compact(self.applied)
+
     def restore(self, snapshot: SnapshotMetadata) -> None:
         """Restart the log after a leader's snapshot.
 
