@@ -8,13 +8,14 @@ Source: GNU C library, mallopt(3), M_TRIM_THRESHOLD.
 
 from __future__ import annotations
 
-LARGEST_VALUE_BYTES = 8 << 20  # blocks of up to so much come from the heap
+# Blocks of up to so much come from the heap.  A commit of large values frees tens of megabytes.
+HEAP_BLOCK_BYTES = 24 << 20
 
 
 def keep_freed_memory() -> None:
-    """Let the process keep up to twice LARGEST_VALUE_BYTES of free memory.
+    """Let the process keep up to twice HEAP_BLOCK_BYTES of free memory.
 
     glibc sets both limits by the largest block that was ever freed.  This one takes no memory,
     because nothing is written to it.
     """
-    bytes(LARGEST_VALUE_BYTES)
+    bytes(HEAP_BLOCK_BYTES)
