@@ -227,7 +227,7 @@ class Inbox:
         while before < size < self._gathered:
             await trio.lowlevel.checkpoint()
             before, size = size, sum(map(size_of, self._waiting))
-        self._gathered = size
+        self._gathered = size or self._gathered
 
     async def batch(self, until: float = math.inf) -> list[Any]:
         """Wait for messages and remove them all; there are none if the time `until` has come.

@@ -312,8 +312,7 @@ class _State:
             with trio.CancelScope(deadline=self._core.deadline) as self._wait_scope:
                 while self._core.leading_term == leading:
                     await self._inbox.wait()
-                    if self._sole_member.is_sole:
-                        await self._inbox.gather(_callers_of)
+                    await self._inbox.gather(_callers_of)
                     if self._failure is not None:
                         raise self._failure
                     self.step()
@@ -323,10 +322,11 @@ class _State:
     def run_inline(self, call: Call[Any] | None, arrived: Sequence[Message] = ()) -> bool:
         """Run a step in another task; returns False, and does nothing, unless the actor is idle.
 
-        The actor is woken only if something is left for it.
+        The actor is woken only if something is left for it. While several entries are under way,
+        more input is likely to wait, and the actor's own step takes all of it together.
         """
-        inbox = self._inbox
-        if not inbox.begin_inline_step():
+        inbox, log = self._inbox, self._core.log
+        if log.last_index - log.applied > 1 or not inbox.begin_inline_step():
             return False
         try:
             if not (isinstance(call, Propose) and self._sole_member.propose(call)):

@@ -341,6 +341,8 @@ async def test_whoever_comes_a_moment_later_is_in_the_batch():
         for _ in range(10):
             inbox.try_send(Call())
         await trio.testing.wait_all_tasks_blocked()
+        inbox.wake()  # a step without callers changes no expectation
+        await trio.testing.wait_all_tasks_blocked()
         inbox.try_send(Call())
         for _ in range(9):
             nursery.start_soon(inbox.send, Call())
@@ -348,4 +350,4 @@ async def test_whoever_comes_a_moment_later_is_in_the_batch():
         inbox.try_send(Call())
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
-    assert batches == [10, 10, 1]
+    assert batches == [10, 0, 10, 1]

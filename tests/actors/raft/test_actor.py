@@ -273,5 +273,30 @@ async def test_the_leader_waits_for_a_followers_disk_and_not_for_older_entries(
         monkeypatch.setattr(member, "committed", lambda new, _: seen.append(f"applied {len(new)}"))
         append = replace(append, index=older, log_term=1, commit=older, entries=entries[-1:])
         member.raft.step((append,))
+        await wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
     assert seen == steps
+
+
+@pytest.mark.parametrize(("under_way", "writes"), [(1, [1, 1]), (2, [2])])
+async def test_messages_share_a_write_while_several_entries_are_under_way(
+    under_way: int, writes: list[int], autojump_clock, monkeypatch
+):
+    member = Surroundings(ConfState(voters=(1, 2)))
+    seen: list[int] = []
+
+    def append(*indexes: int) -> None:
+        entries, before = [Entry(0, 1, index, b"") for index in indexes], indexes[0] - 1
+        message = Message(MessageType.APPEND, 1, sender=2, term=1, entries=entries)
+        member.raft.step((replace(message, index=before, log_term=min(before, 1)),))
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(member.run)
+        await wait_all_tasks_blocked()
+        append(*range(1, under_way + 1))
+        monkeypatch.setattr(member, "write", lambda write: seen.append(len(write.entries)) or True)
+        append(under_way + 1)
+        append(under_way + 2)
+        await wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    assert seen == writes
