@@ -8,7 +8,8 @@ Each server has an API server of its own.  Workers create ConfigMaps of 4 KiB th
 update, read and delete them, one server after the other in each round.  Prints medians of the calls
 per second that the workers saw, of the mean wait for etcd that the API server reports
 (`etcd_request_duration_seconds`), and of the processor time that a call cost etcd's members, with
-ratios to the faster Go server: above 1 trioetcd is faster.
+ratios to the faster Go server: above 1 trioetcd is faster.  `--inside` adds how much of the wait
+passes inside a member, from reading the call to its answer; to measure that slows all servers.
 """
 
 from __future__ import annotations
@@ -16,16 +17,19 @@ from __future__ import annotations
 import argparse
 import http.client
 import json
+import re
 import shutil
 import signal
 import ssl
 import statistics
 import sys
 import time
+import urllib.request
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from operator import truediv
 from pathlib import Path
 from typing import Any
 
@@ -39,15 +43,23 @@ from tests.interop.kubernetes import TOKEN, Plane  # noqa: E402
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 CALLS = ("create", "update", "get", "delete")  # as etcd_request_duration_seconds names them
 METHODS = {"create": "POST", "update": "PUT", "get": "GET", "delete": "DELETE"}
+HANDLING = re.compile(
+    r'^grpc_server_handling_seconds_(sum|count){grpc_method="(?:Txn|Range)".*} (.*)', re.MULTILINE
+)
+
+
+def unverified() -> ssl.SSLContext:
+    """For servers that this script has started, with certificates that it has made."""
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
 
 
 class Worker:
     """A client with a connection of its own, and the objects that it has created."""
 
     def __init__(self, port: int, name: str) -> None:
-        context = ssl.create_default_context()
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        self._connection = http.client.HTTPSConnection("127.0.0.1", port, context=context)
+        self._connection = http.client.HTTPSConnection("127.0.0.1", port, context=unverified())
         self._name = name
         self._objects: list[dict[str, Any]] = []
 
@@ -64,7 +76,7 @@ class Worker:
                 self._objects.append(self._call("POST", self._new(done)))
             else:
                 place = done % len(self._objects)
-                self._objects[place]["data"]["number"] = str(done)  # or nothing is written
+                self._objects[place]["data"]["number"] = str(time.monotonic_ns())  # a change
                 self._objects[place] = self._call(METHODS[call], self._objects[place])
             done += 1
         return done
@@ -93,6 +105,7 @@ class Measured:
     wait: list[float] = field(default_factory=list)  # ms that the API server waited for etcd
     leader: list[float] = field(default_factory=list)  # processor time per call, µs
     follower: list[float] = field(default_factory=list)
+    inside: list[float] = field(default_factory=list)  # ms of the wait; 0 if it is not measured
 
     def medians(self) -> list[float]:
         return [statistics.median(one) for one in vars(self).values()]
@@ -101,11 +114,14 @@ class Measured:
 class Contender:
     """An etcd and the API server in front of it."""
 
-    def __init__(self, etcd: Server, programs: Path) -> None:
+    def __init__(self, etcd: Server, programs: Path, *, inside: bool = False) -> None:
         """Start both; the API server is ready only after `wait`."""
         self.name = etcd.name
         self.figures: dict[tuple[str, int], Measured] = {}
         self._etcd = etcd
+        self._measures_inside = inside
+        if inside:
+            etcd.command = [*etcd.command, "--metrics=extensive"]
         etcd.start()
         home = etcd.home / "kubernetes"
         home.mkdir()
@@ -120,11 +136,21 @@ class Contender:
     def wait(self) -> None:
         self._plane.until("the API server is ready", lambda: self._plane.ask("/readyz") == b"ok")
 
+    def _handled(self) -> dict[str, float]:
+        """Sum and count of the seconds that all members have taken for the API server's calls."""
+        totals = {"sum": 0.0, "count": 0.0}
+        for address in self._etcd.addresses if self._measures_inside else ():
+            with urllib.request.urlopen(f"https://{address}/metrics", context=unverified()) as page:
+                for name, value in HANDLING.findall(page.read().decode()):
+                    totals[name] += float(value)
+        return totals
+
     def measure(self, workers: int, seconds: float) -> None:
         """One round: each call for so many seconds, and as long as it takes to delete all."""
         clients = [Worker(self._plane.port, f"worker-{number}") for number in range(workers)]
         with ThreadPoolExecutor(workers) as pool:
             for call in CALLS:
+                handled = self._handled()
                 before, cost = self._plane.waits().get(call, [0.0, 0.0]), self._etcd.cost()
                 began = time.monotonic()
                 done = sum(pool.map(Worker.run, clients, [call] * workers, [seconds] * workers))
@@ -136,6 +162,8 @@ class Contender:
                 measured.wait.append(1000 * (waited - before[0]) / (asked - before[1]))
                 measured.leader.append(leader)
                 measured.follower.append(follower)
+                more = {name: total - handled[name] for name, total in self._handled().items()}
+                measured.inside.append(1000 * more["sum"] / max(more["count"], 1))
 
 
 def main() -> None:
@@ -148,7 +176,7 @@ def main() -> None:
             (scratch / name).mkdir()
             etcd = Server(name, command, scratch / name, options.members, spoken)
             stack.callback(etcd.stop)
-            contenders.append(Contender(etcd, options.programs.absolute()))
+            contenders.append(Contender(etcd, options.programs.absolute(), inside=options.inside))
             stack.callback(contenders[-1].stop)
         for contender in contenders:
             contender.wait()
@@ -170,6 +198,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("programs", type=Path, help="the folder with kube-apiserver")
     parser.add_argument("--members", type=int, default=1, help="of each server")
     parser.add_argument("--workers", type=int, nargs="+", default=[1, 10])
+    parser.add_argument("--inside", action="store_true", help="also the time inside the members")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=2.0, help="for each kind of call")
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
@@ -190,14 +219,23 @@ def table(contenders: list[Contender], workers: list[int]) -> Iterator[str]:
                 continue
             rows = {one.name: one.figures[call, count].medians() for one in contenders}
             cells = [f"{call} × {count}"]
-            for rate, wait, leader, follower in rows.values():
-                cells.append(f"{rate:,.0f}; {wait:.2f}; {leader:,.0f} + {follower:,.0f}")
-            go = [row for name, row in rows.items() if name.startswith("go")]
-            for name, row in rows.items():
-                if go and not name.startswith("go"):
-                    faster, waits = row[0] / max(one[0] for one in go), min(one[1] for one in go)
-                    cells.append(f"{name} {faster:.2f}; {waits / row[1]:.2f}")
-            yield " | ".join(cells)
+            for rate, wait, leader, follower, inside in rows.values():
+                part = f" ({inside:.2f} inside)" if inside else ""
+                cells.append(f"{rate:,.0f}; {wait:.2f}{part}; {leader:,.0f} + {follower:,.0f}")
+            yield " | ".join([*cells, *ratios(contenders, (call, count))])
+
+
+def ratios(contenders: list[Contender], row: tuple[str, int]) -> Iterator[str]:
+    """For each trioetcd, medians of its ratios to the faster Go server in the same round."""
+    go = [one.figures[row] for one in contenders if one.name.startswith("go")]
+    rates = [max(each) for each in zip(*(one.rate for one in go), strict=False)]
+    waits = [min(each) for each in zip(*(one.wait for one in go), strict=False)]
+    for one in contenders:
+        if go and not one.name.startswith("go"):
+            ours = one.figures[row]
+            rate = statistics.median(map(truediv, ours.rate, rates))
+            wait = statistics.median(map(truediv, waits, ours.wait))
+            yield f"{one.name} {rate:.2f}; {wait:.2f}"
 
 
 if __name__ == "__main__":
