@@ -11,6 +11,7 @@ from __future__ import annotations
 import struct
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from functools import lru_cache
 
 import trio
 from h2.connection import H2Connection
@@ -48,6 +49,7 @@ _TRAILERS = HEADER.pack(len(_OK_BLOCK) << 8 | Type.HEADERS, _LAST, 0)[:-4]
 _FIXED_BYTES = 3 * HEADER_BYTES + len(_RESPONSE_BLOCK) + len(_OK_BLOCK)
 
 
+@lru_cache(maxsize=4096)
 def _around(size: int) -> tuple[bytes, bytes]:
     """Return what stands before and after the stream id of a DATA frame of `size` bytes.
 
@@ -56,9 +58,6 @@ def _around(size: int) -> tuple[bytes, bytes]:
     """
     header = HEADER.pack(size << 8 | Type.DATA, 0, 0)[:-4]
     return _RESPONSE_BLOCK + header, PREFIX.pack(0, max(size - PREFIX_BYTES, 0))
-
-
-_SMALL = tuple(_around(size) for size in range(2048))  # made once: 0.4 MB
 
 
 class QueuedResponse:
@@ -167,7 +166,7 @@ class Responses:
         else:
             connection.outbound_flow_control_window -= size
             number = _pack_number(stream_id)
-            before, after = _SMALL[size] if size < len(_SMALL) else _around(size)
+            before, after = _around(size)
             self._output += (
                 _HEADERS, number, before, number, after, message, _TRAILERS, number, _OK_BLOCK
             )  # fmt: skip
