@@ -61,8 +61,9 @@ async def test_it_is_whole_after_snapshots_too(run, longer, flags):
     assert ("replayed from the snapshot on" in done.out) == bool(flags), done.out
 
 
-def test_it_is_whole_after_crashes(run, tmp_path):
-    with running("trioetcd", tmp_path) as server:
+@pytest.mark.parametrize("commits_after", ["1h", "1s", "1ms"])
+def test_it_is_whole_after_crashes(run, tmp_path, commits_after):
+    with running("trioetcd", tmp_path, [f"--backend-batch-interval={commits_after}"]) as server:
         for number in range(3):
             for turn in range(20):
                 server.etcdctl("put", f"k{turn % 7}", f"{number} {turn}")

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
+from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.raft.types import ConfState, EntryType, Snapshot, conf_change_of
 from trioetcd.actors.snapshot import files
@@ -54,6 +54,8 @@ def verify(
     if not start <= applied <= last:
         verdict.fault(f"the database is at entry {applied}, the log has {start + 1} to {last}")
         return verdict
+    if not applied and not any(engine.scan(name, b"", None, 1) for name in ALL if name != META):
+        return verdict  # the member was killed before its first commit: the log has everything
     entries = log.entries[: applied - start]
     metadata = etcdserverpb.Metadata.FromString(log.metadata)
     replay = Replay(engine, metadata.ClusterID, election_timeout, heartbeat_interval)
