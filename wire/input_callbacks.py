@@ -1,7 +1,7 @@
 """Callbacks for input, which a member's process runs without a pass of Trio's loop.
 
 To wake a task, and to let it wait again, takes Trio two dozen calls of Python and a system call.
-That is a fifth of all that a member does for a lone write.  So a process that is a member and
+That is a tenth of all that a member does for a lone write.  So a process that is a member and
 nothing else may take a shortcut: where Trio waits for input, the callbacks are called, and the wait
 goes on until Trio has something to do.
 
