@@ -78,12 +78,6 @@ def chapters(path: Path) -> list[list[Block]]:
 
 def agrees(shown: str, printed: str, *, so_far: bool = False) -> bool:
     """Whether this is what the page shows; with `so_far` more may follow."""
-    shown, printed = _without_widths(shown), _without_widths(printed)
     parts = (re.escape(part) for part in shown.strip().split("…"))
     pattern = ".*?".join(parts) + ("" if so_far else r"\s*\Z")
     return re.match(pattern, printed.lstrip(), re.DOTALL) is not None
-
-
-def _without_widths(text: str) -> str:
-    """Narrow the columns of tables: one random id or hash in sixteen has a digit fewer."""
-    return re.sub(r"(?m)^[+|].*", lambda row: re.sub(r"([- ])\1+", r"\1", row[0]), text)

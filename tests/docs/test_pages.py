@@ -63,7 +63,8 @@ def test_all_blocks_are_run_but_those_listed():
         ("lease … granted\n", "lease 6c0e granted\n", False, True),
         ("a\n…\nb\n", "a\nx\ny\nb\n", False, True),
         ("a\n…\nb\n", "a\nx\n", False, False),
-        ("+------+\n|  ID  |\n| … |\n", "+-----+\n| ID  |\n| 7c1 |\n", False, True),
+        ("+---…--…---+\n| … HASH … |\n", "+---------+\n|  HASH   |\n", False, True),
+        ("+------+\n|  ID  |\n| … |\n", "+-----+\n| ID  |\n| 7c1 |\n", False, False),
         ("+------+\n|  ID  |\n| … |\n", "+-----+\n| IP  |\n| 7c1 |\n", False, False),
     ],
 )
