@@ -315,8 +315,7 @@ class Log:
 
     def limit_applied(self, max_bytes: int) -> None:
         """Drop the applied entries if they have more than `max_bytes`."""
-        count = self.applied - self.offset
-        if count > 0 and self._bytes[count] - self._bytes[0] > max_bytes:
+        if self.applied > self.offset and self.size_bytes(self.offset, self.applied) > max_bytes:
             self.compact(self.applied)
 
     def restore(self, snapshot: SnapshotMetadata) -> None:

@@ -8,7 +8,7 @@ from typing import Protocol
 
 import trio
 
-from trioetcd.actors.raft.types import Message, MessageType
+from trioetcd.actors.raft.types import Message, MessageType, data_bytes
 from trioetcd.server.peer.protocol import BATCH_BYTES, join_messages
 from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.errors import EtcdError
@@ -64,7 +64,7 @@ class PeerSendQueue:
                 return self._drop()
             self._traffic.sent_bytes += len(data)
             return True
-        size = sum([len(entry[3]) for entry in message.entries])
+        size = data_bytes(message.entries)
         if not self.is_open:
             return self._drop()
         if self._is_full(size):
