@@ -26,8 +26,6 @@ from trioetcd.wire.http2.limits import MAX_STREAMS, Limits
 from trioetcd.wire.tls.factory import TLSSettings
 
 BODY_PER_REQUEST = 4  # bytes of JSON for each byte of a request: base64, names, escapes
-DEFAULT_BATCH_SECONDS = 1.0
-DEFAULT_BATCH_ROWS = 10_000
 MEGABYTE = 1 << 20
 
 
@@ -155,8 +153,8 @@ def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
         election_timeout=given.get("election-timeout") / 1000,
         pre_vote=given.get("pre-vote"),
         fsync=not given.get("unsafe-no-fsync"),
-        batch_interval=given.get("backend-batch-interval") or DEFAULT_BATCH_SECONDS,
-        batch_rows=given.get("backend-batch-limit") or DEFAULT_BATCH_ROWS,
+        batch_interval=given.get("backend-batch-interval") or NodeSettings.batch_interval,
+        batch_rows=given.get("backend-batch-limit") or NodeSettings.batch_rows,
         quota_bytes=given.get("quota-backend-bytes"),
         retention=Retention(
             snapshot_count=given.get("snapshot-count"),
