@@ -17,10 +17,8 @@ from __future__ import annotations
 import argparse
 import http.client
 import json
-import re
 import shutil
 import signal
-import ssl
 import statistics
 import sys
 import time
@@ -29,30 +27,22 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from operator import truediv
+from itertools import product
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT))
 
-from scripts.bench import Server, commands, find_etcd35, scratch_directory  # noqa: E402
+from scripts.bench import Server, commands, find_etcd35, ratio, scratch_directory  # noqa: E402
 from scripts.bench_tls import OBJECT_BYTES, security  # noqa: E402
-from tests.interop.kubernetes import TOKEN, Plane  # noqa: E402
+from tests.interop.kubernetes import TOKEN, Plane, unverified  # noqa: E402
+from trioetcd.cli.ctl.prometheus import parse  # noqa: E402
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 CALLS = ("create", "update", "get", "delete")  # as etcd_request_duration_seconds names them
 METHODS = {"create": "POST", "update": "PUT", "get": "GET", "delete": "DELETE"}
-HANDLING = re.compile(
-    r'^grpc_server_handling_seconds_(sum|count){grpc_method="(?:Txn|Range)".*} (.*)', re.MULTILINE
-)
-
-
-def unverified() -> ssl.SSLContext:
-    """For servers that this script has started, with certificates that it has made."""
-    context = ssl.create_default_context()
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    return context
+HANDLING = "grpc_server_handling_seconds"
 
 
 class Worker:
@@ -141,8 +131,9 @@ class Contender:
         totals = {"sum": 0.0, "count": 0.0}
         for address in self._etcd.addresses if self._measures_inside else ():
             with urllib.request.urlopen(f"https://{address}/metrics", context=unverified()) as page:
-                for name, value in HANDLING.findall(page.read().decode()):
-                    totals[name] += float(value)
+                samples = parse(page.read().decode())
+            for part, method in product(totals, ("Txn", "Range")):
+                totals[part] += samples.number(f"{HANDLING}_{part}", grpc_method=method)
         return totals
 
     def measure(self, workers: int, seconds: float) -> None:
@@ -233,9 +224,7 @@ def ratios(contenders: list[Contender], row: tuple[str, int]) -> Iterator[str]:
     for one in contenders:
         if go and not one.name.startswith("go"):
             ours = one.figures[row]
-            rate = statistics.median(map(truediv, ours.rate, rates))
-            wait = statistics.median(map(truediv, waits, ours.wait))
-            yield f"{one.name} {rate:.2f}; {wait:.2f}"
+            yield f"{one.name} {ratio(ours.rate, rates):.2f}; {ratio(waits, ours.wait):.2f}"
 
 
 if __name__ == "__main__":

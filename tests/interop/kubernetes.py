@@ -39,6 +39,13 @@ DEPLOYMENT = "/apis/apps/v1/namespaces/default/deployments"
 PODS = "/api/v1/namespaces/default/pods"
 
 
+def unverified() -> ssl.SSLContext:
+    """For servers that were started here, with certificates that were made here."""
+    context = ssl.create_default_context()
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
 class Plane:
     """The API server, what keeps its promises, and nodes."""
 
@@ -49,8 +56,7 @@ class Plane:
         self._etcd = ",".join(f"https://{address}" for address in etcd)
         self.port = free_port()
         self._url = f"https://127.0.0.1:{self.port}"
-        self._tls = ssl.create_default_context()
-        self._tls.check_hostname, self._tls.verify_mode = False, ssl.CERT_NONE
+        self._tls = unverified()
         self._running: dict[str, subprocess.Popen[bytes]] = {}
         self._nodes: dict[str, tuple[str, ...]] = {}  # their flags
         (home / "tokens").write_text(f'{TOKEN},admin,1,"system:masters"\n')
