@@ -95,6 +95,9 @@ with blocking.open_client(URL) as client:
         except KeyboardInterrupt:
             print(number)
         thread.join()
+    until = time.monotonic() + 3  # an interrupted grant is undone in the background
+    while client.leases() and time.monotonic() < until:
+        time.sleep(0.05)
     print(client.leases())
 """
     )
