@@ -46,6 +46,7 @@ async def fill(client: Client, name: str) -> None:
         while number < MOST_VALUES:
             await client.put(name.format(number), VALUE)
             number += 1
+            await trio.sleep(0.01)  # a quota counts what is committed, up to 0.1 s later
     assert number < MOST_VALUES
 
 
