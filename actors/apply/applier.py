@@ -17,7 +17,15 @@ from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.apply.apply_times import PUT, ApplyTimes
 from trioetcd.actors.apply.auth_applier import AuthApplier
 from trioetcd.actors.apply.checked_txns import CheckedTxns
-from trioetcd.actors.apply.operation import FIELDS, Malformed, locate, unwrap, user_of
+from trioetcd.actors.apply.operation import (
+    FIELDS,
+    Malformed,
+    leading_requests,
+    locate,
+    tag_of,
+    unwrap,
+    user_of,
+)
 from trioetcd.actors.apply.ranges_of_txn import is_done_without_ranges, remove_ranges
 from trioetcd.actors.apply.v2_request import UnknownEntry, apply_v2, v2_of
 from trioetcd.actors.auth.access_checks import AccessChecks
@@ -27,12 +35,14 @@ from trioetcd.actors.cluster.versions import has_rules_of_3_5
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.actors.mvcc.flat_txn import run_flat_txn
 from trioetcd.actors.mvcc.incremental_txn import apply_txn
-from trioetcd.actors.mvcc.put_decoder import find_put
+from trioetcd.actors.mvcc.put_decoder import decode_run, find_put
+from trioetcd.actors.mvcc.put_runs import apply_put_run
 from trioetcd.actors.mvcc.size_estimate import has_put
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices, run_to_end
-from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.actors.mvcc.txn_decoder import FlatTxn, decode_txn
 from trioetcd.actors.raft.reply_slot import Result
+from trioetcd.actors.raft.types import Entry
 from trioetcd.wire.errors import Corrupt, EtcdError, NoSpace
 from trioetcd.wire.lenient_parser import parse
 from trioetcd.wire.pb import etcdserverpb, membershippb
@@ -40,6 +50,7 @@ from trioetcd.wire.varint import encode, encode_signed
 
 DOWNGRADE_VERSION_TEST = 9900  # a field of etcd 3.6's own tests; it changes nothing
 TXN = FIELDS["txn"]
+_PUT_TAG = tag_of("put")
 _GET, _ACTIVATE, _DEACTIVATE = 0, 1, 2  # AlarmRequest.AlarmAction
 
 
@@ -139,6 +150,13 @@ class Applier:
             return refusal
         except (Malformed, DecodeError) as error:
             return self._apply_v2(data, index, f"it cannot be read ({error})")
+
+    def apply_leading_puts(self, entries: list[Entry]) -> list[Answer]:
+        """Do as `apply` for the plain puts with which the entries begin; there may be none."""
+        if self.auth.enabled or self.alarms.active:
+            return []
+        keys, values = decode_run(leading_requests(_PUT_TAG, entries))
+        return apply_put_run(self.store, keys, values) if keys else []
 
     def finish(self, data: bytes, work: Slices[tuple[int, bytes]]) -> Slices[Result]:
         """Apply in slices an entry for which `apply` has raised NeedsIncrementalRun.

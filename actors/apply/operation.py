@@ -7,8 +7,11 @@ Source: etcd api/etcdserverpb/raft_internal.proto.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+
 from google.protobuf.message import DecodeError
 
+from trioetcd.actors.raft.types import Entry
 from trioetcd.wire.lenient_parser import parse
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.varint import decode, encode, encode_length, encode_run
@@ -75,6 +78,23 @@ def locate(data: bytes) -> tuple[int, int, int]:
             if end <= len(data) and (start == 2 or more < 0x80):
                 return first >> 3, start, end
     return _locate_any(data)
+
+
+def leading_requests(tag: bytes, entries: Iterable[Entry]) -> Iterator[bytes]:
+    """Do as `unwrap` for the first entries, as long as they begin with this tag of one byte.
+
+    They also end before a request of 16 KiB.
+    """
+    (first,) = tag
+    for kind, _, _, data in entries:
+        if kind or len(data) < 3 or data[0] != first:
+            return
+        length, start = data[1], 2
+        if length > 0x7F:
+            length, start = length & 0x7F | data[2] << 7, 3
+        if length >= 0x4000 or start + length > len(data):
+            return
+        yield data[start : start + length]
 
 
 def request_id(data: bytes) -> int:

@@ -17,6 +17,7 @@ from trioetcd.actors.apply.local_proposals import LocalProposals
 from trioetcd.actors.backend.buckets import CONF_STATE, META
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID
+from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun
 from trioetcd.actors.raft.configuration import Configuration
 from trioetcd.actors.raft.reply_slot import ReplySlot, Result, Results
@@ -115,8 +116,10 @@ class SliceApplier:
         others = 0
         self._rows.is_whole = False
         began = self._now()
+        if len(entries) >= SHORTEST_RUN:
+            results += self._applier.apply_leading_puts(entries)
         try:
-            for entry in entries:
+            for entry in entries[len(results) :]:
                 if entry.type:
                     others += 1
                     results.append(self._change_configuration(entry, changes))

@@ -32,6 +32,24 @@ def encode_put(key: bytes, value: bytes, create: int, mod: int, version: int, le
     return row + b"\x30" + encode_signed(lease) if lease else row
 
 
+def encode_puts(
+    keys: list[bytes], values: list[bytes], lives: list[tuple[int, int]], revisions: range
+) -> list[bytes]:
+    """Do as `encode_put` for each of the revisions, with values and without leases.
+
+    `lives` has the create revision and the version of each key.
+    """
+    mods = [encode(main) for main in revisions]
+    return [
+        _join(
+            (b"\x0a", encode_length(len(key)), key, b"\x10",
+             mod if version == 1 else encode(create), b"\x18", mod, b"\x20", encode(version),
+             b"\x2a", encode_length(len(value)), value)
+        )
+        for key, value, (create, version), mod in zip(keys, values, lives, mods, strict=True)
+    ]  # fmt: skip
+
+
 def encode_tombstone(key: bytes) -> bytes:
     """Return the stored form of a deletion: field 1, the key, and nothing else."""
     return b"\x0a" + encode(len(key)) + key

@@ -6,6 +6,8 @@ Source: etcd api/etcdserverpb/rpc.proto (PutRequest); protobuf encoding guide.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from trioetcd.actors.mvcc.txn_decoder import decode_length, decode_signed
 
 
@@ -30,3 +32,31 @@ def find_put(data: bytes, at: int, end: int) -> tuple[int, int, int, int] | None
     except (IndexError, ValueError):
         return None
     return (key_end, start, value_end, lease) if stop == end <= len(data) else None
+
+
+def decode_run(requests: Iterable[bytes]) -> tuple[list[bytes], list[bytes]]:
+    """Return keys and values of the first PutRequests, as long as they have nothing else.
+
+    The run also ends before a key of 128 bytes, an empty value, or one of 16 KiB.
+    """
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    try:
+        for request in requests:
+            key_end = request[1] + 2
+            size, start = request[key_end + 1], key_end + 2
+            if size > 0x7F:
+                size, start = size & 0x7F | request[start] << 7, start + 1
+            if (
+                request[0] != 0x0A
+                or request[key_end] != 0x12
+                or start + size != len(request)
+                or not 2 < key_end < 0x82
+                or not 0 < size < 0x4000
+            ):
+                break
+            keys.append(request[2:key_end])
+            values.append(request[start:])
+    except IndexError:
+        pass
+    return keys, values

@@ -33,6 +33,11 @@ def row_keys(places: Iterable[tuple[int, ...]]) -> list[bytes]:
     return [_pack(place[0], b"_", place[1]) for place in places]
 
 
+def first_row_keys(mains: Iterable[int]) -> list[bytes]:
+    """Return the row key of the first put in each of these main revisions."""
+    return [_pack(main, b"_", 0) for main in mains]
+
+
 def tombstone_key(main: int, sub: int) -> bytes:
     """Return the row key of a deletion."""
     return _pack(main, b"_", sub) + b"t"

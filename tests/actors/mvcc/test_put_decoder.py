@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.actors.mvcc.put_decoder import find_put
+from trioetcd.actors.mvcc.put_decoder import decode_run, find_put
 from trioetcd.wire.pb import etcdserverpb
 
 Put = etcdserverpb.PutRequest
@@ -35,3 +35,28 @@ def test_other_bytes_are_found_only_if_they_mean_the_same(put: Put):
         for other in (payload[:at], *changed):
             if (found := found_in(other)) is not None:
                 assert found == Put.FromString(other)
+
+
+@pytest.mark.parametrize("size", [1, 127, 128, 16383])
+def test_a_run_ends_before_the_first_put_with_more_than_key_and_value(size: int):
+    plain = Put(key=b"k" * 127, value=b"v" * size)
+    for other in (
+        Put(key=b"k", value=b"v", lease=1),
+        Put(key=b"k", value=b"v", prev_kv=True),
+        Put(key=b"k"),
+        Put(value=b"v"),
+        Put(key=b"k" * 128, value=b"v"),
+        Put(key=b"k", value=b"v" * 16384),
+    ):
+        requests = [one.SerializeToString() for one in (plain, plain, other, plain)]
+        assert decode_run(requests) == ([plain.key] * 2, [plain.value] * 2)
+
+
+@pytest.mark.parametrize("size", [1, 130])
+def test_other_bytes_belong_to_a_run_only_if_they_mean_the_same(size: int):
+    payload = Put(key=b"k", value=b"v" * size).SerializeToString()
+    for at in range(len(payload)):
+        changed = [payload[:at] + bytes((byte,)) + payload[at + 1 :] for byte in range(256)]
+        for other in (payload[:at], *changed):
+            for key, value in zip(*decode_run([other]), strict=True):
+                assert Put(key=key, value=value) == Put.FromString(other)

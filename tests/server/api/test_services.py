@@ -105,6 +105,14 @@ async def test_a_request_over_the_limit_is_refused_whole(caller: Caller):
     assert (await caller.get(b"a")).count == 0
 
 
+async def test_of_puts_that_come_together_only_the_one_over_the_limit_is_refused():
+    async with open_node(NodeSettings(max_request_bytes=1000)) as node:
+        caller = Caller(node)
+        assert await caller.put_together([b"v"] * 8) == [*range(2, 10)]
+        answers = await caller.put_together([b"v", b"x" * 1000, *[b"v"] * 6])
+        assert answers == [10, RequestTooLarge.text, *range(11, 17)]
+
+
 @pytest.mark.parametrize("limit", [0, 10])
 async def test_a_limit_that_no_request_keeps_does_not_stop_the_member(limit: int):
     """What it proposes itself is not limited, as in etcd."""

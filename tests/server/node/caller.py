@@ -69,6 +69,26 @@ class Caller:
         status, message, text = self._answers.pop(call.stream_id)
         return response.FromString(message) if status is Status.OK else text
 
+    async def put_together(self, values: Sequence[bytes]) -> list[int | str]:
+        """Puts of one chunk, to keys that are their numbers; the revision or words of each."""
+        path = "/etcdserverpb.KV/Put"
+        method, context = self.node.registry.methods[path.encode()], Context(path, {}, self.peer)
+        calls = []
+        for value in values:
+            self._number += 1
+            self._answered[self._number] = trio.Event()
+            request = etcdserverpb.PutRequest(key=b"%d" % self._number, value=value)
+            payload = request.SerializeToString()
+            calls.append(UnaryCall(self, self._number, method, context, payload, None))
+        assert method.batch is not None
+        await finish(method.batch.submit(calls))
+        for call in calls:
+            await self._answered[call.stream_id].wait()
+        return [
+            text or etcdserverpb.PutResponse.FromString(message).header.revision
+            for _, message, text in (self._answers.pop(call.stream_id) for call in calls)
+        ]
+
     async def put(self, key: bytes, value: bytes = b"v", **fields):
         request = etcdserverpb.PutRequest(key=key, value=value, **fields)
         return await self.call("/etcdserverpb.KV/Put", request, etcdserverpb.PutResponse)

@@ -54,3 +54,9 @@ async def test_a_client_of_a_member_without_its_cluster_is_refused_in_the_end(au
             await other.kill()
         with trio.fail_after(PATIENCE):
             assert await one.caller.call("/etcdserverpb.KV/Put", *REFUSED["KV/Put"]) == NoSpace.text
+
+
+async def test_of_puts_that_come_together_those_that_fit_are_taken(autojump_clock):
+    async with open_node(NodeSettings(quota_bytes=10_000)) as node:
+        answers = await Caller(node).put_together([*[b"v"] * 7, b"x" * 12_000])
+        assert answers == [*range(2, 9), NoSpace.text]

@@ -9,6 +9,7 @@ Source: etcd server/etcdserver/api/v3rpc/key.go, quota.go; server/etcdserver/v3_
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -28,6 +29,7 @@ from trioetcd.actors.mvcc.checks import (
 )
 from trioetcd.actors.mvcc.flat_txn import check_flat_txn, run_flat_txn
 from trioetcd.actors.mvcc.incremental_txn import Cursor, TxnCursor, apply_txn
+from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.size_estimate import cost_of_put
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
@@ -46,14 +48,16 @@ from trioetcd.server.api.request_parser import parse, parse_flat
 from trioetcd.server.api.sliced_work import in_turns
 from trioetcd.server.api.slow_requests import SlowRequestLog
 from trioetcd.server.api.usual_requests import (
+    cost_of_leading_puts,
     cost_of_usual_put,
     key_of_usual_range,
 )
-from trioetcd.wire.errors import EtcdError, NoSpace, TooManyRequests
+from trioetcd.wire.errors import EtcdError, NoSpace, RequestTooLarge, TooManyRequests
 from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall, finish
 from trioetcd.wire.pb import etcdserverpb
 
 PUT, DELETE, TXN = tag_of("put"), tag_of("delete_range"), tag_of("txn")
+PUT_PATH = "/etcdserverpb.KV/Put"
 MOST_HELD = 1024  # calls with a token that the local log does not have yet
 
 _RangeRequest = etcdserverpb.RangeRequest
@@ -95,7 +99,7 @@ class KVService:
         self._pending = PendingProposals(proposals, headers.write, slow)
         self._take: dict[str, Callable[[UnaryCall, _Batch], None]] = {
             "/etcdserverpb.KV/Range": self._range,
-            "/etcdserverpb.KV/Put": self._put,
+            PUT_PATH: self._put,
             "/etcdserverpb.KV/DeleteRange": self._delete_range,
             "/etcdserverpb.KV/Txn": self._txn,
         }
@@ -123,7 +127,9 @@ class KVService:
         batch = _Batch(checked)
         take = self._take_checked if checked else self._take
         is_open = self._gate.is_open
-        for call in calls:
+        if len(calls) >= SHORTEST_RUN and is_open and not checked:
+            self._take_leading_puts(calls, batch)
+        for call in calls[len(batch.entries) :]:
             try:
                 if not is_open:
                     self._gate.check(call)
@@ -197,6 +203,16 @@ class KVService:
             check_put(request)
             cost = cost_of_put(request)
         self._propose(PUT, call, cost, batch)
+
+    def _take_leading_puts(self, calls: list[UnaryCall], batch: _Batch) -> None:
+        """Do as `_put` for the plain puts with which the calls begin, unless one is refused."""
+        payloads = [call.payload if call.method.path == PUT_PATH else b"" for call in calls]
+        count, cost = cost_of_leading_puts(payloads)
+        if count:
+            with suppress(RequestTooLarge, NoSpace):
+                entries = self._proposals.anonymous_entries(PUT, payloads[:count])
+                self._quota.take(cost)
+                batch.entries, batch.proposers = entries, calls[:count]
 
     def _delete_range(self, call: UnaryCall, batch: _Batch) -> None:
         check_delete_range(parse_flat(etcdserverpb.DeleteRangeRequest, call))

@@ -23,6 +23,7 @@ from trioetcd.actors.raft.reply_slot import Result
 from trioetcd.server.api.permissions import Permissions
 from trioetcd.wire.errors import EtcdError, RequestTimeout, RequestTooLarge, Stopped
 from trioetcd.wire.grpc.server.service import Context
+from trioetcd.wire.varint import encode_length
 
 DEFAULT_MAX_REQUEST_BYTES = 1_572_864
 REQUEST_OVERHEAD_BYTES = 512 * 1024  # that gRPC accepts above the request limit
@@ -97,6 +98,17 @@ class Proposals:
         if len(data) > self._max_bytes and not is_own:
             raise RequestTooLarge
         return data
+
+    def anonymous_entries(self, tag: bytes, payloads: list[bytes]) -> list[bytes]:
+        """Do as `entry` for each request.  Raises RequestTooLarge if that holds for any."""
+        join = b"".join
+        entries = [
+            join((tag, encode_length(len(payload)), payload, header))
+            for payload, header in zip(payloads, self._anonymous_headers, strict=False)
+        ]
+        if max(map(len, entries)) > self._max_bytes:
+            raise RequestTooLarge
+        return entries
 
     async def propose(
         self, name: str, payload: bytes, caller: Context | None = None

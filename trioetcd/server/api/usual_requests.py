@@ -7,7 +7,9 @@ Source: etcd api/etcdserverpb/rpc.proto.
 
 from __future__ import annotations
 
-from trioetcd.actors.mvcc.put_decoder import find_put
+from collections.abc import Iterable
+
+from trioetcd.actors.mvcc.put_decoder import decode_run, find_put
 from trioetcd.actors.mvcc.size_estimate import KEY_BYTES
 
 _ONE_ROW = b"\x18\x01"  # of a RangeRequest: limit = 3, which is 1
@@ -33,3 +35,9 @@ def cost_of_usual_put(payload: bytes) -> int | None:
         return None
     key_end, value_start, value_end, _ = found
     return KEY_BYTES + key_end - 2 + value_end - value_start
+
+
+def cost_of_leading_puts(payloads: Iterable[bytes]) -> tuple[int, int]:
+    """Return how many PutRequests `decode_run` takes, and the sum of their `cost_of_put`."""
+    keys, values = decode_run(payloads)
+    return len(keys), KEY_BYTES * len(keys) + sum(map(len, keys)) + sum(map(len, values))
