@@ -13,9 +13,8 @@ one join.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import accumulate, groupby, pairwise
-from operator import itemgetter
+from collections.abc import Sequence
+from itertools import groupby
 from struct import Struct, pack, unpack_from
 from struct import error as StructError
 
@@ -35,6 +34,7 @@ VERSION = 1
 # Version, type, flags, runs; to, sender, term, index, log_term, commit, hint, context; index of the
 # first entry, number of entries.
 _HEADER = Struct("<BBBxI8QQI")
+_HEADER_BYTES = _HEADER.size
 _RUN = Struct("<IBQ")  # count, type, term
 _LONE_ENTRY = Struct("<IBQI")  # run and length of a message's only entry: the usual case
 _SNAPSHOT = Struct("<QQII")  # index, term, bytes of the ConfState, bytes of data
@@ -44,7 +44,6 @@ _HAS_SNAPSHOT = 2
 _UNNUMBERED = 4  # the entries are proposals, which get their indexes from the leader
 
 _new_entry = tuple.__new__
-_kind = itemgetter(0)  # the type of an entry
 
 
 class MalformedMessage(ValueError):
@@ -89,20 +88,14 @@ def _encode_entries(entries: Sequence[Entry]) -> tuple[int, list[bytes]]:
     if len(entries) == 1:
         ((kind, term, _, data),) = entries
         return 1, [_LONE_ENTRY.pack(1, kind, term, len(data)), data]
-    runs = list(_runs(entries))
-    datas = [entry[3] for entry in entries]
-    lengths = pack(f"<{len(datas)}I", *map(len, datas))
-    return len(runs), [*(_RUN.pack(*run) for run in runs), lengths, *datas]
-
-
-def _runs(entries: Sequence[Entry]) -> Iterator[tuple[int, int, int]]:
-    """(count, type, term) of each stretch of entries with one type and term."""
-    if entries[0].term == entries[-1].term and not any(map(_kind, entries)):
-        # Terms never fall, so all entries between have this one.
-        yield len(entries), 0, entries[0].term
-        return
-    for (kind, term), run in groupby(entries, key=lambda entry: (entry.type, entry.term)):
-        yield sum(1 for _ in run), kind, term
+    kinds, terms, _, datas = zip(*entries, strict=True)
+    count = len(datas)
+    lengths = pack(f"<{count}I", *map(len, datas))
+    if terms[0] == terms[-1] and not any(kinds):  # terms never fall, so all have this one
+        return 1, [_RUN.pack(count, 0, terms[0]), lengths, *datas]
+    alike = groupby(zip(kinds, terms, strict=True))
+    runs = [_RUN.pack(len(list(run)), kind, term) for (kind, term), run in alike]
+    return len(runs), [*runs, lengths, *datas]
 
 
 def _encode_snapshot(snapshot: Snapshot) -> list[bytes]:
@@ -118,46 +111,32 @@ def decode(data: bytes) -> Message:
         MalformedMessage: the bytes are no message of this version.
     """
     try:
-        return _decode(data)
+        (version, kind, flags, runs, to, sender, term, index, log_term, commit, hint, context,
+         first, count) = _HEADER.unpack_from(data)  # fmt: skip
+        if version != VERSION:
+            raise MalformedMessage(f"version {version}")
+        if kind not in _TYPES:
+            raise MalformedMessage(f"unknown type {kind}")
+        if flags >= 8:
+            raise MalformedMessage(f"unknown flags {flags}")
+        position = _HEADER_BYTES
+        entries: Sequence[Entry] = ()
+        if count or runs:
+            if bool(flags & _UNNUMBERED) != (first == 0):
+                raise MalformedMessage("numbered and unnumbered at once")
+            entries, position = _decode_entries(data, position, runs, count, first)
+        snapshot = None
+        if flags & _HAS_SNAPSHOT:
+            snapshot, position = _decode_snapshot(data, position)
     except (StructError, ConfChangeMalformed) as error:
         raise MalformedMessage(str(error)) from error
-
-
-def _decode(data: bytes) -> Message:
-    version, kind, flags, runs, *fields, first, count = _HEADER.unpack_from(data)
-    to, sender, term, index, log_term, commit, hint, context = fields
-    message_type = _TYPES.get(kind)
-    if version != VERSION:
-        raise MalformedMessage(f"version {version}")
-    if message_type is None:
-        raise MalformedMessage(f"unknown type {kind}")
-    if flags >= 8:
-        raise MalformedMessage(f"unknown flags {flags}")
-    position = _HEADER.size
-    entries: Sequence[Entry] = ()
-    if count or runs:
-        if bool(flags & _UNNUMBERED) != (first == 0):
-            raise MalformedMessage("numbered and unnumbered at once")
-        entries, position = _decode_entries(data, position, runs, count, first)
-    snapshot = None
-    if flags & _HAS_SNAPSHOT:
-        snapshot, position = _decode_snapshot(data, position)
     if position != len(data):
         raise MalformedMessage(f"{len(data)} bytes where {position} were expected")
+    reject = flags & _REJECT != 0
     return Message(
-        message_type,
-        to,
-        sender,
-        term,
-        index,
-        log_term,
-        commit,
-        entries,
-        flags & _REJECT != 0,
-        hint,
-        context,
+        _TYPES[kind], to, sender, term, index, log_term, commit, entries, reject, hint, context,
         snapshot,
-    )
+    )  # fmt: skip
 
 
 def _decode_entries(
@@ -171,25 +150,28 @@ def _decode_entries(
             return [_new_entry(Entry, (kind, term, first, data[start:end]))], end
     # Every run and every entry takes some bytes, so counts that the message cannot hold are refused
     # before anything is allocated for them.
-    _check(runs * _RUN.size + count * 4 <= len(data) - position, "more entries than bytes")
-    stretches = [_RUN.unpack_from(data, position + i * _RUN.size) for i in range(runs)]
-    _check(sum(run[0] for run in stretches) == count, "runs do not add up")
-    position += runs * _RUN.size
-    lengths = unpack_from(f"<{count}I", data, position)
-    bounds = list(accumulate(lengths, initial=position + 4 * count))
-    _check(bounds[-1] <= len(data), "entries end after the message")
-    datas = [data[start:end] for start, end in pairwise(bounds)]
+    lengths_at = position + runs * _RUN.size
+    end = lengths_at + 4 * count
+    if end > len(data):
+        raise MalformedMessage("more entries than bytes")
+    lengths = unpack_from(f"<{count}I", data, lengths_at)
+    index, step = first, 1 if first else 0
     entries: list[Entry] = []
-    for length, kind, term in stretches:
-        _check(kind in _ENTRY_KINDS, f"unknown entry type {kind}")
+    for length, kind, term in _RUN.iter_unpack(data[position:lengths_at]):
         done = len(entries)
-        stretch = datas[done : done + length]
-        if first:
-            numbered = enumerate(stretch, first + done)
-            entries += [_new_entry(Entry, (kind, term, i, entry)) for i, entry in numbered]
-        else:
-            entries += [_new_entry(Entry, (kind, term, 0, entry)) for entry in stretch]
-    return entries, bounds[-1]
+        if kind not in _ENTRY_KINDS:
+            raise MalformedMessage(f"unknown entry type {kind}")
+        if done + length > count:
+            raise MalformedMessage("runs do not add up")
+        for size in lengths[done : done + length]:
+            start, end = end, end + size
+            entries.append(_new_entry(Entry, (kind, term, index, data[start:end])))
+            index += step
+    if len(entries) < count:
+        raise MalformedMessage("runs do not add up")
+    if end > len(data):
+        raise MalformedMessage("entries end after the message")
+    return entries, end
 
 
 def _decode_snapshot(data: bytes, position: int) -> tuple[Snapshot, int]:
@@ -197,14 +179,10 @@ def _decode_snapshot(data: bytes, position: int) -> tuple[Snapshot, int]:
     conf_start = position + _SNAPSHOT.size
     conf_end = conf_start + conf_bytes
     end = conf_end + data_bytes
-    _check(end <= len(data), "the snapshot ends after the message")
+    if end > len(data):
+        raise MalformedMessage("the snapshot ends after the message")
     conf_state = ConfState.unmarshal(data[conf_start:conf_end])
     return Snapshot(SnapshotMetadata(index, term, conf_state), data[conf_end:end]), end
-
-
-def _check(condition: bool, words: str) -> None:
-    if not condition:
-        raise MalformedMessage(words)
 
 
 _TYPES = {int(kind): kind for kind in MessageType}

@@ -34,7 +34,6 @@ from trioetcd.actors.raft.types import (
     ConfChangeV2,
     DeclineReason,
     Entry,
-    EntryType,
     Message,
     MessageType,
     NodeID,
@@ -44,6 +43,8 @@ from trioetcd.actors.raft.types import (
 
 if TYPE_CHECKING:
     from trioetcd.actors.raft.raft import Raft
+
+_PROPOSE, _APPEND_REPLY = MessageType.PROPOSE, MessageType.APPEND_REPLY  # quicker to look up
 
 
 class Leader:
@@ -257,7 +258,7 @@ class Leader:
         appended after the change that removes this member. If it crashed before the others know of
         the change, it would have to vote for one of them, so its log must not be ahead of theirs.
         """
-        if self._vote_lost_at and self.replication.known_commit() >= self._vote_lost_at:
+        if self.replication.known_commit() >= self._vote_lost_at:
             self._hand_over(now)
 
     # Sending
@@ -285,29 +286,26 @@ class Leader:
     def step(self, message: Message, now: float) -> None:
         """Handle a message of this term, or one without a term; etcd-io/raft `stepLeader`."""
         progress = self.replication.progress.get(message.sender)
-        match message.type:
-            case MessageType.PROPOSE:
-                self._append_forwarded(message, now)
-            case _ if progress is None:
-                return  # the sender is no member
-            case MessageType.APPEND_REPLY:
-                self._note_contact(progress, message)
+        kind = message.type
+        if kind is _PROPOSE:
+            self._append_forwarded(message, now)
+        elif progress is None:
+            return  # the sender is no member
+        elif kind is _APPEND_REPLY or kind is MessageType.HEARTBEAT_REPLY:
+            progress.recent_active = True
+            progress.commit = max(progress.commit, message.commit)
+            if kind is _APPEND_REPLY:
                 self._append_answered(progress, message, now)
-                self._maybe_step_down(now)
-            case MessageType.HEARTBEAT_REPLY:
-                self._note_contact(progress, message)
+            else:
                 self._heartbeat_answered(progress, message)
+            if self._vote_lost_at:
                 self._maybe_step_down(now)
-            case MessageType.READ_INDEX:
-                self._reads.requested(message)
-            case MessageType.TRANSFER_LEADER:
-                if self._raft.configuration.is_voter(message.context):
-                    self.transfer_leadership(message.context, now)
-
-    def _note_contact(self, progress: Progress, message: Message) -> None:
-        """Note that a member has answered, and what it knows to be committed."""
-        progress.recent_active = True
-        progress.commit = max(progress.commit, message.commit)
+        elif kind is MessageType.READ_INDEX:
+            self._reads.requested(message)
+        elif kind is MessageType.TRANSFER_LEADER and self._raft.configuration.is_voter(
+            message.context
+        ):
+            self.transfer_leadership(message.context, now)
 
     def _append_forwarded(self, message: Message, now: float = math.inf) -> None:
         """Append proposals of a follower: entries, or one change of configuration.
@@ -317,8 +315,9 @@ class Leader:
         """
         entries, first = message.entries, self._raft.log.last_index + 1
         try:
-            if entries and all(entry.type == EntryType.NORMAL for entry in entries):
-                self.propose([entry.data for entry in entries], now)
+            datas = [data for kind, _, _, data in entries if not kind]  # of normal entries
+            if 0 < len(datas) == len(entries):
+                self.propose(datas, now)
             elif len(entries) == 1:
                 self.propose_conf_change(conf_change_of(entries[0]))
         except RaftRefusal as refusal:

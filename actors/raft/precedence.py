@@ -7,7 +7,7 @@ the entries after the first has acknowledged them, and the commit index in the s
 
 from __future__ import annotations
 
-from trioetcd.actors.raft.progress import Progress, ProgressState
+from trioetcd.actors.raft.progress import REPLICATE, Progress
 
 
 class Precedence:
@@ -34,7 +34,7 @@ class Precedence:
             follower is not None
             and last_index == self._last  # else clients of another member wait, too
             and follower.match < self._first
-            and follower.state is ProgressState.REPLICATE
+            and follower.state is REPLICATE
         ):
             return self._first - 1
         self.follower = None

@@ -20,6 +20,9 @@ class ProgressState(IntEnum):
     SNAPSHOT = 2
 
 
+PROBE, REPLICATE, SNAPSHOT = ProgressState  # members of an enum are slow to look up
+
+
 class Inflights:
     """Messages with entries that a follower has not acknowledged yet, oldest first."""
 
@@ -74,7 +77,7 @@ class Progress:
     )
 
     def __init__(self, next_index: int, inflights: Inflights, *, recent_active: bool) -> None:
-        self.state = ProgressState.PROBE
+        self.state = PROBE
         self.match = 0  # the highest index known to be on the follower's disk
         self.next = next_index  # the index of the next entry to send
         self.commit = 0  # the commit index that the follower has reported
@@ -95,7 +98,7 @@ class Progress:
 
     @property
     def may_send(self) -> bool:
-        return self.state is not ProgressState.SNAPSHOT and not self.paused
+        return self.state is not SNAPSHOT and not self.paused
 
     def lacks(self, last_index: int, commit: int, is_due: bool = True) -> bool:
         """Whether there is something to send: entries, a probe, or a commit index.
@@ -106,7 +109,7 @@ class Progress:
         return (
             self.next <= last_index
             or self.needs_append
-            or self.state is ProgressState.PROBE
+            or self.state is PROBE
             or (
                 self.sent_commit < commit
                 and self.sent_commit < self.next - 1
@@ -120,14 +123,12 @@ class Progress:
         Source: etcd-io/raft `SentEntries`.
         """
         self.needs_append = False
-        if self.state is ProgressState.PROBE:
+        told = self.next - 1 + count
+        if self.state is PROBE:
             self.paused = True
-            told = self.next - 1 + count
-        else:
-            told = self.next - 1 + count
+        elif count:
             self.next += count
-            if count:
-                self.inflights.add(told, size_bytes)
+            self.inflights.add(told, size_bytes)
         self.sent_commit = max(self.sent_commit, min(commit, told))
 
     def acknowledged(self, index: int) -> bool:
@@ -150,12 +151,12 @@ class Progress:
         not the last one, was sent before something that is known already.
         Source: etcd-io/raft `MaybeDecrTo`.
         """
-        if self.state is ProgressState.REPLICATE:
+        if self.state is REPLICATE:
             if index <= self.match:
                 return False
             self.become_probe()
             return True
-        if self.state is ProgressState.SNAPSHOT or self.next - 1 != index:
+        if self.state is SNAPSHOT or self.next - 1 != index:
             return False
         self.next = max(min(index, hint + 1), self.match + 1)
         self.sent_commit = min(self.sent_commit, self.next - 1)
@@ -163,20 +164,20 @@ class Progress:
         return True
 
     def become_probe(self, *, paused: bool = False) -> None:
-        if self.state is ProgressState.SNAPSHOT:
+        if self.state is SNAPSHOT:
             self.next = max(self.match, self.pending_snapshot) + 1
         else:
             self.next = self.match + 1
-        self._become(ProgressState.PROBE)
+        self._become(PROBE)
         self.sent_commit = min(self.sent_commit, self.next - 1)
         self.paused = paused
 
     def become_replicate(self) -> None:
-        self._become(ProgressState.REPLICATE)
+        self._become(REPLICATE)
         self.next = self.match + 1
 
     def become_snapshot(self, index: int) -> None:
-        self._become(ProgressState.SNAPSHOT)
+        self._become(SNAPSHOT)
         self.pending_snapshot = self.kept_from = index
         self.kept_until = math.inf
         self.next = index + 1

@@ -218,7 +218,8 @@ class Raft:
         else:
             news = self._published = self.soft_state
         messages, self._outbox = self._outbox, []
-        self.forwarder.sent()
+        if messages:
+            self.forwarder.sent()
         reads, self._read_states = self._read_states, []
         return Ready(write, messages, committed, reads, news)
 

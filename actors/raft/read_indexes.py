@@ -73,6 +73,8 @@ class ReadIndexes:
         term, has the latest state: no other member can have acknowledged what it has not applied.
         """
         core, log, status = self._core, self._core.log, self._status
+        if len(core.configuration.voters) > 1 and not status.reads_open:
+            return False
         is_changing = log.committed_change > log.applied
         if status.reads_open and not is_changing:
             return False  # another role, or other voters, would have closed them

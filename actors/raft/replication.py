@@ -7,11 +7,12 @@ Source: Raft thesis §3.5, §10.2.1; etcd-io/raft raft.go (maybeSendAppend, step
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from trioetcd.actors.raft.delegation import Delegation
 from trioetcd.actors.raft.precedence import Precedence
-from trioetcd.actors.raft.progress import Inflights, Progress, ProgressState
+from trioetcd.actors.raft.progress import PROBE, REPLICATE, SNAPSHOT, Inflights, Progress
 from trioetcd.actors.raft.ready import PeerStatus
 from trioetcd.actors.raft.types import (
     NO_REPLY,
@@ -25,6 +26,8 @@ from trioetcd.actors.raft.types import (
 
 if TYPE_CHECKING:
     from trioetcd.actors.raft.raft import Raft
+
+_match, _sent_commit = attrgetter("match"), attrgetter("sent_commit")
 
 
 class Replication:
@@ -57,6 +60,7 @@ class Replication:
                 recent_active=active,
             )
         self.peers = [item for item in self.progress.items() if item[0] != raft.id]
+        self._others = [progress for _, progress in self.peers]
         for peer, progress in self.peers:
             progress.makes_quorum = raft.configuration.agreed_index({raft.id: 1, peer: 1}) == 1
         # The usual cluster: three members, of which any two are a quorum.
@@ -104,11 +108,11 @@ class Replication:
 
     def all_have(self, index: int) -> bool:
         """Whether every follower has all through `index` on disk."""
-        return all(progress.match >= index for _, progress in self.peers)
+        return min(map(_match, self._others), default=index) >= index
 
     def all_were_told(self, commit: int) -> bool:
         """Whether every follower was sent this commit index, or can find it out by itself."""
-        return all(progress.sent_commit >= commit for _, progress in self.peers)
+        return min(map(_sent_commit, self._others), default=commit) >= commit
 
     def known_commit(self) -> int:
         """The highest index that a quorum, not counting the leader, knows to be committed."""
@@ -174,7 +178,7 @@ class Replication:
         wants_reply = (
             entries
             or progress.needs_append
-            or progress.state is ProgressState.PROBE
+            or progress.state is PROBE
             or log.committed_change > progress.commit
         )
         raft.send(
@@ -245,9 +249,9 @@ class Replication:
         if index > log.last_index:
             return False  # no follower can have more than its leader
         news = progress.acknowledged(index)
-        if progress.state is ProgressState.PROBE and index == progress.match:
+        if progress.state is PROBE and index == progress.match:
             progress.become_replicate()
-        elif progress.state is ProgressState.SNAPSHOT and progress.match >= log.offset:
+        elif progress.state is SNAPSHOT and progress.match >= log.offset:
             # The log has all that follows, whether or not the snapshot has arrived.
             progress.become_replicate()
         return news
@@ -262,7 +266,7 @@ class Replication:
     def unreachable(self, peer: NodeID) -> None:
         """Messages to a follower were lost: probe what it has."""
         progress = self.progress.get(peer)
-        if progress is not None and progress.state is ProgressState.REPLICATE:
+        if progress is not None and progress.state is REPLICATE:
             progress.become_probe(paused=True)  # wait for its answer to a heartbeat
 
     def snapshot_done(self, peer: NodeID, now: float, *, arrived: bool) -> None:
@@ -272,7 +276,7 @@ class Replication:
             return
         if progress.kept_until:
             progress.kept_until = now + self._raft.config.catch_up_seconds if arrived else 0.0
-        if progress.state is not ProgressState.SNAPSHOT:
+        if progress.state is not SNAPSHOT:
             return
         if not arrived:
             progress.pending_snapshot = 0
