@@ -21,7 +21,7 @@ def open_lane() -> PeerSendQueue:
 
 async def taken(lane: PeerSendQueue) -> list[Message]:
     """One batch."""
-    return split_messages(await lane.take())
+    return split_messages(await lane.take(), to=2)
 
 
 async def test_what_waits_is_taken_in_order():

@@ -209,12 +209,12 @@ class PeerLink(MemberLink):
 
     def send(self, message: Message) -> None:
         """Never waits; may drop the message."""
-        if message.type is MessageType.PROPOSE and not self.bulk.is_open:
+        if not self.bulk.is_open and message.type is MessageType.PROPOSE:
             # Raft does not repeat proposals: it takes the other stream, or waits a while for one.
             if not self.control.put(message) and len(self._proposals) < WAITING_PROPOSALS:
                 self._proposals.append((trio.current_time(), message))
         elif message.type in BULK:
-            if not self._is_understood(message) or not self.bulk.put(message):
+            if (message.entries and not self._is_understood(message)) or not self.bulk.put(message):
                 self._around.raft.unreachable(self.peer)
         elif message.type is MessageType.SNAPSHOT:
             if self._snapshot is None:

@@ -128,19 +128,23 @@ def join_messages(messages: Iterable[Message]) -> bytes:
     return b"".join(parts)
 
 
-def split_messages(batch: bytes) -> list[Message]:
-    """Raises MalformedMessage."""
+def split_messages(batch: bytes, to: NodeID) -> list[Message]:
+    """Return the messages of a batch that are meant for this member.  Raises MalformedMessage."""
     messages: list[Message] = []
     end = 0
     while end < len(batch):
-        try:
-            size, start = decode_varint(batch, end)
-        except (ValueError, IndexError) as error:
-            raise MalformedMessage(f"a batch of messages: {error}") from error
+        size, start = batch[end], end + 1
+        if size > 0x7F:
+            try:
+                size, start = decode_varint(batch, end)
+            except ValueError as error:
+                raise MalformedMessage(f"a batch of messages: {error}") from error
         end = start + size
         if end > len(batch):
             raise MalformedMessage("a batch of messages ends inside one")
-        messages.append(decode(batch[start:end]))
+        message = decode(batch[start:end])
+        if message.to == to:
+            messages.append(message)
     return messages
 
 

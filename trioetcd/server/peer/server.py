@@ -152,7 +152,7 @@ class PeerService:
         def take(batch: bytes) -> None:
             traffic.received_bytes += len(batch)
             try:
-                messages = [one for one in split_messages(batch) if one.to == self._own]
+                messages = split_messages(batch, self._own)
             except MalformedMessage as error:
                 traffic.received_failures += 1
                 raise Refused(Status.INVALID_ARGUMENT, str(error)) from error
