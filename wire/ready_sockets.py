@@ -30,8 +30,6 @@ BUSY_SECONDS = 0.005  # of handling input, after which other tasks have a turn
 READ_BYTES = 65536
 LONG_READ_BYTES = 2 * READ_BYTES  # once so much came: a value of 64 KiB then takes one read
 
-_ALONE = nullcontext()
-
 Handle = Callable[[bytes], bool]
 """Handles input without waiting; returns False if the connection's task has to go on."""
 
@@ -69,13 +67,13 @@ class _Input:
 
 
 class _Waiting:
-    """A task that waits for its socket; with `read`, for what that returns when there is input."""
+    """A task that waits for its socket; with `input`, for what reading it returns."""
 
-    __slots__ = ("is_cancelled", "is_reading", "read", "task")
+    __slots__ = ("input", "is_cancelled", "is_reading", "task")
 
-    def __init__(self, read: Callable[[], bool | None] | None = None) -> None:
+    def __init__(self, own: _Input | None = None) -> None:
         self.task = trio.lowlevel.current_task()
-        self.read = read
+        self.input = own
         self.is_reading = self.is_cancelled = False
 
 
@@ -88,9 +86,9 @@ class ReadySockets:
     def __init__(self) -> None:
         self._epoll: select.epoll | None = None
         self._waiting: dict[int, _Waiting] = {}  # by file descriptor
-        # Whether a connection is the only busy one.  Its own task then reads with less work than
-        # `run`, unless that has the shortcut of `input_callbacks`.
-        self._is_sole: Callable[[int], bool] = LatestSource().is_sole
+        # Knows whether a connection is the only busy one.  Its own task then reads with less
+        # work than `run`, unless that has the shortcut of `input_callbacks`.
+        self._sole: LatestSource | None = LatestSource()
         # Entered while the input of several connections is handled without a pause.
         self.together: AbstractContextManager[object] = nullcontext()
 
@@ -120,15 +118,15 @@ class ReadySockets:
         descriptor, own = source.descriptor, _Input(source, handle)
         found = own.hand_over(source.ahead())
         while found is None:
-            if self._epoll is None or self._is_sole(descriptor):
+            if self._epoll is None or (self._sole and self._sole.is_sole(descriptor)):
                 await trio.lowlevel.wait_readable(descriptor)
                 found = own.read()
             else:
-                found = await self._wait(descriptor, _Waiting(own.read))
+                found = await self._wait(descriptor, _Waiting(own))
         return found
 
     async def _wait(self, descriptor: int, waiting: _Waiting) -> bool | None:
-        """Return what `waiting.read` has, or None if `run` will not read from this socket."""
+        """Return what reading has returned, or None if `run` will not read from this socket."""
         assert self._epoll is not None
         self._epoll.register(descriptor, select.EPOLLIN)
         self._waiting[descriptor] = waiting
@@ -159,7 +157,7 @@ class ReadySockets:
         with select.epoll() as epoll:
             self._epoll = epoll
             if has_shortcut():
-                self._is_sole = lambda _: False
+                self._sole = None
             try:
                 await call_on_input(epoll.fileno(), partial(self._look_after, epoll, now, []))
             finally:
@@ -173,26 +171,29 @@ class ReadySockets:
         """Look after sockets for BUSY_SECONDS; those that `ready` has from last time come first."""
         if not ready:
             ready += epoll.poll(0, WOKEN)[::-1]
+        if len(ready) == 1:
+            self._attend(ready.pop()[0])
+            return
         until = now() + BUSY_SECONDS
-        with self.together if len(ready) > 1 else _ALONE:
+        with self.together:
             while ready and now() < until:
-                descriptor, _ = ready.pop()
-                waiting = self._waiting.get(descriptor)
-                if waiting is None:  # its connection has ended with another one's input
-                    continue
-                if waiting.read is None:
-                    self._wake(descriptor, outcome.Value(None))
-                else:
-                    self._read(descriptor, waiting, waiting.read)
+                self._attend(ready.pop()[0])
 
-    def _read(self, descriptor: int, waiting: _Waiting, read: Callable[[], bool | None]) -> None:
+    def _attend(self, descriptor: int) -> None:
         """Read from a socket, and wake its task unless everything could be handled."""
+        waiting = self._waiting.get(descriptor)
+        if waiting is None:  # its connection has ended with another one's input
+            return
+        if waiting.input is None:
+            self._wake(descriptor, outcome.Value(None))
+            return
         waiting.is_reading = True
         try:
-            found = read()
+            found = waiting.input.read()
         except BaseException as error:  # it belongs to this connection alone
             self._wake(descriptor, outcome.Error(error))
             return
         waiting.is_reading = False
-        if found is not None or waiting.is_cancelled or self._is_sole(descriptor):
+        sole = self._sole
+        if found is not None or waiting.is_cancelled or (sole and sole.is_sole(descriptor)):
             self._wake(descriptor, outcome.Value(found))
