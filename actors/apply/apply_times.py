@@ -37,9 +37,8 @@ class ApplyTimes:
         self.slow_seconds = math.inf  # a slice that takes longer counts as slow
         self.slow = 0  # number of slow slices
         self.v2_requests = 0  # requests of the v2 API in the present slice
-        # Successful requests other than puts in the present slice, by kind.
-        self._counted: dict[int, int] = {}
-        self._refused: dict[int, int] = {}
+        # Requests of the present slice other than successful puts, by kind and success.
+        self._counted: dict[tuple[int, bool], int] = {}
 
     def counted(self, number: int, step: Callable[P, T]) -> Callable[P, T]:
         """Wrap the function of an operation other than a put, so that each success is counted."""
@@ -53,11 +52,11 @@ class ApplyTimes:
 
     def count(self, number: int) -> None:
         """Count a successful operation of the present slice."""
-        self._counted[number] = self._counted.get(number, 0) + 1
+        self._counted[number, True] = self._counted.get((number, True), 0) + 1
 
     def refused(self, number: int) -> None:
         """Count a refused operation of the present slice."""
-        self._refused[number] = self._refused.get(number, 0) + 1
+        self._counted[number, False] = self._counted.get((number, False), 0) + 1
 
     def note(self, requests: int, seconds: float) -> bool:
         """End a slice: `requests` were applied in `seconds`. Returns True if that was slow."""
@@ -65,7 +64,7 @@ class ApplyTimes:
             return False
         mean = seconds / requests
         puts = requests
-        if self._counted or self._refused or self.v2_requests:
+        if self._counted or self.v2_requests:
             puts -= self._note_counted(mean)
         if puts:
             if not self.puts:
@@ -79,17 +78,12 @@ class ApplyTimes:
 
     def _note_counted(self, mean: float) -> int:
         """Note all but the successful puts, and return their number."""
-        others, refused, found = self._counted, self._refused, self.v2_requests
-        self._counted, self._refused, self.v2_requests = {}, {}, 0
-        for counts, done in ((others, True), (refused, False)):
-            for number, count in counts.items():
-                found += count
-                self._note(number, count, mean, done=done)
+        found, self.v2_requests = self.v2_requests, 0
+        while self._counted:
+            kind, count = self._counted.popitem()
+            durations = self.durations.get(kind)
+            if durations is None:
+                durations = self.durations[kind] = Histogram(BOUNDS)
+            durations.note(mean, count)
+            found += count
         return found
-
-    def _note(self, number: int, count: int, seconds: float, *, done: bool) -> None:
-        if count:
-            found = self.durations.get((number, done))
-            if found is None:
-                found = self.durations[number, done] = Histogram(BOUNDS)
-            found.note(seconds, count)

@@ -35,6 +35,9 @@ def tag_of(name: str) -> bytes:
     return encode(FIELDS[name] << 3 | _LENGTH_DELIMITED)
 
 
+_SKIPPED = (tag_of("put"), tag_of("txn"))
+
+
 def wrap(tag: bytes, payload: bytes, header: bytes) -> bytes:
     """Build an entry's data around a client's request, which is not parsed."""
     return b"".join((tag, encode_length(len(payload)), payload, header))
@@ -103,6 +106,8 @@ def request_id(data: bytes) -> int:
     Raises:
         Malformed: the data is no InternalRaftRequest.
     """
+    if data[:1] in _SKIPPED:  # parsing it would copy its values
+        data = data[locate(data)[2] :]
     try:
         request = etcdserverpb.InternalRaftRequest.FromString(data)
     except Exception as error:
