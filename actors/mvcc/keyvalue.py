@@ -55,6 +55,12 @@ def encode_tombstone(key: bytes) -> bytes:
     return b"\x0a" + encode(len(key)) + key
 
 
+def is_created_at(keyvalue: bytes, key: bytes, revision: int) -> bool:
+    """Return whether a stored KeyValue, which has this key, has this create revision."""
+    after_key = 1 + len(encode_length(len(key))) + len(key)
+    return keyvalue.startswith(b"\x10" + encode(revision), after_key)
+
+
 def key_of(keyvalue: bytes) -> bytes:
     """Return the key of a stored KeyValue without parsing the value."""
     if keyvalue[:1] != b"\x0a":  # no field 1: an empty put; see `restoration.py`

@@ -36,10 +36,12 @@ def encode_event(
     if is_deletion:
         kind = _DELETE
         keyvalue = b"%b\x18%b" % (keyvalue, encode(main))  # KeyValue: field 3, mod_revision
-    content = b"%b\x12%b%b" % (kind, encode_length(len(keyvalue)), keyvalue)  # kv = 2
-    if previous is not None:
-        content = b"%b\x1a%b%b" % (content, encode_length(len(previous)), previous)  # prev_kv = 3
-    return b"\x5a%b%b" % (encode_length(len(content)), content)
+    own = kind + b"\x12" + encode_length(len(keyvalue))  # kv = 2
+    if previous is None:
+        return b"".join((b"\x5a", encode_length(len(own) + len(keyvalue)), own, keyvalue))
+    other = b"\x1a" + encode_length(len(previous))  # prev_kv = 3
+    size = len(own) + len(keyvalue) + len(other) + len(previous)
+    return b"".join((b"\x5a", encode_length(size), own, keyvalue, other, previous))
 
 
 def id_field(watch_id: int) -> bytes:

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from trioetcd.actors.mvcc.change_feed import Event
+from trioetcd.actors.mvcc.keyvalue import is_created_at
 from trioetcd.actors.watch.encoding import encode_event
 from trioetcd.actors.watch.intervals import IntervalTree
 from trioetcd.actors.watch.watcher import NO_DELETIONS, NO_PUTS, WITH_PREVIOUS, Watcher
-from trioetcd.wire.pb import mvccpb
 
 Previous = Callable[[bytes, int], bytes | None]  # (key, revision) -> the KeyValue before it
 
@@ -147,7 +147,6 @@ def _with_previous(
     A key that one transaction deletes and puts again existed before, but counts as created.
     """
     before = previous(key, main)
-    if before is not None and not is_deletion:
-        is_creation = mvccpb.KeyValue.FromString(keyvalue).create_revision == main
-        before = None if is_creation else before
+    if before is not None and not is_deletion and is_created_at(keyvalue, key, main):
+        before = None
     return encode_event(main, keyvalue, is_deletion, before)
