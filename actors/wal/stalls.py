@@ -15,7 +15,7 @@ from collections.abc import Callable
 AFTER_STALL_FACTOR = 10
 REMEMBERED_SECONDS = 60.0
 # After an fdatasync, in which the disk cannot get so much to write that the next takes long.
-CALM_SECONDS = 0.002
+CALM_SECONDS = 0.01
 
 
 class Stalls:
