@@ -18,6 +18,7 @@ _PAYLOAD = bytes((2, 4, 16, 16, 9, 14, 7, 7))
 PING = frame(Type.PING, 0, 0, _PAYLOAD)
 ANSWER = frame(Type.PING, Flag.ACK, 0, _PAYLOAD)
 PAUSE_SECONDS = 0.1
+IDLE_SECONDS = 0.9  # after the pause; a timer for each ping would cost as much as it saves
 
 
 class BandwidthPings:
@@ -29,8 +30,8 @@ class BandwidthPings:
 
     @property
     def deadline(self) -> float:
-        """When `take_answers` has to be called at the latest."""
-        return self._next_answer if self.unanswered else math.inf
+        """When `take_answers` has to be called at the latest; mostly input comes before."""
+        return self._next_answer + IDLE_SECONDS if self.unanswered else math.inf
 
     def take_answers(self, now: float, *, is_output_waiting: bool) -> bytes:
         """Return the frames to send now, if any."""

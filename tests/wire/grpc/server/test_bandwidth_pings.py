@@ -7,7 +7,7 @@ import trio
 from hyperframe.frame import PingFrame
 
 from tests.wire.hostile.peer import attacked, call, data, headers, message, ping, window_update
-from trioetcd.wire.http2.bandwidth_pings import PAUSE_SECONDS, PING
+from trioetcd.wire.http2.bandwidth_pings import IDLE_SECONDS, PAUSE_SECONDS, PING
 
 INITIAL_WINDOW = 4
 
@@ -33,9 +33,20 @@ async def test_one_is_answered_at_once_and_the_next_after_a_pause(autojump_clock
         assert len(answered(peer)) == 1
         await peer.until(lambda: len(answered(peer)) == 2)
 
-        assert trio.current_time() - began == pytest.approx(PAUSE_SECONDS, rel=0.2)
+        assert trio.current_time() - began == pytest.approx(PAUSE_SECONDS + IDLE_SECONDS, rel=0.2)
         for answer in answered(peer):
             assert (answer.opaque_data, set(answer.flags)) == (PING[-8:], {"ACK"})
+
+
+async def test_after_the_pause_the_answer_leaves_with_the_next_response(autojump_clock):
+    async with attacked() as peer:
+        await peer.hello()
+        await measured(peer, 1)
+        await measured(peer, 3)
+        await trio.sleep(PAUSE_SECONDS)
+        await peer.send(call(5))
+        await peer.response(5)
+        assert len(answered(peer)) == 2
 
 
 async def test_pings_far_apart_are_answered_at_once(autojump_clock):
