@@ -21,6 +21,7 @@ import trio
 
 CHECKED_RELEASES = tuple(f"0.{minor}." for minor in range(29, 36))  # of Trio
 LONGEST_WAIT = 86400.0  # seconds; Trio's value
+MOST_FOLLOWING = 8  # functions after one callback; each may take a system call
 
 _shortcut: trio.lowlevel.RunVar[_Shortcut | None] = trio.lowlevel.RunVar("shortcut", None)
 
@@ -55,6 +56,19 @@ def has_shortcut() -> bool:
     return _shortcut.get() is not None
 
 
+def after_input() -> Callable[[Callable[[], object]], bool]:
+    """Return a function that has another one called when the present callback is done.
+
+    It returns False instead outside of the shortcut's callbacks, and after MOST_FOLLOWING others.
+    """
+    shortcut = _shortcut.get()
+    return _never if shortcut is None else shortcut.follow_with
+
+
+def _never(_: object) -> bool:
+    return False
+
+
 class _Reader:
     """A task in `call_on_input`."""
 
@@ -79,6 +93,7 @@ class _Shortcut:
         self._next_deadline = runner.deadlines.next_deadline
         self._now = trio.lowlevel.current_clock().current_time
         self._readers: dict[int, _Reader] = {}
+        self._following: list[Callable[[], object]] | None = None  # a list during a callback
         epoll = runner.io_manager._epoll
         self._poll, self.close = epoll.poll, epoll.close
         self.register, self.modify, self.unregister = epoll.register, epoll.modify, epoll.unregister
@@ -99,6 +114,13 @@ class _Shortcut:
             if reader.error is not None:  # it may have come after the cancellation
                 raise reader.error
 
+    def follow_with(self, function: Callable[[], object]) -> bool:
+        """See `after_input`."""
+        if self._following is None or len(self._following) > MOST_FOLLOWING:
+            return False
+        self._following.append(function)
+        return True
+
     def _remove(self, descriptor: int) -> None:
         del self._readers[descriptor]
         self.unregister(descriptor)
@@ -118,10 +140,13 @@ class _Shortcut:
                     left.append(event)
                     continue
                 context.task = reader.task  # as if it took a step
-                try:
-                    reader.callback()
-                except BaseException as error:
-                    self._fail(event[0], reader, error)
+                functions = self._following = [reader.callback]
+                for function in functions:
+                    try:
+                        function()
+                    except BaseException as error:
+                        self._fail(event[0], reader, error)
+                self._following = None
                 del context.task
             if left or not events or self._runnable:
                 return left

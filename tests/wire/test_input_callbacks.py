@@ -5,13 +5,20 @@ from __future__ import annotations
 import socket
 import sys
 import time
+from functools import partial
 
 import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
 from tests.wire.test_ready_sockets import Pass
-from trioetcd.wire.input_callbacks import call_on_input, has_shortcut, take_shortcut
+from trioetcd.wire.input_callbacks import (
+    MOST_FOLLOWING,
+    after_input,
+    call_on_input,
+    has_shortcut,
+    take_shortcut,
+)
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="there is no epoll")
 
@@ -62,6 +69,26 @@ async def test_the_shortcut_needs_no_pass_of_the_loop(pair):
         await call_on_input(ours.fileno(), take)
     assert len(seen) == 100
     assert len(set(seen)) == 1
+
+
+async def test_a_few_functions_may_follow_a_callback_on_the_shortcut(pair):
+    ours, theirs = pair
+    assert not after_input()(print)
+    take_shortcut()
+    follow_with, seen = after_input(), []
+
+    def take() -> None:
+        for number in range(MOST_FOLLOWING + 1):
+            if not follow_with(partial(seen.append, number)):
+                seen.append("refused")
+        seen.append(ours.recv(1))
+        scope.cancel()
+
+    theirs.send(b"a")
+    with trio.CancelScope() as scope:
+        await call_on_input(ours.fileno(), take)
+    assert seen == ["refused", b"a", *range(MOST_FOLLOWING)]
+    assert not follow_with(print)
 
 
 async def test_a_callback_runs_as_its_task_and_ends_with_it(either_way, pair):

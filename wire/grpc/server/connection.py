@@ -31,6 +31,7 @@ from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.keepalive import PingMonitor
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.http2.transport import Sender, receiver_of, sender_of
+from trioetcd.wire.input_callbacks import after_input
 from trioetcd.wire.log import Log
 from trioetcd.wire.long_steps import long_steps
 from trioetcd.wire.network import Peer
@@ -89,6 +90,8 @@ class Connection:
         self._timer = ConnectionTimer(self, self._protocol, self._tasks, pings, lifecycle)
         self._writer: trio.lowlevel.Task | None = None  # None: it has not been started
         self._writer_is_free = False  # it waits for output, or has not been started
+        self._after_input = after_input()
+        self._is_flush_due = False
         self._unsent = b""  # taken from `_responses`; the writer sends it first
         self._writable = trio.lowlevel.ParkingLot()
         self._ending = False  # the connection ends once its output is sent
@@ -272,8 +275,16 @@ class Connection:
             else:
                 trio.lowlevel.reschedule(self._writer)
 
+    def send_soon(self) -> None:
+        """Send the output when the present input is handled, if need be by the writer."""
+        if self._writer_is_free and not self._is_flush_due:
+            self._is_flush_due = self._after_input(self._flush)
+            if not self._is_flush_due:
+                self.wake_writer()
+
     def _flush(self) -> None:
         """Send all output now, as far as the socket takes it; the writer sends the rest."""
+        self._is_flush_due = False
         if not self._writer_is_free:
             return
         if not self._responses.output_bytes and not self._protocol.send_queue.ready:

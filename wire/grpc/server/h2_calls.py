@@ -37,6 +37,8 @@ class ConnectionTasks(Protocol):
 
     def wake_writer(self) -> None: ...
 
+    def send_soon(self) -> None: ...
+
     def error_response(self, path: str, error: Exception) -> EtcdError:
         """Return the error that the client is sent for a handler's exception."""
         ...
@@ -89,6 +91,10 @@ class H2Calls:
         """Append what h2 has to send to the output, and wake the writer."""
         self._protocol.responses.put_h2()
         self._connection.wake_writer()
+
+    def send_soon(self) -> None:
+        """Have the send queue sent, after what h2 has to send."""
+        self._connection.send_soon()
 
     def socket_taken(self) -> int:
         return self._protocol.responses.socket_taken()

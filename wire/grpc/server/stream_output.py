@@ -35,6 +35,8 @@ class StreamConnection(Protocol):
 
     def wake_writer(self) -> None: ...
 
+    def send_soon(self) -> None: ...
+
     def socket_taken(self) -> int:
         """See `Sender.taken`."""
         ...
@@ -59,7 +61,7 @@ class StreamOutput:
         if self._h2_stream.closed:
             return  # the peer has reset the stream; the handler's cancellation is under way
         self._connection.send_queue.add(self, data)
-        self._connection.wake_writer()
+        self._connection.send_soon()
 
     @property
     def taken(self) -> int:
