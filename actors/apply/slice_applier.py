@@ -114,7 +114,7 @@ class SliceApplier:
         changes: list[tuple[int, AnyConfChange]] = []
         results: Results = []
         others = 0
-        self._rows.is_whole = False
+        was_whole, self._rows.is_whole = self._rows.is_whole, False
         began = self._now()
         if len(entries) >= SHORTEST_RUN:
             results += self._applier.apply_leading_puts(entries)
@@ -133,7 +133,7 @@ class SliceApplier:
             if done:
                 self.report(entries[:done], results, changes, done - others, began)
             else:
-                self._rows.is_whole = True
+                self._rows.is_whole = was_whole  # not after a write that the log has lost
             return entries[done:]
         self.report(entries, results, changes, len(entries) - others, began)
         return []

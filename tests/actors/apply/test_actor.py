@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import math
+
 import pytest
 import trio
+import trio.testing
 
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, KEY, META
@@ -16,6 +19,7 @@ from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.raft.reply_slot import Results
 from trioetcd.actors.raft.types import ConfState, Entry, EntryType, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot.rows import store_rows
+from trioetcd.actors.wal.actor import WalActor
 from trioetcd.client.txn import delete_prefix
 from trioetcd.client.txn import keys as keys_
 from trioetcd.client.txn import put as put_
@@ -150,3 +154,24 @@ async def test_a_step_applies_some_megabytes(autojump_clock):
             steepest = max(steepest, store.revision - before)
             before = store.revision
         assert steepest <= 2 * 4  # tasks take turns, in either order
+
+
+async def test_nothing_is_stored_of_a_lost_write_that_ends_with_a_long_entry(
+    autojump_clock, monkeypatch
+):
+    """Before a long entry the backend commits, which stored what the log had lost."""
+    lost_from = [math.inf]
+    monkeypatch.setattr(WalActor, "until_durable", lambda _, index: index < lost_from[0])
+    monkeypatch.setattr("trioetcd.actors.apply.actor.SLICE_KEYS", 1)
+    async with open_node(NodeSettings()) as node, node.client() as client:
+        await client.txn(then=[put_("a", "1"), put_("b", "1")])
+        await node.parts.backend.flush()
+        await trio.testing.wait_all_tasks_blocked()
+        rows = node.parts.rows
+        stored = rows.engine.scan(KEY, b"", None, 100, 1 << 20)
+        lost_from[0] = first = rows.applied_index + 1
+        request = etcdserverpb.DeleteRangeRequest(key=b"a", range_end=b"z").SerializeToString()
+        long = Entry(0, 2, first + 1, wrap(tag_of("delete_range"), request, header_field(2)))
+        node.parts.apply_actor.committed([put(first, 1), long], [])
+        await trio.sleep(5)
+    assert rows.engine.scan(KEY, b"", None, 100, 1 << 20) == stored
