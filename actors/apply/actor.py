@@ -164,7 +164,7 @@ class ApplyActor:
         self.forwarded_proposals.lose_leaders(term)
 
     def committed(self, entries: list[Entry], batches: list[ProposedBatch]) -> None:
-        """Apply entries. If the actor is idle and they are few, this happens at once.
+        """Apply entries. If the actor is idle, the first slice is applied at once.
 
         That spares a change of tasks.
         """
@@ -282,16 +282,16 @@ class _State:
     def apply_at_once(self, entries: list[Entry], batches: list[ProposedBatch]) -> bool:
         """Apply entries in the calling task, while the actor is idle.
 
-        Returns False, and has done nothing, if they need more than one step.
+        What needs more than one step is left to the actor. Returns False, and has done nothing, if
+        the backend has to be waited for.
         """
-        count = len(entries)
-        if count > SLICE_ENTRIES or (count > 1 and len(_slice(entries)) < count):
-            return False
         if self._rows.pending_bytes > BACKLOG_BYTES:
             return False
+        some = _slice(entries[:SLICE_ENTRIES]) if len(entries) > 1 else entries
         self._appended.expect(batches)
         try:
-            if left := self._apply(entries):
+            left = self._apply(some) + entries[len(some) :]
+            if left and self._apply_actor.until_durable(left[-1].index):
                 self._apply_actor.inbox.notify(Committed(left, []))
         except Exception as error:
             self.failure = error

@@ -8,6 +8,7 @@ import pytest
 import trio
 import trio.testing
 
+from trioetcd.actors.apply.actor import SLICE_ENTRIES
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, KEY, META
 from trioetcd.actors.backend.engine import MemoryEngine
@@ -154,6 +155,23 @@ async def test_a_step_applies_some_megabytes(autojump_clock):
             steepest = max(steepest, store.revision - before)
             before = store.revision
         assert steepest <= 2 * 4  # tasks take turns, in either order
+
+
+async def test_the_first_slice_is_applied_at_once_and_the_rest_in_order(autojump_clock):
+    async with open_node(NodeSettings()) as node:
+        machine, store, index = (
+            node.parts.apply_actor,
+            node.parts.store,
+            node.parts.rows.applied_index,
+        )
+        await trio.testing.wait_all_tasks_blocked()
+        entries = [put(index + at, at) for at in range(1, SLICE_ENTRIES + 4)]
+        machine.committed(entries[:-1], [])
+        machine.committed(entries[-1:], [])
+        assert store.revision == 1 + SLICE_ENTRIES
+        await machine.wait_applied(entries[-1].index)
+        assert store.revision == 1 + len(entries)
+        assert store.current_row(b"key").endswith(b"%d" % entries[-1].index)
 
 
 async def test_nothing_is_stored_of_a_lost_write_that_ends_with_a_long_entry(
