@@ -120,7 +120,7 @@ class WalActor:
         this write. `meanwhile`: there is something to do until then, or it would take longer.
         """
         state = self._state
-        if state is not None and self.inbox.is_idle and state.may_write_at_once(write):
+        if state is not None and self.inbox.is_idle and state.may_write_at_once(write, meanwhile):
             if meanwhile and len(write.entries) == 1 and self.stalls.are_remembered(state.now()):
                 return self.write(write)  # so little is gained that reads come first
             if not state.begin_write(write, self.inbox, meanwhile=meanwhile):
@@ -258,10 +258,11 @@ class _State:
         self.is_syncing = False  # after `begin_write`, before `end_write`
         self._left_receipt = 0  # of a write whose sync was left to the actor
 
-    def may_write_at_once(self, write: Write) -> bool:
+    def may_write_at_once(self, write: Write, meanwhile: bool) -> bool:
+        entries = write.entries
         return (
             write.snapshot is None
-            and self._policy.is_inline(len(write.entries), data_bytes(write.entries))
+            and self._policy.is_inline(len(entries), data_bytes(entries), meanwhile=meanwhile)
             and not self._stalls.are_likely(self.now())
         )
 

@@ -9,8 +9,8 @@ So the decision depends on how long the disk itself takes. A time measured on th
 exactly that. One measured on the thread includes waiting for the lock, so that a long time proves
 nothing and a short one does. While the disk counts as slow, one fdatasync in PROBE_EVERY runs on
 the loop to measure it. A small group means that few clients wait and the loop has little else to
-do, so then the loop is used for slower disks, too. A group of many bytes always goes to the thread:
-every disk takes milliseconds for it.
+do, so then the loop is used for slower disks, too. So it is for a large group that takes as long to
+apply meanwhile. A group of many bytes always goes to the thread: every disk takes milliseconds.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from __future__ import annotations
 INLINE_SECONDS = 0.0005  # 1/200 of the heartbeat interval
 SMALL_GROUP_SECONDS = 0.005  # 1/20 of the heartbeat interval
 SMALL_GROUP_ENTRIES = 16  # a group of up to so many entries is small
+APPLY_SECONDS, SLICE_SECONDS = 0.000005, 0.0025  # to apply an entry, and all that one step may
 LARGE_GROUP_BYTES = 1 << 20
 STEP = 1.25  # factor by which one fdatasync moves the typical duration
 SLOW_SECONDS = 0.02  # waiting for the lock never takes that long
@@ -39,18 +40,19 @@ class FsyncPolicy:
         self._since_probe = 0
         self._probe_every = FIRST_PROBE
 
-    def is_inline(self, entries: int, size: int) -> bool:
+    def is_inline(self, entries: int, size: int, *, meanwhile: bool = False) -> bool:
         """Whether the disk is fast enough for an fdatasync of such a group on the event loop.
 
-        `size` is in bytes.
+        `size` is in bytes.  `meanwhile`: entries are applied while the kernel syncs.
         """
         if self._latest > SLOW_SECONDS:
             return False  # the next may be as slow; a thread finds out at less risk
         if size >= LARGE_GROUP_BYTES:
             return False
-        return self._typical < (
-            SMALL_GROUP_SECONDS if entries <= SMALL_GROUP_ENTRIES else INLINE_SECONDS
-        )
+        if entries <= SMALL_GROUP_ENTRIES:
+            return self._typical < SMALL_GROUP_SECONDS
+        hidden = min(entries * APPLY_SECONDS, SLICE_SECONDS) if meanwhile else 0.0
+        return self._typical < INLINE_SECONDS + hidden
 
     def next_is_inline(self, entries: int, size: int) -> bool:
         """Like `is_inline`, but also True when a slow disk is to be measured.

@@ -125,7 +125,7 @@ async def test_nothing_is_called_durable_while_its_write_is_under_way(
 async def test_a_busy_disk_is_not_synced_on_the_event_loop(monkeypatch, autojump_clock):
     """Its fdatasync may take seconds, however fast the disk is otherwise."""
     bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         receipt = 0
@@ -167,7 +167,7 @@ async def test_a_disk_that_has_stalled_is_not_waited_for_on_the_event_loop(
         autojump_clock.jump(stall[0])
         sync(self)
 
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
     monkeypatch.setattr(LogWriter, "sync", sync_slowly)
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
@@ -185,7 +185,7 @@ async def test_a_disk_that_has_stalled_is_not_waited_for_on_the_event_loop(
 async def test_the_event_loop_goes_on_while_a_disk_stalls_once_more(monkeypatch):
     bench = Bench()
     worker = bench.worker = HeldWorker()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
     monkeypatch.setattr(LogWriter, "is_synced_within", lambda *_: False)
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
@@ -227,7 +227,7 @@ async def test_a_disk_that_has_become_slow_is_synced_on_the_worker(monkeypatch, 
 
 async def test_a_failure_of_a_sync_that_was_left_ends_the_member(monkeypatch):
     bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
     monkeypatch.setattr(LogWriter, "is_synced_within", lambda *_: False)
     with pytest.RaisesGroup(OSError):
         async with trio.open_nursery() as nursery:
@@ -242,7 +242,7 @@ async def test_a_write_that_is_interrupted_is_the_last(monkeypatch):
     """Ctrl-C strikes anywhere in a program that a member is part of; the checksums that follow
     would not fit those before."""
     bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
     encode = Encoder.entries
 
     def interrupted(self: Encoder, entries: list[Entry], out: list[bytes]) -> None:
@@ -342,7 +342,7 @@ async def test_a_full_disk_ends_the_actor_by_name_and_the_log_is_good_when_there
 
 async def test_a_write_that_was_begun_is_durable_at_its_end(monkeypatch):
     bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         assert wal.write(Write(1, None, entries(1, 2), HardState(1, 1, 2)))
@@ -357,7 +357,7 @@ async def test_a_write_that_was_begun_is_durable_at_its_end(monkeypatch):
 
 async def test_a_lone_entry_is_applied_meanwhile_unless_the_disk_has_stalled(monkeypatch):
     bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         assert wal.begin_write(Write(1, None, entries(1, 1), HardState(1, 1, 0)))
@@ -374,7 +374,7 @@ async def test_a_lone_entry_is_applied_meanwhile_unless_the_disk_has_stalled(mon
 
 async def test_a_write_that_was_begun_and_fails_is_the_last(monkeypatch):
     bench, failures = Bench(), []
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
     with pytest.RaisesGroup(OSError):
         async with trio.open_nursery() as nursery:
             wal = await bench.start(nursery)

@@ -108,3 +108,12 @@ def test_large_groups_never_hold_it_up():
     run(pace, 1000, 0.0001)
     assert run(pace, 1000, 0.0004, entries=1, size=LARGE_GROUP_BYTES) == 0.0
     assert run(pace, 1, 0.0001) == 1.0
+
+
+@pytest.mark.parametrize(("disk_seconds", "is_hidden"), [(0.002, True), (0.004, False)])
+def test_a_sync_that_applying_its_group_hides_stays_on_the_event_loop(disk_seconds, is_hidden):
+    pace = FsyncPolicy()
+    run(pace, 20 * PROBE_EVERY, disk_seconds)
+    assert pace.is_inline(2000, 0, meanwhile=True) == is_hidden
+    assert not pace.is_inline(2000, 0)
+    assert not pace.is_inline(MANY, 0, meanwhile=True)

@@ -151,7 +151,7 @@ async def test_nobody_reads_what_the_log_has_lost(autojump_clock, monkeypatch: p
         with pytest.raises(BaseExceptionGroup) as caught:  # noqa: PT012
             async with open_node(NodeSettings(), disk=disk) as node:
                 await Caller(node).put(b"a", b"0")
-                monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_: True)
+                monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
                 disk.fail_next_sync = True
                 for key in (b"a", b"b"):
                     clients.start_soon(Caller(node).put, key, b"1")
