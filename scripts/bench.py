@@ -15,6 +15,7 @@ of every put.
     python scripts/bench.py beside --scale 0.1  # small calls beside something large
     python scripts/bench.py beside:connections  # or beside one such operation
     python scripts/bench.py lag                 # how late watches hear of a large deletion
+    python scripts/bench.py snapshots           # 3,000,000 keys saved under load, and restored
     python scripts/bench.py --members 3 --tls all update    # objects of Kubernetes, over TLS
     python scripts/bench.py --tls clients --only trioetcd,trioetcd-plain update    # TLS's share
     python scripts/bench.py --generator /tmp/grpcload update    # calls by grpc-go, see grpcload.go
@@ -37,7 +38,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT))
 
-from scripts import bench_lag  # noqa: E402
+from scripts import bench_lag, bench_snapshots  # noqa: E402
 from scripts.bench_beside import HEADLINE, measure_beside  # noqa: E402
 from scripts.bench_servers import (  # noqa: E402
     PLAIN,
@@ -85,6 +86,10 @@ def main() -> None:
         for shape in options.shapes:
             measure(shape)(servers, shape, options)
             print_row(shape, servers)
+        if options.snapshots:
+            bench_snapshots.measure_snapshots(servers, options)
+            for shape in bench_snapshots.SHAPES:
+                print_row(shape, servers)
 
 
 def measure_alone(servers: list[Server], measure_one: Callable[..., None], scale: float) -> None:
@@ -103,7 +108,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--members", type=int, default=1, help="of each server")
     parser.add_argument("--follower", action="store_true", help="call one, not the leader")
     parser.add_argument("--tls", choices=("clients", "all"), help="who speaks it; all: members too")
-    parser.add_argument("--scale", type=float, default=1.0, help="of what `beside` and `lag` do")
+    parser.add_argument("--scale", type=float, default=1.0, help="of beside, lag and snapshots")
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--etcd-3.4", dest="etcd34", default=shutil.which("etcd", path="/usr/bin"))
     parser.add_argument("--etcd-3.5", dest="etcd35", default=find_etcd35())
@@ -117,6 +122,9 @@ def parse_arguments() -> argparse.Namespace:
     beside = [shape.partition(":")[2] for shape in options.shapes if shape.startswith("beside")]
     options.beside = beside[0] if beside else None
     options.lag = "lag" in options.shapes
+    options.snapshots = "snapshots" in options.shapes
+    if options.snapshots and options.tls:
+        parser.error("snapshots are measured without --tls")
     every = ["start", *SHAPES, "memory", "restart"]
     chosen = options.shapes or every
     beginnings = tuple(want for want in chosen if want not in every)
@@ -126,14 +134,14 @@ def parse_arguments() -> argparse.Namespace:
 
 def print_row(shape: str, servers: list[Server]) -> None:
     medians = {server.name: statistics.median(server.figures[shape]) for server in servers}
-    smaller_is_better = shape in ("memory", "restart", "start")
+    smaller_is_better = shape in ("memory", "restart", "start", *bench_snapshots.SHAPES)
     cells = [
         f"{name} {value:>10,.{2 if smaller_is_better else 0}f}" for name, value in medians.items()
     ]
     cells += ratios_to_go(shape, servers, min if smaller_is_better else max)
     cells += ratios_to_plain(shape, servers)
     other = "events/s" if shape.startswith("watch:") else "calls/s"
-    unit = {"memory": "MiB", "restart": "s", "start": "s"}.get(shape, other)
+    unit = "MiB" if shape == "memory" else "s" if smaller_is_better else other
     print(f"{shape:<11} {unit:<8} " + "   ".join(cells), flush=True)
     if f"{shape} leader" in servers[0].figures:
         print(f"{'':<11} {'µs/call':<8} " + "   ".join(map(partial(cost_of, shape), servers)))

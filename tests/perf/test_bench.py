@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.bench import parse_arguments, ratios_to_go, ratios_to_plain
+from scripts.bench import main, parse_arguments, ratios_to_go, ratios_to_plain
 from scripts.bench_servers import PLAIN, Server, commands
 
 
@@ -55,3 +55,14 @@ def test_the_ratio_is_that_of_the_rounds():
     plain = Server(PLAIN, [], Path(), figures={"update:1x1": [100.0, 200.0, 400.0]})
     assert ratios_to_plain("update:1x1", [secure, plain]) == [f"trioetcd 0.88x of {PLAIN}"]
     assert ratios_to_plain("update:1x1", [secure]) == []
+
+
+def test_snapshots_are_saved_and_restored_by_each_server(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path
+):
+    small = ["--scale=0.0001", "--rounds=1", "--only=go-3.4.23,trioetcd", f"--directory={tmp_path}"]
+    monkeypatch.setattr("sys.argv", ["bench.py", "snapshots", *small])
+    main()
+    rows = [row.split() for row in capsys.readouterr().out.splitlines()]
+    assert [row[:3] for row in rows] == [["save", "s", "go-3.4.23"], ["restore", "s", "go-3.4.23"]]
+    assert all(float(row[-1].removesuffix("x")) > 0 for row in rows)
