@@ -23,11 +23,11 @@ import statistics
 import sys
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from itertools import product
+from itertools import count, product
 from pathlib import Path
 from typing import Any
 
@@ -110,6 +110,7 @@ class Contender:
         self.figures: dict[tuple[str, int], Measured] = {}
         self._etcd = etcd
         self._measures_inside = inside
+        self._names = (f"worker-{number}" for number in count())
         if inside:
             etcd.command = [*etcd.command, "--metrics=extensive"]
         etcd.start()
@@ -136,11 +137,11 @@ class Contender:
                 totals[part] += samples.number(f"{HANDLING}_{part}", grpc_method=method)
         return totals
 
-    def measure(self, workers: int, seconds: float) -> None:
+    def measure(self, workers: int, seconds: float, calls: Sequence[str] = CALLS) -> None:
         """One round: each call for so many seconds, and as long as it takes to delete all."""
-        clients = [Worker(self._plane.port, f"worker-{number}") for number in range(workers)]
+        clients = [Worker(self._plane.port, next(self._names)) for _ in range(workers)]
         with ThreadPoolExecutor(workers) as pool:
-            for call in CALLS:
+            for call in calls:
                 handled = self._handled()
                 before, cost = self._plane.waits().get(call, [0.0, 0.0]), self._etcd.cost()
                 began = time.monotonic()
@@ -204,16 +205,16 @@ def parse_arguments() -> argparse.Namespace:
 def table(contenders: list[Contender], workers: list[int]) -> Iterator[str]:
     """Medians, and ratios to the faster Go server of calls per second and of the wait for etcd."""
     yield " | ".join(["calls/s; wait, ms; processor time, µs", *(c.name for c in contenders)])
-    for count in workers:
+    for number in workers:
         for call in CALLS:
-            if not all((call, count) in one.figures for one in contenders):
+            if not all((call, number) in one.figures for one in contenders):
                 continue
-            rows = {one.name: one.figures[call, count].medians() for one in contenders}
-            cells = [f"{call} × {count}"]
+            rows = {one.name: one.figures[call, number].medians() for one in contenders}
+            cells = [f"{call} × {number}"]
             for rate, wait, leader, follower, inside in rows.values():
                 part = f" ({inside:.2f} inside)" if inside else ""
                 cells.append(f"{rate:,.0f}; {wait:.2f}{part}; {leader:,.0f} + {follower:,.0f}")
-            yield " | ".join([*cells, *ratios(contenders, (call, count))])
+            yield " | ".join([*cells, *ratios(contenders, (call, number))])
 
 
 def ratios(contenders: list[Contender], row: tuple[str, int]) -> Iterator[str]:

@@ -3,6 +3,7 @@
     python scripts/bench_parts.py put:1x1 update:10x1
     python scripts/bench_parts.py --members 3 --tls all update:1x1    # leader and one follower
     python scripts/bench_parts.py --functions 10 txn:10x10            # and the functions behind it
+    python scripts/bench_parts.py --kubernetes /tmp/k8s/bin workers:10    # an API server's writes
 
 Servers and calls are those of bench.py, and the processor time per call is measured as there, after
 a warm-up.  `bench_sampler.py` runs the members and tells how the time of their event loops is
@@ -23,7 +24,7 @@ import os
 import statistics
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -32,6 +33,7 @@ ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT))
 
 from scripts.bench import SHAPES  # noqa: E402
+from scripts.bench_kubernetes import Contender  # noqa: E402
 from scripts.bench_part_table import PARTS, REST  # noqa: E402
 from scripts.bench_sampler import read_samples  # noqa: E402
 from scripts.bench_servers import Server, find_etcd35, scratch_directory  # noqa: E402
@@ -41,8 +43,12 @@ from scripts.bench_workloads import measure_calls  # noqa: E402
 GO = "go-3.5.1"
 THREADS = "other threads: database's commit, long syncs"
 CALLS = [shape for shape in SHAPES if not shape.startswith("watch:")]
+WORKERS = ["workers:1", "workers:10"]  # of bench_kubernetes.py, who create and update
 LEAST_SHARE = 0.02  # of a column's time, for a row of its own
 GO_SHARE = 0.3  # of our seconds: a total needs no samples
+
+Turn = Callable[[str, float], None]
+"""Makes the calls of a shape for so many seconds, and notes their cost among the figures."""
 
 
 @dataclass
@@ -144,12 +150,9 @@ def main() -> None:
         servers: list[Server] = [ours]
         if etcd is not None:
             servers.append(Server(GO, [etcd], scratch / GO, options.members, spoken))
-        for server in servers:
-            server.home.mkdir()
-            stack.callback(server.stop)
-            server.start()
+        turns = [start(server, options, stack) for server in servers]
         for shape in options.shapes:
-            measure_in_turns(servers, shape, options)
+            measure_in_turns(servers, turns, shape, options)
             for whose, used in ours.end_shape().items():
                 name = shape if options.members == 1 else f"{shape} {whose}"
                 columns[name] = used
@@ -164,7 +167,13 @@ def main() -> None:
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("shapes", nargs="+", choices=CALLS, metavar="SHAPE", help=", ".join(CALLS))
+    parser.add_argument(
+        "shapes",
+        nargs="+",
+        choices=CALLS + WORKERS,
+        metavar="SHAPE",
+        help=", ".join(CALLS + WORKERS),
+    )
     parser.add_argument("--members", type=int, default=1, help="of each server")
     parser.add_argument("--tls", choices=("clients", "all"), help="who speaks it; all: members too")
     parser.add_argument("--turns", type=int, default=2, help="per shape, of each server")
@@ -174,24 +183,52 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--python", default=sys.executable, help="that runs members, e.g. PyPy's")
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--generator", default="h2load", help="what sends calls, e.g. grpcload")
-    return parser.parse_args()
+    parser.add_argument("--kubernetes", type=Path, help="the folder with kube-apiserver")
+    options = parser.parse_args()
+    if any((shape in WORKERS) != bool(options.kubernetes) for shape in options.shapes):
+        parser.error(f"--kubernetes goes with {' and '.join(WORKERS)}, and only with them")
+    if options.kubernetes:
+        options.tls = "all"
+    return options
 
 
-def measure_in_turns(servers: list[Server], shape: str, options: argparse.Namespace) -> None:
-    """Fill `SampledServer.used` and the servers' figures, without the warm-up."""
+def start(server: Server, options: argparse.Namespace, stack: ExitStack) -> Turn:
+    """Start a server, and with --kubernetes the API server in front of it."""
+    server.home.mkdir()
+    stack.callback(server.stop)
 
-    def turn(server: Server, seconds: float) -> None:
+    def call(shape: str, seconds: float) -> None:
         run = argparse.Namespace(rounds=1, seconds=seconds, generator=options.generator, warm_up=0)
         measure_calls([server], shape, run)
 
-    for server in servers:
-        turn(server, options.warm_up)
+    def write_objects(shape: str, seconds: float) -> None:
+        contender.figures.clear()
+        contender.measure(int(shape.partition(":")[2]), seconds / 2, ("create", "update"))
+        for measured in contender.figures.values():
+            server.note(f"{shape} leader", *measured.leader)
+            server.note(f"{shape} follower", *measured.follower)
+
+    if not options.kubernetes:
+        server.start()
+        return call
+    contender = Contender(server, options.kubernetes.absolute())
+    stack.callback(contender.stop)
+    contender.wait()
+    return write_objects
+
+
+def measure_in_turns(
+    servers: list[Server], turns: list[Turn], shape: str, options: argparse.Namespace
+) -> None:
+    """Fill `SampledServer.used` and the servers' figures, without the warm-up."""
+    for server, turn in zip(servers, turns, strict=True):
+        turn(shape, options.warm_up)
         server.figures.clear()
         if isinstance(server, SampledServer):
             server.end_shape()
     for _ in range(options.turns):
-        for server in servers:
-            turn(server, options.seconds * (1 if isinstance(server, SampledServer) else GO_SHARE))
+        for server, turn in zip(servers, turns, strict=True):
+            turn(shape, options.seconds * (1 if isinstance(server, SampledServer) else GO_SHARE))
 
 
 def table(columns: dict[str, Usage], others: dict[str, float]) -> Iterator[str]:
