@@ -35,7 +35,7 @@ def tag_of(name: str) -> bytes:
     return encode(FIELDS[name] << 3 | _LENGTH_DELIMITED)
 
 
-_SKIPPED = (tag_of("put"), tag_of("txn"))
+_WITH_VALUES = (tag_of("put"), tag_of("txn"))
 
 
 def wrap(tag: bytes, payload: bytes, header: bytes) -> bytes:
@@ -106,7 +106,7 @@ def request_id(data: bytes) -> int:
     Raises:
         Malformed: the data is no InternalRaftRequest.
     """
-    if data[:1] in _SKIPPED:  # parsing it would copy its values
+    if data[:1] in _WITH_VALUES:  # parsing it would copy its values
         data = data[locate(data)[2] :]
     try:
         request = etcdserverpb.InternalRaftRequest.FromString(data)

@@ -1,7 +1,7 @@
 """Applies a run of puts without options or leases, each as a revision of its own.
 
 The result is that of `Store.apply_plain_put` for one after the other.  Each part of the store is
-changed for all of them at once, which takes half as long.
+changed for all of them at once, which saves up to a third of the time.
 """
 
 from __future__ import annotations

@@ -302,10 +302,10 @@ class Leader:
                 self._maybe_step_down(now)
         elif kind is MessageType.READ_INDEX:
             self._reads.requested(message)
-        elif kind is MessageType.TRANSFER_LEADER and self._raft.configuration.is_voter(
-            message.context
-        ):
-            self.transfer_leadership(message.context, now)
+        elif kind is MessageType.TRANSFER_LEADER:
+            to = message.context
+            if self._raft.configuration.is_voter(to):
+                self.transfer_leadership(to, now)
 
     def _append_forwarded(self, message: Message, now: float = math.inf) -> None:
         """Append proposals of a follower: entries, or one change of configuration.

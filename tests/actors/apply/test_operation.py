@@ -9,11 +9,12 @@ from trioetcd.actors.apply.operation import (
     Malformed,
     header_field,
     header_fields,
+    request_id,
     tag_of,
     unwrap,
     wrap,
 )
-from trioetcd.wire.varint import RUN
+from trioetcd.wire.varint import RUN, encode
 
 
 @pytest.mark.parametrize("size", [0, 1, 127, 128, 129, 16_383, 16_384, 70_000])
@@ -34,3 +35,10 @@ def test_an_entry_that_ends_too_early_is_no_request(size: int):
     for end in {1, 2, 3, 4, size, len(data) - 1}:
         with pytest.raises(Malformed):
             unwrap(data[:end])
+
+
+@pytest.mark.parametrize("name", ["put", "txn", "delete_range"])
+@pytest.mark.parametrize("size", [0, 5, 200, 70_000])
+def test_the_id_is_found_behind_a_request_of_any_length(name: str, size: int):
+    payload = b"\x7a" + encode(size) + bytes(size)  # a field that no request knows
+    assert request_id(wrap(tag_of(name), payload, header_field(77, "anna", 3))) == 77
