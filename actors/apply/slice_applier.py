@@ -103,6 +103,8 @@ class SliceApplier:
         self._applied_slowly = on_slow_apply
         self.waiting: list[tuple[int, int, ReplySlot[None]]] = []  # a heap by log index
         self._sweep_at = SWEEP_FROM
+        self._reported = self._store.revision, self._store.compact_revision
+        self._is_lost = False  # the log has failed with entries that were applied
 
     def apply(self, entries: list[Entry]) -> list[Entry]:
         """Apply entries in one step, then report them.
@@ -114,7 +116,9 @@ class SliceApplier:
         changes: list[tuple[int, AnyConfChange]] = []
         results: Results = []
         others = 0
-        was_whole, self._rows.is_whole = self._rows.is_whole, False
+        if self._is_lost:
+            return []
+        self._rows.is_whole = False
         began = self._now()
         if len(entries) >= SHORTEST_RUN:
             results += self._applier.apply_leading_puts(entries)
@@ -133,8 +137,8 @@ class SliceApplier:
             if done:
                 self.report(entries[:done], results, changes, done - others, began)
             else:
-                self._rows.is_whole = was_whole  # not after a write that the log has lost
-            return entries[done:]
+                self._rows.is_whole = True
+            return [] if self._is_lost else entries[done:]
         self.report(entries, results, changes, len(entries) - others, began)
         return []
 
@@ -152,11 +156,15 @@ class SliceApplier:
         What they do then cannot arrive before this step is over and all listeners are notified.
 
         No caller may hear of entries that are not durable, and the backend must not store them
-        either: if they never will be, its rows stay incomplete.
+        either: if they never will be, its rows stay incomplete, readers that are under way see the
+        state before them, and nothing more is applied.
         """
         applied = self._now()
         if not self._until_durable(entries[-1].index):
+            self._is_lost = True
+            self._store.withdraw(*self._reported)
             return
+        self._reported = self._store.revision, self._store.compact_revision
         last, rows = entries[-1], self._rows
         rows.applied_index, rows.applied_term = last.index, last.term
         rows.is_whole = True
@@ -198,6 +206,7 @@ class SliceApplier:
         Waiting proposals are refused with a timeout: their entries may be in the snapshot.
         """
         index, leases = snapshot.index, self._applier.leases
+        self._reported = self._store.revision, self._store.compact_revision
         self._conf_state = snapshot.conf_state
         self._configuration = Configuration.of(self._conf_state)
         self.local_proposals.give_up()

@@ -374,6 +374,12 @@ class Store:
         self.feed.unpublished = 0
         self.leases.publish()
 
+    def withdraw(self, revision: int, compact_revision: int) -> None:
+        """Hide all that has followed these from readers, for good.  Nothing may be changed then."""
+        self.revision, self.compact_revision = revision, compact_revision
+        self.has_unpublished = True
+        self.feed.unpublished = revision + 1
+
     # -- Starting
 
     def restore(self, found: StoredState | None = None) -> None:

@@ -160,6 +160,31 @@ async def test_nobody_reads_what_the_log_has_lost(autojump_clock, monkeypatch: p
     assert read == [Stopped.text]
 
 
+async def test_what_the_log_has_lost_is_withdrawn_from_readers_that_are_under_way(
+    autojump_clock, monkeypatch: pytest.MonkeyPatch
+):
+    """A watch that caught up in the member's last steps was sent such events."""
+    disk = SimulatedDisk(random.Random(1))
+    async with trio.open_nursery() as clients:
+        with pytest.raises(BaseExceptionGroup) as caught:  # noqa: PT012
+            async with open_node(NodeSettings(), disk=disk) as node:
+                await Caller(node).put(b"a", b"0")
+                store = node.parts.store
+                store.feed.activate(store.revision)
+                monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
+                disk.fail_next_sync = True
+                for key in (b"a", b"b", b"a"):
+                    clients.start_soon(Caller(node).put, key, b"1")
+                await trio.sleep_forever()
+    assert caught.group_contains(OSError, match="(?i)input/output error")
+    assert store.index.last == 5, "all were applied"
+    assert store.revision == 2
+    assert store.feed.drain(store.revision)[1] == []
+    everything = store.cursor(etcdserverpb.RangeRequest(key=b"a", range_end=b"c"), 100).body
+    found = etcdserverpb.RangeResponse.FromString(everything)
+    assert [(kv.key, kv.value) for kv in found.kvs] == [(b"a", b"0")]
+
+
 async def test_what_is_read_after_a_failed_fsync_and_a_restart_stays(autojump_clock):
     async def run(disk: SimulatedDisk) -> None:
         async with trio.open_nursery(), open_node(NodeSettings(), disk=disk) as node:
