@@ -180,6 +180,8 @@ class _Simulation:
                 for member in cluster.members:
                     if member.name not in disturber.busy:
                         await member.repair()
+                    else:  # or a new member may never catch up
+                        member.slow_disk(0.0)
         if waiting.cancelled_caught:
             raise Violation(f"no member could be exchanged for {EXCHANGE_SECONDS} s")
         for member in cluster.members:
