@@ -2,9 +2,9 @@
 
 grpc-go sends such a ping whenever data arrive and its last one is answered; from what arrives until
 the answer it decides whether to widen its windows.  Answered at once, the pings come after nearly
-every response and watch event, and each wakes server and client once more.  So one is answered in
-PAUSE_SECONDS, unless output waits for the client's windows: only then does the measurement matter.
-Other pings, such as those of keepalive, have other payloads and never wait.
+every response and watch event, and each wakes server and client once more.  So at most one is
+answered in PAUSE_SECONDS, unless output waits for the client's windows: only then does the
+measurement matter.  Other pings, such as those of keepalive, have other payloads and never wait.
 Source: grpc-go internal/transport/bdp_estimator.go; RFC 9113 §6.7.
 """
 
