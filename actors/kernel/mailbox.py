@@ -72,7 +72,6 @@ class Inbox:
         # The actor's task, while another task runs its step.
         self._inline_receiver: trio.lowlevel.Task | None = None
         self._full_waiters = trio.lowlevel.ParkingLot()
-        self._has_full_waiters = False  # there may be some; quicker than to ask
         self._unanswered: dict[Reply[Any], None] = {}  # calls without an answer, oldest first
 
     # -- For senders
@@ -99,7 +98,6 @@ class Inbox:
             ActorStopped: the actor has ended.
         """
         while self._calls >= self.call_limit and not self._closed:
-            self._has_full_waiters = True
             await self._full_waiters.park()
         if not self.try_send(message):
             raise ActorStopped(self.name)
@@ -272,20 +270,17 @@ class Inbox:
 
     def drain(self) -> list[Any]:
         """Remove all messages, oldest first; there may be none. Not a checkpoint."""
-        self._is_woken = False
-        if not self._waiting and not self._has_full_waiters:
-            return []
         messages = list(self._waiting)
         count = len(messages)
         self._waiting.clear()
+        self._is_woken = False
         self._removed += count
         if count > self._peak:
             self._peak = count
         self._notices.clear()
         self._calls = self._packets = 0
-        if self._has_full_waiters:
+        if self._full_waiters:
             self._full_waiters.unpark(count=self.call_limit)
-            self._has_full_waiters = bool(self._full_waiters)
         return messages
 
     @property

@@ -7,7 +7,6 @@ Source: Raft thesis §3.5, §10.2.1; etcd-io/raft raft.go (maybeSendAppend, step
 
 from __future__ import annotations
 
-from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from trioetcd.actors.raft.delegation import Delegation
@@ -26,8 +25,6 @@ from trioetcd.actors.raft.types import (
 
 if TYPE_CHECKING:
     from trioetcd.actors.raft.raft import Raft
-
-_match, _sent_commit = attrgetter("match"), attrgetter("sent_commit")
 
 
 class Replication:
@@ -60,7 +57,6 @@ class Replication:
                 recent_active=active,
             )
         self.peers = [item for item in self.progress.items() if item[0] != raft.id]
-        self._others = [progress for _, progress in self.peers]
         for peer, progress in self.peers:
             progress.makes_quorum = raft.configuration.agreed_index({raft.id: 1, peer: 1}) == 1
         # The usual cluster: three members, of which any two are a quorum.
@@ -108,11 +104,11 @@ class Replication:
 
     def all_have(self, index: int) -> bool:
         """Whether every follower has all through `index` on disk."""
-        return min(map(_match, self._others), default=index) >= index
+        return all(progress.match >= index for _, progress in self.peers)
 
     def all_were_told(self, commit: int) -> bool:
         """Whether every follower was sent this commit index, or can find it out by itself."""
-        return min(map(_sent_commit, self._others), default=commit) >= commit
+        return all(progress.sent_commit >= commit for _, progress in self.peers)
 
     def known_commit(self) -> int:
         """The highest index that a quorum, not counting the leader, knows to be committed."""

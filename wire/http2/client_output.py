@@ -13,7 +13,6 @@ from typing import Any, Generic, TypeVar
 
 from trioetcd.wire.http2.frames import (
     DEFAULT_WINDOW,
-    HEADER,
     HEADER_BYTES,
     MAX_FRAME_BYTES,
     MAX_WINDOW,
@@ -193,11 +192,7 @@ class ClientOutput(Generic[S]):
             0 < size <= min(self.window, stream.send_window, self.frame_bytes)
             and stream.stream_id not in self._blocked
         ):
-            self._output += (
-                HEADER.pack(size << 8, _END_STREAM if end else 0, stream.stream_id),
-                data,
-            )
-            self.output_bytes += HEADER_BYTES + size
+            self.put(frame(Type.DATA, _END_STREAM if end else 0, stream.stream_id, data))
             self.window -= size
             stream.send_window -= size
             stream.ends, stream.is_open = end, not end

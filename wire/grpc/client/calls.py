@@ -21,7 +21,7 @@ from trioetcd.wire.grpc.framing import (
     too_large,
 )
 from trioetcd.wire.http2.client_stream import ClientStream
-from trioetcd.wire.invariant import InvariantBroken
+from trioetcd.wire.invariant import invariant
 from trioetcd.wire.status import Status
 
 SEND_BUFFER_BYTES = 256 * 1024  # unsent on one stream; with as many, `send` waits
@@ -230,8 +230,7 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
             raise self._error
         if self._is_over:
             raise trio.BrokenResourceError("the server has ended the stream")
-        if self.ends:
-            raise InvariantBroken("sending after done_sending", {})
+        invariant(not self.ends, "sending after done_sending")
         self._connection.send(self, frame(message), end=False)
 
     def done_sending(self) -> None:
