@@ -7,11 +7,10 @@ Source: RFC 2782 (SRV records); Go's net package (LookupSRV, ResolveTCPAddr and 
 from __future__ import annotations
 
 import socket
+from dataclasses import dataclass
 from typing import Protocol
 
 import trio
-
-from trioetcd.wire.dataclass import dataclass
 
 LOOKUP_SECONDS = 10.0  # for one query, with all servers and retries
 

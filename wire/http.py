@@ -6,11 +6,10 @@ Ports serve them beside gRPC: health checks, metrics, the version, the JSON gate
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import unquote
 
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.network import Peer
 
 if TYPE_CHECKING:

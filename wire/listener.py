@@ -11,12 +11,12 @@ import errno
 import os
 import resource
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 
 import trio
 
 from trioetcd.wire.acceptor import Acceptor, has_spoken
 from trioetcd.wire.connection_lifecycle import ConnectionLifecycle, close
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.error_groups import split
 from trioetcd.wire.http2.frames import PREFACE
 from trioetcd.wire.http2.transport import receiver_of

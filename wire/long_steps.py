@@ -7,10 +7,9 @@ counter for each event loop, and code whose steps may be long reports when they 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
 import trio
-
-from trioetcd.wire.dataclass import dataclass
 
 LONG_SECONDS = 0.02
 

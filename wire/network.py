@@ -15,12 +15,11 @@ import struct
 import sys
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 import trio
-
-from trioetcd.wire.dataclass import dataclass
 
 # Connections that the kernel queues until they are accepted; it may have a lower limit
 BACKLOG = 4096

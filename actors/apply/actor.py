@@ -16,6 +16,7 @@ before. Its inbox is called "mvcc" in `/debug/actors`.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from itertools import accumulate
 
 import trio
@@ -41,7 +42,6 @@ from trioetcd.actors.raft.types import (
     SnapshotMetadata,
     data_bytes,
 )
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.long_steps import long_steps
 
 INBOX_CALLS = 256

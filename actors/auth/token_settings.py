@@ -5,8 +5,9 @@ Programs that sign no tokens thus need not import the cryptography that signs th
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from trioetcd.actors.auth.identity import Identity
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import AuthFailed
 
 DEFAULT_TTL = 300.0  # seconds; etcd's

@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Protocol
 
@@ -20,7 +21,6 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import MapFull, Snapshot
 from trioetcd.actors.kernel import Call, Inbox, Notice, Worker
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.histogram import Histogram, doubling
 from trioetcd.wire.invariant import invariant

@@ -10,7 +10,7 @@ from __future__ import annotations
 import errno
 import mmap
 import os
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -18,7 +18,6 @@ import lmdb
 
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.file_sync import close_file
-from trioetcd.wire.dataclass import dataclass
 
 if TYPE_CHECKING:
     from trioetcd.actors.backend.lmdb_snapshot import LMDBSnapshot

@@ -6,6 +6,7 @@ Source: etcd etcdutl/snapshot/v3_snapshot.go (hasChecksum, copyAndVerifyDB, Stat
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from hashlib import sha256
 from itertools import chain
 
@@ -17,7 +18,6 @@ from trioetcd.actors.bolt.reader import BoltReader, ByteSource
 from trioetcd.actors.bolt.snapshot_contents import check_keys
 from trioetcd.actors.mvcc.keyvalue import key_of
 from trioetcd.actors.mvcc.revision import is_tombstone, parse_row_key
-from trioetcd.wire.dataclass import dataclass
 
 DIGEST_BYTES = 32
 SECTOR_BYTES = 512  # every page size is a multiple of it; otherwise the file has a digest

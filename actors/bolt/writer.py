@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Callable, Generator, Iterable, Iterator
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain, groupby, islice
 from operator import attrgetter
@@ -39,7 +40,6 @@ from trioetcd.actors.bolt.pages import (
     encode_meta,
     encode_nodes,
 )
-from trioetcd.wire.dataclass import dataclass
 
 PAGE_CAPACITY = PAGE_BYTES - HEADER.size
 INLINE_BYTES = PAGE_BYTES // 4 - HEADER.size  # largest bucket that is kept in its row

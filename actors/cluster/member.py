@@ -6,11 +6,10 @@ Source: etcd server/etcdserver/api/membership/member.go, cluster.go (ConfigChang
 from __future__ import annotations
 
 import json
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 from trioetcd.actors.raft.types import ConfState
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.pb import etcdserverpb
 
 

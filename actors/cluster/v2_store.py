@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Any
 
 from trioetcd.actors.cluster.ids import format_id
 from trioetcd.actors.cluster.member import Member
-from trioetcd.wire.dataclass import dataclass
 
 _NEVER = "0001-01-01T00:00:00Z"
 _MEMBERS, _REMOVED, _VERSION = "members", "removed_members", "version"

@@ -15,14 +15,13 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Any, Generic, Self, TypeVar
 
 import trio
 
 from trioetcd.actors.kernel.reply import ActorStopped, Reply
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.invariant import invariant
 
 T = TypeVar("T")

@@ -13,7 +13,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any, Protocol
 
@@ -21,7 +21,6 @@ import trio
 
 from trioetcd.actors.kernel.mailbox import Inbox
 from trioetcd.actors.kernel.tree import ActorState, TreeNode
-from trioetcd.wire.dataclass import dataclass
 
 
 class Strategy(Enum):

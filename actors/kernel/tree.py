@@ -6,12 +6,11 @@ Plain data, served at /debug/actors and printed by `trioetcd ctl actors`.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Any
 
 from trioetcd.actors.kernel.mailbox import Inbox
-from trioetcd.wire.dataclass import dataclass
 
 
 class ActorState(Enum):

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import NamedTuple, NoReturn
 
 import trio
@@ -20,7 +20,6 @@ from trioetcd.actors.lease.queue import LeaseQueue
 from trioetcd.actors.lease.schedule import NEVER
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID, LeaseTable
 from trioetcd.actors.mvcc.sliced_sort import SORTED_ITEMS, sort_in_slices
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import (
     EtcdError,
     LeaderChanged,

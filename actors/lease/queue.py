@@ -14,10 +14,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
+from dataclasses import dataclass
 
 from trioetcd.actors.lease.schedule import NEVER, Schedule
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import LeaseNotFound, NotPrimaryLessor
 from trioetcd.wire.invariant import invariant
 

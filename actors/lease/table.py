@@ -9,10 +9,9 @@ Source: etcd server/lease/lessor.go (Grant, Revoke, Checkpoint, Attach, Detach, 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Protocol, TypeAlias
 
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import LeaseExists, LeaseNotFound, LeaseTTLTooLarge
 from trioetcd.wire.pb import leasepb
 

@@ -7,7 +7,7 @@ Source: etcd server/storage/mvcc/kvstore.go (restore).
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META, SCHEDULED_COMPACTION
@@ -19,7 +19,6 @@ from trioetcd.actors.mvcc.revision import (
     parse_row_key,
 )
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, Slices
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.pb import mvccpb
 
 RESTORED_ROWS = 5000  # read and indexed in one step: about 8 ms

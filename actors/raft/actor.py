@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import trio
@@ -27,7 +28,6 @@ from trioetcd.actors.raft.raft import Raft
 from trioetcd.actors.raft.reply_slot import Results
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import AppliedConfChanges, ConfChange, Message, NodeID
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.sole_source import LatestSource
 
 INBOX_CALLS = 1024

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from trioetcd.actors.raft.types import NO_NODE, NodeID
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.invariant import invariant
 
 MIB = 1024 * 1024

@@ -11,7 +11,7 @@ Source: etcd-io/raft confchange/confchange.go; Raft thesis ch. 4.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from trioetcd.actors.raft.errors import ConfChangeRefused
 from trioetcd.actors.raft.quorum import Vote, agreed_index, joint_vote, vote_result
@@ -23,7 +23,6 @@ from trioetcd.actors.raft.types import (
     ConfState,
     NodeID,
 )
-from trioetcd.wire.dataclass import dataclass
 
 NO_MEMBERS: frozenset[NodeID] = frozenset()
 

@@ -18,9 +18,9 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 
 from trioetcd.actors.raft.types import Entry, SnapshotMetadata
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.invariant import InvariantBroken, invariant
 
 _new_entry = tuple.__new__  # skips Entry(...), a Python function that costs as much again

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
 from trioetcd.actors.raft.errors import ConfChangeRefused, RaftRefusal, TooManyUncommitted
@@ -21,7 +22,6 @@ from trioetcd.actors.raft.reply_slot import ReplySlot, Results
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import NO_NODE, ConfChange, DeclineReason, Message, NodeID
 from trioetcd.wire import errors
-from trioetcd.wire.dataclass import dataclass
 
 REFUSAL_OF_REASON: dict[int, type[RaftRefusal]] = {
     DeclineReason.TOO_MUCH: TooManyUncommitted,

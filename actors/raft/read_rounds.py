@@ -13,12 +13,12 @@ Source: Raft thesis §6.4; etcd-io/raft read_only.go.
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from trioetcd.actors.raft.configuration import Configuration
 from trioetcd.actors.raft.errors import TooManyReads
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.wire.dataclass import dataclass
 
 
 class WaitingRead(NamedTuple):

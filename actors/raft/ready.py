@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from trioetcd.actors.raft.progress import ProgressState
 from trioetcd.actors.raft.types import ConfState, Entry, HardState, Message, NodeID, Role, Snapshot
-from trioetcd.wire.dataclass import dataclass
 
 
 class SoftState(NamedTuple):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from dataclasses import dataclass
 
 from trioetcd.actors.raft.config import Config
 from trioetcd.actors.raft.types import NodeID, Role
-from trioetcd.wire.dataclass import dataclass
 
 
 def _nothing(*_: object) -> None:

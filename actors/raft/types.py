@@ -9,13 +9,13 @@ Source: etcd-io/raft raftpb/raft.proto, raftpb/confchange.go; Raft thesis §3.4 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import IntEnum
 from operator import itemgetter
 from typing import NamedTuple, TypeAlias
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.pb import raftpb
 
 NodeID: TypeAlias = int

@@ -13,6 +13,7 @@ Source: etcd server/etcdserver/server.go (triggerSnapshot, snapshot), storage.go
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
 import trio
 
@@ -23,7 +24,6 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.histogram import Histogram
 
 

@@ -5,12 +5,13 @@ Source: etcd server/etcdserver/bootstrap.go (bootstrapSnapshot, bootstrapWALFrom
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from trioetcd.actors.raft.types import Entry, HardState, Snapshot
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.wire.dataclass import dataclass
 
 
 @dataclass(frozen=True)

@@ -15,6 +15,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Any, Protocol, TypeVar
 
 import trio
@@ -26,7 +27,6 @@ from trioetcd.actors.wal.fsync_policy import FsyncPolicy
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.stalls import Stalls
 from trioetcd.actors.wal.writer import LogWriter
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.histogram import Histogram
 from trioetcd.wire.invariant import InvariantBroken
 from trioetcd.wire.long_steps import LONG_SECONDS, long_steps

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
 
@@ -25,7 +25,6 @@ from trioetcd.actors.wal.records import (
 from trioetcd.actors.wal.segment_scan import LogCorrupt as LogCorrupt
 from trioetcd.actors.wal.segment_scan import SegmentScan
 from trioetcd.actors.wal.segments import Segment, SegmentsBroken, segments, segments_after
-from trioetcd.wire.dataclass import dataclass
 
 
 class SnapshotUnknown(SegmentsBroken):

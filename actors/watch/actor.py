@@ -8,6 +8,7 @@ Restarts  yes: its streams end, and clients open new ones with the revision they
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import NoReturn
 
 import trio
@@ -17,7 +18,6 @@ from trioetcd.actors.watch.encoding import Header
 from trioetcd.actors.watch.hub import FRAGMENT_BYTES, WatchableStore, WatchSet
 from trioetcd.actors.watch.progress_schedule import ProgressSchedule
 from trioetcd.actors.watch.watcher import ResponseSink, Stream
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.long_steps import long_steps
 from trioetcd.wire.pb import etcdserverpb
 

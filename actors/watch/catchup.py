@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from itertools import islice
 from typing import Protocol
 
@@ -24,7 +24,6 @@ from trioetcd.actors.mvcc.history import FEW_BYTES
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.watch.key_interest import Interest, Interests, Previous
 from trioetcd.actors.watch.watcher import State, Watcher
-from trioetcd.wire.dataclass import dataclass
 
 LOOKED_UP_WATCHERS = 50  # looked up in one step; each may have a thousand keys
 WATCHERS_PER_ROUND = 512  # etcd's

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import datetime
 from collections.abc import Iterator
+from dataclasses import dataclass
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -18,7 +19,6 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from trioetcd.wire.certificates.identity import identity_of
 from trioetcd.wire.certificates.parsed_certificate import Malformed, ParsedCertificate
 from trioetcd.wire.certificates.verification import Purpose
-from trioetcd.wire.dataclass import dataclass
 
 SMALL_RSA = 2048  # bits; programs that use OpenSSL refuse smaller keys
 WORDS = {Purpose.SERVER: "serverAuth", Purpose.CLIENT: "clientAuth"}

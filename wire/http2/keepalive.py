@@ -8,8 +8,8 @@ Source: gRPC proposal A8; grpc-go internal/transport/http2_server.go (handlePing
 from __future__ import annotations
 
 import math
+from dataclasses import dataclass
 
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.http2.frames import Code, ConnectionFault
 
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 import pytest
 import trio
 
 from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.invariant import InvariantBroken
 
 

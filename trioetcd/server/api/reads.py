@@ -17,6 +17,7 @@ from __future__ import annotations
 import math
 from collections import Counter, deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 
 import trio
@@ -26,7 +27,6 @@ from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Reply
 from trioetcd.actors.mvcc.incremental_txn import Cursor
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.server.api.sliced_work import read_through
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import EtcdError, NoLeader, RequestTimeout, Stopped, TooManyRequests
 from trioetcd.wire.go_values import show_duration
 from trioetcd.wire.grpc.server.service import Responder, UnaryCall

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Any
 
 from trioetcd.server.config.values import (
@@ -11,7 +12,6 @@ from trioetcd.server.config.values import (
     parse_text,
     parse_urls,
 )
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.go_values import parse_bool, parse_duration, parse_int, parse_uint
 
 

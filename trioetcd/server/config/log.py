@@ -6,9 +6,9 @@ Source: etcd server/embed/config_logging.go.
 from __future__ import annotations
 
 import json
+from dataclasses import dataclass
 
 from trioetcd.server.config.sources import ConfigError, Given
-from trioetcd.wire.dataclass import dataclass
 
 LEVELS = ("debug", "info", "warn", "warning", "error", "dpanic", "panic", "fatal")
 FORMATS = ("json", "console")

@@ -7,7 +7,7 @@ Source: etcd server/embed/config.go, server/etcdmain/etcd.go.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +20,6 @@ from trioetcd.server.config.certificates import serves_tls
 from trioetcd.server.config.log import LogSettings, log_settings
 from trioetcd.server.config.node_settings import CompactionSettings, NodeSettings
 from trioetcd.server.config.sources import ConfigError, Given, Remark
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import MAX_STREAMS, Limits
 from trioetcd.wire.tls.factory import TLSSettings

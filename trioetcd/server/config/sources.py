@@ -8,13 +8,12 @@ Source: Go's package flag; etcd server/etcdmain/config.go, pkg/flags.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any
 
 from trioetcd.server.config.flag import variable
 from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.values import parse_urls
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.go_values import BadValue, parse_bool
 
 NOT_FLAGS = frozenset({"ETCD_UNSUPPORTED_ARCH", "ETCD_VERSION", "ETCD_CONFIG_FILE"})

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 from itertools import count
 from typing import TypeVar
@@ -20,7 +21,6 @@ from trioetcd.actors.cluster.initial_cluster import format_initial_cluster, pars
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.discovery.registry import Registry, Unreachable
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.log import Log
 
 LONGEST_PAUSE = 8  # doublings of a second between tries

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -58,7 +59,6 @@ from trioetcd.server.node.version_duty import VersionDuty
 from trioetcd.server.peer.link import LinkSettings
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.server import PeerService
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.histogram import Histogram
 from trioetcd.wire.log import Log

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import trio
@@ -16,7 +17,6 @@ from trioetcd.server.api.origin_policy import OriginPolicy
 from trioetcd.server.api.proposals import REQUEST_OVERHEAD_BYTES
 from trioetcd.server.node.ports import Answers, make_port
 from trioetcd.server.node.recovery import StartError
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.network import BadURL, Network, RealNetwork, parse_url, reason

@@ -13,6 +13,7 @@ Source: etcd server/etcdserver/bootstrap.go (createConfigChangeEnts); Raft thesi
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import MEMBERS, MEMBERS_REMOVED
@@ -34,7 +35,6 @@ from trioetcd.actors.raft.types import (
     SnapshotMetadata,
     conf_change_of,
 )
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import EtcdError
 
 

@@ -9,12 +9,13 @@ Source: etcd server/etcdserver/api/v3rpc/quota.go (raising NOSPACE).
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 import trio
 
 from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.kernel import Call, Inbox, Reply
 from trioetcd.server.api.proposals import Proposals
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb

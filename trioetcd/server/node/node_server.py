@@ -10,7 +10,7 @@ from __future__ import annotations
 import datetime
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -27,7 +27,6 @@ from trioetcd.server.node.freed_memory import keep_freed_memory
 from trioetcd.server.node.node import Node, handing_over
 from trioetcd.server.node.ports import Answers, PeerTLS, make_port, peer_answers
 from trioetcd.server.node.recovery import StartError
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found, plain_refusal
 from trioetcd.wire.invariant import invariant

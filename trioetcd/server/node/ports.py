@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
+from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -11,7 +12,6 @@ import trio
 from trioetcd.server.node.components import Components
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
 from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.grpc.server.service import Registry

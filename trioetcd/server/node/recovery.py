@@ -8,6 +8,7 @@ Source: etcd server/etcdserver/bootstrap.go, raft.go (startNode, restartNode).
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 
 from trioetcd.actors.backend.backend import Backend
@@ -33,7 +34,6 @@ from trioetcd.actors.wal.segments import SegmentsBroken
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.peer.join import Joining
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.network import reason
 from trioetcd.wire.pb import etcdserverpb
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import os.path
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -42,7 +43,6 @@ from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.node.cluster_log import member_fields
 from trioetcd.server.node.recovery import first_entries
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
 

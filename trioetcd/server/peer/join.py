@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 
 import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.server.peer.protocol import MEMBERS
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.network import BadURL, Network, parse_url
 from trioetcd.wire.pb import etcdserverpb

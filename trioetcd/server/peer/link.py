@@ -12,7 +12,7 @@ from __future__ import annotations
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 import trio
@@ -34,7 +34,6 @@ from trioetcd.server.peer.protocol import (
 )
 from trioetcd.server.peer.snapshot_sender import moves, send_snapshot
 from trioetcd.server.peer.traffic import Traffic
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.log import Log

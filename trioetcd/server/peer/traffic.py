@@ -6,10 +6,9 @@ Source: etcd server/etcdserver/api/rafthttp/metrics.go.
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.histogram import Histogram, doubling
 
 MAX_KNOWN = 256  # members with counters of their own; later ones share those of member 0

@@ -15,13 +15,12 @@ from __future__ import annotations
 import random
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
-from dataclasses import field
+from dataclasses import dataclass, field
 from math import inf
 from typing import Any, NamedTuple
 
 import trio
 
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.deadline import checkpoint_if_late
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall

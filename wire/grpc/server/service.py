@@ -12,10 +12,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Protocol
 
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import EtcdError, Refused
 from trioetcd.wire.grpc.metadata import Metadata, first
 from trioetcd.wire.network import Peer

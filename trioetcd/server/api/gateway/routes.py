@@ -5,9 +5,10 @@ Source: etcd api/etcdserverpb/rpc.proto and the lock and election services (goog
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from google.protobuf.message import Message
 
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
 
 

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from dataclasses import dataclass
 
 import h11
 import trio
 
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.log import NullLog
 from trioetcd.wire.network import Address, Network, parse_url

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from dataclasses import dataclass
 
 import trio
 
 from trioetcd.server.peer.protocol import HASH_KV, LEASE_RENEW, LEASE_TIME_TO_LIVE, PROMOTE, VERSION
 from trioetcd.server.peer.rafthttp.http_client import BROKEN, Answer, Caller, Dialler
-from trioetcd.wire.dataclass import dataclass
 from trioetcd.wire.errors import (
     EtcdError,
     LearnerNotReady,
