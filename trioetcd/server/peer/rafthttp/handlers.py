@@ -238,8 +238,10 @@ class EtcdPages:
             asked = first_field(request.body)
         except ValueError as error:
             raise _Refused(400, f"error unmarshalling request: {error}") from error
-        answer = as_first_field(await self._lease(LEASE_TIME_TO_LIVE, asked))
-        return HTTPResponse(200, answer, [_PROTOBUF])
+        answer = await self._lease(LEASE_TIME_TO_LIVE, asked)
+        response = etcdserverpb.LeaseTimeToLiveResponse.FromString(answer)
+        response.header.SetInParent()  # the etcd member fills the header in, and panics without one
+        return HTTPResponse(200, as_first_field(response.SerializeToString()), [_PROTOBUF])
 
     async def _lease(self, path: str, payload: bytes) -> bytes:
         try:
