@@ -35,7 +35,7 @@ from trioetcd.cli.ctl.long_steps import COUNT, KINDS
 from trioetcd.cli.ctl.prometheus import parse
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.pb import etcdserverpb as pb
 
 CALLS = 200  # a second

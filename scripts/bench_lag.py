@@ -9,7 +9,7 @@ import trio
 from scripts.bench_beside import Place
 from trioetcd.client.values import prefix_end
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.pb import etcdserverpb as pb
 
 KEYS = 200_000

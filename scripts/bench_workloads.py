@@ -18,7 +18,7 @@ from google.protobuf.message import Message
 from scripts.bench_servers import Server
 from scripts.bench_tls import OBJECT_BYTES, processor_seconds, update
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.pb import etcdserverpb
 
 LISTED, OBJECTS = 1000, 500  # keys that a `list` answers with, and objects of Kubernetes

@@ -17,9 +17,9 @@ import trio
 
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import open_channel
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
 
 COLUMNS = ("node", "endpoint", "id", "version", "leader", "term", "index", "db size")

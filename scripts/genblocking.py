@@ -54,7 +54,7 @@ ELSEWHERE = {  # names that no class tells the module of
     "ChannelOptions": "trioetcd.wire.grpc.client.channel",
     "EtcdError": "trioetcd.errors",
     "Kind": "trioetcd.client.message_decoding",
-    "Network": "trioetcd.wire.network",
+    "Network": "trioetcd.wire.net.network",
     "TLSSettings": "trioetcd.wire.tls.factory",
 }
 SPECIAL = {

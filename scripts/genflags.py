@@ -27,7 +27,7 @@ from trioetcd.server.config.flag import Flag, variable  # noqa: E402
 from trioetcd.server.config.flags import ANCIENT, BY_NAME, FLAGS  # noqa: E402
 from trioetcd.server.config.unsupported_flags import NO_EFFECT, REFUSED  # noqa: E402
 from trioetcd.server.config.values import show_value  # noqa: E402
-from trioetcd.wire.go_values import parse_duration  # noqa: E402
+from trioetcd.wire.go import parse_duration  # noqa: E402
 
 FOLDER = ROOT / "docs" / "reference"
 MADE = "<!-- Made by scripts/genflags.py: change the code, not this page. -->\n"

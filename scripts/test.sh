@@ -17,7 +17,7 @@ ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/cl
     tests/server/node/test_{collector,embedded_node}.py tests/server/api/test_gogo_decoding.py
     tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_{disk,log}.py
-    tests/wire/test_lenient_parser.py tests/wire/tls/test_engine.py)
+    tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)
 MOST_REPEATED=5 # failed tests: more are no accident
 
 install_packages() {

@@ -47,7 +47,7 @@ from trioetcd.client.proxies import (
     takes_functions,
     target_of,
 )
-from trioetcd.wire.scoped_tasks import is_in_trio
+from trioetcd.wire.support.tasks import is_in_trio
 
 if TYPE_CHECKING:
     # Type checkers see the same types as for Trio.

@@ -27,7 +27,7 @@ from trioetcd.wire.grpc.client.errors import ChannelClosed as ChannelClosed
 from trioetcd.wire.grpc.client.errors import TimedOut as TimedOut
 from trioetcd.wire.grpc.client.errors import Unavailable as Unavailable
 from trioetcd.wire.grpc.client.errors import Unseen as Unseen
-from trioetcd.wire.network import BadURL as BadURL
+from trioetcd.wire.net.network import BadURL as BadURL
 from trioetcd.wire.tls.factory import TLSError as TLSError
 
 __all__ = [  # noqa: F405, RUF022

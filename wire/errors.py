@@ -9,13 +9,87 @@ Source: etcd api/v3rpc/rpctypes/error.go; texts as sent by 3.4.23, 3.5.1 and mai
 
 from __future__ import annotations
 
+from enum import IntEnum
 from typing import ClassVar as ClassVar  # `trioetcd.errors` of release 0.1.0 has this name, too
 
-from trioetcd.wire.error_base import EtcdError as EtcdError
-from trioetcd.wire.error_base import NoAnswer as NoAnswer
-from trioetcd.wire.error_base import Refused as Refused
-from trioetcd.wire.error_base import Unanswered as Unanswered
-from trioetcd.wire.status import Status
+# -- gRPC status codes.  Source: grpc/doc/statuscodes.md.
+
+
+class Status(IntEnum):
+    """The result of a call, sent as `grpc-status`."""
+
+    OK = 0
+    CANCELLED = 1
+    UNKNOWN = 2
+    INVALID_ARGUMENT = 3
+    DEADLINE_EXCEEDED = 4
+    NOT_FOUND = 5
+    ALREADY_EXISTS = 6
+    PERMISSION_DENIED = 7
+    RESOURCE_EXHAUSTED = 8
+    FAILED_PRECONDITION = 9
+    ABORTED = 10
+    OUT_OF_RANGE = 11
+    UNIMPLEMENTED = 12
+    INTERNAL = 13
+    UNAVAILABLE = 14
+    DATA_LOSS = 15
+    UNAUTHENTICATED = 16
+
+
+def code_name(status: Status) -> str:
+    """Return the name that grpc-go gives the code, such as `Canceled`, with one l."""
+    if status is Status.OK:
+        return "OK"
+    if status is Status.CANCELLED:
+        return "Canceled"
+    return "".join(word.capitalize() for word in status.name.split("_"))
+
+
+# -- Base classes.  Exceptions of other classes are bugs, and clients never see them.
+
+
+class EtcdError(Exception):
+    """An error that is the answer to a call, with a gRPC status and a text.
+
+    Subclasses have both as class attributes; instances of `Refused` have their own.
+    """
+
+    status: ClassVar[Status] = Status.UNKNOWN
+    text: ClassVar[str] = ""
+
+    def __str__(self) -> str:
+        return self.text
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Make errors picklable: a process pool hangs on one that cannot be unpickled."""
+        return _rebuild, (type(self), self.args), self.__dict__
+
+
+def _rebuild(kind: type[EtcdError], arguments: tuple[object, ...]) -> EtcdError:
+    """Make an error without its `__init__`, whose arguments may differ; pickle adds attributes."""
+    return kind.__new__(kind, *arguments)
+
+
+class Refused(EtcdError):
+    """An error whose text depends on the request, or that only a newer server knows.
+
+    Each instance has its own `status` and `text`.
+    """
+
+    def __init__(self, status: Status, text: str) -> None:
+        super().__init__(status, text)
+        self.status = status  # type: ignore[misc]
+        self.text = text  # type: ignore[misc]
+
+
+class NoAnswer(EtcdError):
+    """No server was reached, or none could tell the result; the call may succeed later."""
+
+
+class Unanswered(Refused, NoAnswer):
+    """An error of a proxy, or of the server's gRPC runtime, in place of etcd's answer."""
+
 
 # KV
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import unquote
 
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 
 if TYPE_CHECKING:
     from trioetcd.wire.websocket import WebSocketHandler

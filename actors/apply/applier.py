@@ -44,9 +44,9 @@ from trioetcd.actors.mvcc.txn_decoder import FlatTxn, decode_txn
 from trioetcd.actors.raft.reply_slot import Result
 from trioetcd.actors.raft.types import Entry
 from trioetcd.wire.errors import Corrupt, EtcdError, NoSpace
-from trioetcd.wire.lenient_parser import parse
 from trioetcd.wire.pb import etcdserverpb, membershippb
-from trioetcd.wire.varint import encode, encode_signed
+from trioetcd.wire.pb.lenient_parser import parse
+from trioetcd.wire.pb.varint import encode, encode_signed
 
 DOWNGRADE_VERSION_TEST = 9900  # a field of etcd 3.6's own tests; it changes nothing
 TXN = FIELDS["txn"]

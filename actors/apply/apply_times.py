@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import ParamSpec, TypeVar
 
 from trioetcd.actors.apply.operation import FIELDS, NAMES
-from trioetcd.wire.histogram import Histogram, doubling
+from trioetcd.wire.support.histogram import Histogram, doubling
 
 PUT = FIELDS["put"]
 BOUNDS = doubling(0.0001, 20)  # seconds

@@ -16,8 +16,8 @@ from trioetcd.actors.apply.operation import FIELDS
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.identity import Identity
 from trioetcd.actors.auth.passwords import DEFAULT_COST, SALT_BYTES, hash_password
-from trioetcd.wire.lenient_parser import parse
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb.lenient_parser import parse
 
 Step = Callable[[bytes, Identity, int], bytes | None]
 """(request, user, log index) -> the response without its header, or None if that is all of it.

@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.raft.types import Entry
-from trioetcd.wire.lenient_parser import parse
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import decode, encode, encode_length, encode_run
+from trioetcd.wire.pb.lenient_parser import parse
+from trioetcd.wire.pb.varint import decode, encode, encode_length, encode_run
 
 FIELDS: dict[str, int] = {
     field.name: field.number for field in etcdserverpb.InternalRaftRequest.DESCRIPTOR.fields

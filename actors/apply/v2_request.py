@@ -13,8 +13,8 @@ from typing import Protocol
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.wire.lenient_parser import parse
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb.lenient_parser import parse
 
 VERSION_PATH = "/0/version"
 _ATTRIBUTES = re.compile(r"/0/members/([0-9a-f]+)/attributes")

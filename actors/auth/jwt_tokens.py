@@ -26,8 +26,7 @@ from jwt.exceptions import PyJWTError
 
 from trioetcd.actors.auth.identity import Identity
 from trioetcd.actors.auth.token_settings import BadTokenOptions, JWTSettings, StatelessTokens
-from trioetcd.wire.errors import Refused
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Refused, Status
 
 CACHED_TOKENS = 4096  # verified tokens; checking a signature takes 50 to 200 µs
 MAX_UNIX_SECONDS = (1 << 63) - 1  # latest expiry that a token may claim; Go's largest time

@@ -10,8 +10,7 @@ import base64
 
 import bcrypt
 
-from trioetcd.wire.errors import Refused
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Refused, Status
 
 MIN_COST, DEFAULT_COST, MAX_COST = 4, 10, 31
 MAX_BYTES = 72  # of a password that bcrypt uses

@@ -21,11 +21,10 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import MapFull, Snapshot
 from trioetcd.actors.kernel import Call, Inbox, Notice, Worker
-from trioetcd.wire.errors import Refused
-from trioetcd.wire.histogram import Histogram, doubling
-from trioetcd.wire.invariant import invariant
-from trioetcd.wire.long_steps import long_steps
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Refused, Status
+from trioetcd.wire.support.histogram import Histogram, doubling
+from trioetcd.wire.support.invariant import invariant
+from trioetcd.wire.support.long_steps import long_steps
 
 INBOX_CALLS = 16
 SLICE_ROWS = 1000  # written between two turns of the event loop, in less than a millisecond

@@ -17,7 +17,7 @@ from typing import TypeVar
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, KEY, META, TERM
 from trioetcd.actors.backend.engine import Engine, Row
 from trioetcd.actors.backend.row_cache import RowCache
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.invariant import invariant
 
 Change = TypeVar("Change", Row, tuple[bytes, bytes | None])
 ROW_BYTES = 96  # memory of one pending row, beside its key and value

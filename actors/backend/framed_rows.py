@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
 
 
 @lru_cache(4096)  # the rows of a listing usually have few different lengths

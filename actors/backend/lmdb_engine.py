@@ -29,8 +29,8 @@ from trioetcd.actors.backend.lmdb_environment import OpenDatabase, open_environm
 from trioetcd.actors.backend.lmdb_format import UnusableDatabase as UnusableDatabase
 from trioetcd.actors.backend.lmdb_format import check_database
 from trioetcd.actors.backend.lmdb_snapshot import Closeable, LMDBSnapshot, SnapshotCopy
-from trioetcd.wire.file_replacement import replace_file
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.file_replacement import replace_file
+from trioetcd.wire.support.invariant import invariant
 
 FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be taken for this one
 FIRST_MAP_BYTES = 16 << 30  # address space, not memory; doubled when it is too small

@@ -21,8 +21,7 @@ from trioetcd.actors.backend.lmdb_format import (
     PAGE_NUMBER,
     Tree,
 )
-from trioetcd.wire.errors import Refused
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Refused, Status
 
 GROUP_BYTES = 64 << 10  # of leaves that are handled together: a tenth of a millisecond
 

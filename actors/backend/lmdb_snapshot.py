@@ -27,8 +27,7 @@ from trioetcd.actors.backend.file_sync import close_file
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION, OpenDatabase
 from trioetcd.actors.backend.lmdb_format import Tree
 from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
-from trioetcd.wire.errors import Refused
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Refused, Status
 
 MIN_GROWTH_BYTES = 8 << 20  # growth of the database before a snapshot is copied
 GROWTH_PART = 16  # the growth must also be this part of the database: 1/16

@@ -38,9 +38,9 @@ from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
 from trioetcd.actors.backend.name_keys import BUCKETS, MAX_KEY_BYTES, name_key, name_of
 from trioetcd.actors.bolt.pages import Row
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
-from trioetcd.wire.lenient_parser import parse, text_of
 from trioetcd.wire.pb import authpb, etcdserverpb, leasepb, mvccpb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.lenient_parser import parse, text_of
+from trioetcd.wire.pb.varint import encode
 
 _REPLACED = (CONSISTENT_INDEX, TERM, CONF_STATE, STORAGE_VERSION)  # the old cluster's
 _is_revision = re.compile(b"[\\x00-\\x7f].{7}_[\\x00-\\x7f].{7}t?", re.DOTALL).fullmatch

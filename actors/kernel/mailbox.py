@@ -22,7 +22,7 @@ from typing import Any, Generic, Self, TypeVar
 import trio
 
 from trioetcd.actors.kernel.reply import ActorStopped, Reply
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.invariant import invariant
 
 T = TypeVar("T")
 

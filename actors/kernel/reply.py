@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar, cast
 import outcome
 import trio
 
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.invariant import invariant
 
 T = TypeVar("T")
 

@@ -11,7 +11,7 @@ Source: etcd pkg/idutil/id.go.
 
 from __future__ import annotations
 
-from trioetcd.wire.varint import RUN
+from trioetcd.wire.pb.varint import RUN
 
 START_BITS = 40
 _SUFFIX_BITS = START_BITS + 8  # of the counter, which may carry over into the start

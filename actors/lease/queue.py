@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from trioetcd.actors.lease.schedule import NEVER, Schedule
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID
 from trioetcd.wire.errors import LeaseNotFound, NotPrimaryLessor
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.invariant import invariant
 
 REVOKE_RETRY = 3.0  # seconds before a lease is reported again if it was not revoked; etcd's value
 EXPIRY_WINDOW = 0.5  # seconds; etcd's interval between searches for expired leases

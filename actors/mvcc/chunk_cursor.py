@@ -25,9 +25,9 @@ from trioetcd.actors.mvcc.ranges import (
 )
 from trioetcd.actors.mvcc.revision import row_keys
 from trioetcd.wire.errors import Compacted
-from trioetcd.wire.invariant import invariant
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
+from trioetcd.wire.support.invariant import invariant
 
 FIRST_KEYS = 10  # in the first chunk, at most
 CHUNK_BYTES = (4 << 20) - 1024  # of rows: the 4 MiB that gRPC clients accept, less the other fields

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from trioetcd.wire.histogram import Histogram, doubling
+from trioetcd.wire.support.histogram import Histogram, doubling
 
 
 class CompactionTimes:

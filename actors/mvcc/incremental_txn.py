@@ -33,8 +33,8 @@ from trioetcd.actors.mvcc.txn import (
     run_txn,
 )
 from trioetcd.wire.errors import Compacted
-from trioetcd.wire.invariant import invariant
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.invariant import invariant
 
 T = TypeVar("T")
 

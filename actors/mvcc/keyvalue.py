@@ -9,7 +9,7 @@ Source: etcd api/mvccpb/kv.proto.
 from __future__ import annotations
 
 from trioetcd.wire.pb import mvccpb
-from trioetcd.wire.varint import decode, encode, encode_length, encode_signed
+from trioetcd.wire.pb.varint import decode, encode, encode_length, encode_signed
 
 _join = b"".join
 

@@ -21,9 +21,9 @@ from trioetcd.actors.mvcc.revision import row_keys
 from trioetcd.actors.mvcc.sliced_sort import SORTED_ITEMS, sort_in_slices
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.wire.errors import Compacted, FutureRevision
-from trioetcd.wire.invariant import invariant
 from trioetcd.wire.pb import etcdserverpb, mvccpb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
+from trioetcd.wire.support.invariant import invariant
 
 SLICE_KEYS = 1000  # read between two turns of the event loop: a few milliseconds
 NO_LIMIT = 1 << 62

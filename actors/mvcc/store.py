@@ -46,7 +46,7 @@ from trioetcd.actors.mvcc.step_limits import (
 )
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb, mvccpb
-from trioetcd.wire.varint import encode, encode_length
+from trioetcd.wire.pb.varint import encode, encode_length
 
 Answer = tuple[int, bytes]
 

@@ -18,7 +18,7 @@ from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, ReadableStore, bo
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import encode, encode_length
+from trioetcd.wire.pb.varint import encode, encode_length
 
 # Field 1 of a response, a ResponseHeader that has the revision alone (its field 3), as far as the
 # revision, by the length of the revision.

@@ -15,7 +15,7 @@ from google.protobuf.message import DecodeError
 from trioetcd.actors.mvcc.checks import SLICE_OPERATIONS
 from trioetcd.actors.mvcc.comparisons import VALUE
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import decode
+from trioetcd.wire.pb.varint import decode
 
 Comparison = tuple[int, int, bytes, int | bytes]
 """The fields of a Compare: result, target, key, and what the target is compared with."""

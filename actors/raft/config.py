@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from trioetcd.actors.raft.types import NO_NODE, NodeID
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.invariant import invariant
 
 MIB = 1024 * 1024
 

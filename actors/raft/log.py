@@ -21,7 +21,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from trioetcd.actors.raft.types import Entry, SnapshotMetadata
-from trioetcd.wire.invariant import InvariantBroken, invariant
+from trioetcd.wire.support.invariant import InvariantBroken, invariant
 
 _new_entry = tuple.__new__  # skips Entry(...), a Python function that costs as much again
 

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from trioetcd.actors.raft.log import Log
 from trioetcd.actors.raft.ready import Write
 from trioetcd.actors.raft.types import HardState, Message, NodeID, Snapshot
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.invariant import invariant
 
 
 class _HeldMessages(NamedTuple):

@@ -12,7 +12,7 @@ from trioetcd.actors.raft.follower import Follower
 from trioetcd.actors.raft.leader import Leader
 from trioetcd.actors.raft.types import LEADER_MESSAGES, NO_NODE, Message, MessageType, NodeID, Role
 from trioetcd.actors.raft.voter import Voter
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.invariant import invariant
 
 if TYPE_CHECKING:
     from trioetcd.actors.raft.raft import Raft

@@ -24,7 +24,7 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.wire.histogram import Histogram
+from trioetcd.wire.support.histogram import Histogram
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from trioetcd.actors.backend.engine import Engine, MapFull, Row, Snapshot
 from trioetcd.actors.cluster.member import conf_state_from_json
 from trioetcd.actors.raft.types import SnapshotMetadata
 from trioetcd.actors.snapshot.files import SnapshotBroken
-from trioetcd.wire.varint import decode, encode
+from trioetcd.wire.pb.varint import decode, encode
 
 MAGIC = b"trioetcd rows 1\n"
 CHUNK_BYTES = 256 * 1024

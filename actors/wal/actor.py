@@ -27,9 +27,9 @@ from trioetcd.actors.wal.fsync_policy import FsyncPolicy
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.stalls import Stalls
 from trioetcd.actors.wal.writer import LogWriter
-from trioetcd.wire.histogram import Histogram
-from trioetcd.wire.invariant import InvariantBroken
-from trioetcd.wire.long_steps import LONG_SECONDS, long_steps
+from trioetcd.wire.support.histogram import Histogram
+from trioetcd.wire.support.invariant import InvariantBroken
+from trioetcd.wire.support.long_steps import LONG_SECONDS, long_steps
 
 INBOX_CALLS = 16
 SLOW_SYNC = 1.0  # an fdatasync of more seconds counts as slow; etcd's value
@@ -67,7 +67,7 @@ class ReleaseSegments(Call[list[str]]):
 
 
 class SyncTimes(Protocol):
-    """Receives the duration of each fdatasync; `trioetcd.wire.histogram.Histogram` is one."""
+    """Receives the duration of each fdatasync; a `Histogram` is one."""
 
     def note(self, seconds: float) -> None: ...
 

@@ -19,7 +19,7 @@ import google_crc32c
 
 from trioetcd.actors.raft.types import ConfState, Entry, HardState
 from trioetcd.wire.pb import raftpb, walpb
-from trioetcd.wire.varint import decode, encode, encode_length
+from trioetcd.wire.pb.varint import decode, encode, encode_length
 
 FRAME = struct.Struct("<Q")
 LENGTH_MASK = (1 << 56) - 1

@@ -15,7 +15,7 @@ from trioetcd.actors.wal.reader import LogContents
 from trioetcd.actors.wal.records import Encoder, Kind, SnapshotRecord
 from trioetcd.actors.wal.segments import SEGMENT_BYTES, Segment
 from trioetcd.actors.wal.tail_rewrite import rewrite_tail
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.invariant import invariant
 
 
 class LogWriter:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from trioetcd.wire.varint import encode, encode_length, encode_signed
+from trioetcd.wire.pb.varint import encode, encode_length, encode_signed
 
 Header = Callable[[int], bytes]  # revision -> field 1 of a response, `header`
 

@@ -18,7 +18,7 @@ from tests.architecture.source import (
     sources,
 )
 
-KERNEL_MAY_IMPORT = {Path("wire/invariant.py")}  # a tool, not a layer
+KERNEL_MAY_IMPORT = {Path("wire/support/invariant.py")}  # a tool, not a layer
 KNOWS_TRIO = "actor.py"
 
 

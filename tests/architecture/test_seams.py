@@ -13,11 +13,11 @@ from tests.architecture.source import ROOT, imports, sources, tree_of
 # A module that is a seam, or the outermost edge, and what for.
 ALLOWED: dict[str, dict[str, str]] = {
     "socket": {
-        "wire/network.py": "the network seam",
-        "wire/acceptor.py": "the network seam: connections that wait to be accepted",
-        "wire/dns.py": "the network seam: a host's address",
+        "wire/net/network.py": "the network seam",
+        "wire/port/listener.py": "the network seam: connections that wait to be accepted",
+        "wire/net/dns.py": "the network seam: a host's address",
         "wire/input_callbacks.py": "the network seam: waiting for input",
-        "wire/ready_sockets.py": "the network seam: which sockets have input",
+        "wire/port/reader.py": "the network seam: which sockets have input",
         "trioetcd/cli/serve/systemd.py": "sd_notify is a datagram",
         "trioetcd/cli/standard_streams.py": "waits until standard output takes more",
         "trioetcd/cli/console.py": "waits for a password, or a signal",
@@ -33,8 +33,8 @@ ALLOWED: dict[str, dict[str, str]] = {
         "wire/tls/files.py": "certificates",
         "wire/tls/go_verification.py": "the system's authorities",
         "wire/tls/self_signed.py": "certificates made on the spot",
-        "wire/file_replacement.py": "modes and owners of files that are replaced",
-        "wire/network.py": "unlinks a stale Unix socket",
+        "wire/support/file_replacement.py": "modes and owners of files that are replaced",
+        "wire/net/network.py": "unlinks a stale Unix socket",
         "actors/wal/disk.py": "the disk seam",
         "actors/wal/device_load.py": "the disk seam: how busy a disk is",
         "actors/backend/lmdb_engine.py": "the backend's disk seam",

@@ -13,7 +13,7 @@ import trio
 from tests.interop.etcd_process import etcd_process
 from trioetcd import Client, NodeSettings, open_client, open_node
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 SERVERS = ("trioetcd", "3.4", "3.5")
 

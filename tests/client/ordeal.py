@@ -19,10 +19,9 @@ import trio
 from tests.client.blows import Blow
 from tests.client.fault_proxy import SILENCE_SECONDS, FaultProxy
 from trioetcd.client import STM, Cache, Client, LeaseLost, MaybeApplied, NotApplied, open_client
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.channel import Backoff, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
-from trioetcd.wire.status import Status
 
 WRITERS, WATCHERS, LOCKS, WORKERS = 4, 2, 8, 2  # so many workers for each lock
 TTL = 2  # seconds, etcd's least

@@ -8,7 +8,7 @@ import trio
 from trioetcd import open_client, open_node
 from trioetcd.client import BarrierFull, BarrierHeld, NotAcquired
 from trioetcd.server.node.embedded_node import serve_clients
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
 async def test_who_waits_goes_on_when_it_is_released(client):

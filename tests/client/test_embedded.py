@@ -11,8 +11,8 @@ import trio
 from trioetcd import NodeSettings, open_client, open_node
 from trioetcd.client import LeaseLost
 from trioetcd.server.node.embedded_node import open_node_client, serve_clients
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import NetworkError, parse_url
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import NetworkError, parse_url
 from trioetcd.wire.pb import v3lockpb
 
 

@@ -8,8 +8,7 @@ import pytest
 
 from trioetcd import errors
 from trioetcd.client.errors import fate_of_write
-from trioetcd.wire.errors import from_status
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Status, from_status
 
 
 @pytest.mark.parametrize(

@@ -30,8 +30,8 @@ from trioetcd.testing import open_cluster
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.errors import Unavailable
 from trioetcd.wire.http2.frames import Type, frame
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import parse_url
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.tls.factory import TLSSettings
 
 EMPTY_SETTINGS = frame(Type.SETTINGS, 0, 0, b"")

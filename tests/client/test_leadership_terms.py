@@ -9,7 +9,7 @@ import trio
 
 from tests.client.conftest import Outlet, cut_off
 from trioetcd import errors, open_client, open_node
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
 @pytest.mark.parametrize("seconds", [1, 30, 600])

@@ -13,9 +13,9 @@ from tests.client.conftest import cut_off
 from trioetcd import Client, open_client, open_node
 from trioetcd.client import LeaseLost
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import parse_url
-from trioetcd.wire.scoped_tasks import background_tasks
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import parse_url
+from trioetcd.wire.support.tasks import background_tasks
 
 
 async def test_a_lease_lives_as_long_as_its_block(client):

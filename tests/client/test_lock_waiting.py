@@ -10,8 +10,8 @@ import trio
 
 from tests.client.conftest import cut_off, open_server
 from trioetcd import errors, open_client, open_node
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import parse_url
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import parse_url
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.errors import AuthFailed, AuthOldRevision, PermissionDenied, UserEmpty
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 PASSWORDS = {"root": "first"}
 AUTHENTICATE = b"/etcdserverpb.Auth/Authenticate"

@@ -10,7 +10,7 @@ import pytest
 from tests.wire.ca_files import Authority
 from trioetcd import StartError, TLSSettings, open_client, open_node
 from trioetcd.client import key, put
-from trioetcd.wire.network import BadURL
+from trioetcd.wire.net.network import BadURL
 
 
 @pytest.fixture

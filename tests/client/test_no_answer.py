@@ -12,10 +12,9 @@ from tests.client.conftest import cut_off
 from trioetcd import errors, open_client
 from trioetcd.client import put
 from trioetcd.testing import open_cluster
-from trioetcd.wire.errors import from_status
+from trioetcd.wire.errors import Status, from_status
 from trioetcd.wire.grpc.client.errors import ResponseHeaders, reset_error
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 CALLS = {
     "get": lambda client: client.get("a"),

@@ -9,7 +9,7 @@ from tests.client.conftest import Outlet, cut_off, open_server, restored_store
 from trioetcd import errors, open_client, open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.client import key, op
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb
 
 WEB = "services/web/1"

@@ -20,10 +20,10 @@ from trioetcd.wire.grpc.client.channel import TRIES
 from trioetcd.wire.grpc.client.errors import reset_error
 from trioetcd.wire.grpc.framing import frame as message
 from trioetcd.wire.http2.frames import STREAM_MASK, Code, Type, frame, rst_stream
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import parse_url
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.scoped_tasks import background_tasks
+from trioetcd.wire.support.tasks import background_tasks
 
 
 def test_a_write_whose_stream_was_reset_may_have_been_applied():

@@ -12,7 +12,7 @@ from trioetcd import open_client, open_node
 from trioetcd.client import LeaseLost
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.errors import UserEmpty
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 ITEMS, CONSUMERS = 30, 5
 

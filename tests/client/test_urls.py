@@ -10,7 +10,7 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.client import Retry
 from trioetcd.client.error_hints import advise
 from trioetcd.client.urls import User, address_of, addresses_and_user, split_user, without_password
-from trioetcd.wire.network import Address
+from trioetcd.wire.net.network import Address
 
 PLACE = Address("h", 2379)
 

@@ -23,7 +23,7 @@ from pathlib import Path
 import trio
 
 from tests.free_port import free_port
-from trioetcd.wire.network import Address
+from trioetcd.wire.net.network import Address
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 VERSIONS = ("3.4", "3.5")

@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 from tests.interop.moving_cluster import MovingCluster, moving_cluster
 from tests.interop.processes import GO, Server
 from trioetcd.wire.grpc.client.channel import open_channel
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.pb import authpb
 from trioetcd.wire.pb import etcdserverpb as pb
 

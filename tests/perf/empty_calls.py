@@ -21,7 +21,7 @@ import trio
 
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
-from trioetcd.wire.log import NullLog
+from trioetcd.wire.support.log import NullLog
 
 SHAPES = ((1, 1), (10, 1), (10, 10), (10, 100))
 RUNS = 3

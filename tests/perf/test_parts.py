@@ -62,9 +62,9 @@ def test_trios_loop_is_recognized():
         (["trioetcd/actors/raft/log.py"], "raft", "actors/raft/log.py:named"),
         (["trioetcd/actors/raft/log.py", "h2/frames.py"], "raft", "actors/raft/log.py:named"),
         (
-            ["trioetcd/actors/raft/log.py", "trioetcd/wire/varint.py"],
+            ["trioetcd/actors/raft/log.py", "trioetcd/wire/pb/varint.py"],
             "raft",
-            "wire/varint.py:named",
+            "wire/pb/varint.py:named",
         ),
         (["trioetcd/wire/tls/stream.py", "trio/_core/_run.py"], TRIO, "trio/_core/_run.py:named"),
         (["h2/frames.py"], REST, "others"),

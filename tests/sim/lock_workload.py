@@ -21,7 +21,7 @@ from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Backoff, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
-from trioetcd.wire.network import Network
+from trioetcd.wire.net.network import Network
 
 LOCK = b"lock"  # its keys begin like this
 MEAN_WORK = 0.5  # seconds

@@ -42,7 +42,7 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions, open_channel
 from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unavailable
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
-from trioetcd.wire.network import Address, Network
+from trioetcd.wire.net.network import Address, Network
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 PATIENCE = (0.7, 2.0, 9.0)  # seconds a client waits for an answer: some give up before servers do

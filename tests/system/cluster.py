@@ -17,7 +17,7 @@ from tests.interop.processes import clean_environment, serve_command
 from tests.system.proxy import Network
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import open_channel
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.pb import etcdserverpb
 
 ELECTION_TIMEOUT = 1.0  # seconds; the default

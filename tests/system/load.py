@@ -15,7 +15,7 @@ from tests.sim.serializability import log_of
 from tests.sim.workload import LEASED, Client, ClientRecords, open_client
 from tests.system.cluster import Cluster, until
 from trioetcd.testing.trace import Trace
-from trioetcd.wire.network import RealNetwork
+from trioetcd.wire.net.network import RealNetwork
 
 CLIENTS = 6
 WATCHERS = 2

@@ -8,7 +8,7 @@ from types import TracebackType
 import trio
 
 from trioetcd.wire.grpc.client.channel import open_channel
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.pb import etcdserverpb
 
 PAUSE = 0.005  # seconds between two calls

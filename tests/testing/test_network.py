@@ -12,7 +12,7 @@ import trio.testing
 
 from trioetcd.testing.network import CONNECT_SECONDS, Route, SimulatedNetwork
 from trioetcd.testing.stream import WINDOW_BYTES
-from trioetcd.wire.network import Address, NetworkError
+from trioetcd.wire.net.network import Address, NetworkError
 
 PORT = Address("server", 1)
 

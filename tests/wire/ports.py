@@ -8,10 +8,10 @@ from typing import Any
 
 import trio
 
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
-from trioetcd.wire.listener import Port, Protocols
-from trioetcd.wire.memory_network import MemoryNetwork, MemoryStream
-from trioetcd.wire.network import Address, Peer
+from trioetcd.wire.net.memory_network import MemoryNetwork, MemoryStream
+from trioetcd.wire.net.network import Address, Peer
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
+from trioetcd.wire.port.listener import Port, Protocols
 from trioetcd.wire.tls.factory import ServerTLS
 
 ADDRESS = Address("127.0.0.1", 2379)

@@ -11,7 +11,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from tests.wire.test_ready_sockets import Pass
+from tests.wire.port.test_reader import Pass
 from trioetcd.wire.input_callbacks import (
     MOST_FOLLOWING,
     after_input,

@@ -21,7 +21,7 @@ from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, Value
 from trioetcd.client.watch_events import Batch, WatchRange
 from trioetcd.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import ChannelOptions
-from trioetcd.wire.network import Network
+from trioetcd.wire.net.network import Network
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import TLSSettings
 from types import TracebackType

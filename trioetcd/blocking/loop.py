@@ -16,7 +16,7 @@ import trio
 from trioetcd.blocking import limits
 from trioetcd.blocking.calls import Call, is_exiting
 from trioetcd.client.interrupts import Undisturbed
-from trioetcd.wire.scoped_tasks import is_in_trio
+from trioetcd.wire.support.tasks import is_in_trio
 
 STOP_SECONDS = 20.0
 ENDED = "the client is closed"

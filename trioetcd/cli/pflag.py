@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from trioetcd.wire.go_values import (
+from trioetcd.wire.go import (
     BadValue,
     parse_bool,
     parse_int,

@@ -16,7 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from trioetcd.server.config.log import Rotation
-from trioetcd.wire.file_replacement import copy_access, create_file
+from trioetcd.wire.support.file_replacement import copy_access, create_file
 
 _STAMP = "%Y-%m-%dT%H-%M-%S"
 _STAMPED = r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}"

@@ -25,7 +25,7 @@ from trioetcd.client.calls import retry_forever
 from trioetcd.client.values import Data, KeyValue, Listing, prefix_range, to_bytes
 from trioetcd.client.watch import Batch
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.scoped_tasks import background_tasks
+from trioetcd.wire.support.tasks import background_tasks
 
 # Seconds without events, before the store's revision is read, and again.
 FIRST_LOOK, MOST_PAUSE = (0.1, 10.0)

@@ -11,9 +11,8 @@ import trio
 
 from trioetcd.client.endpoints import LOCAL, WRITE, Endpoints, may_repeat
 from trioetcd.client.message_decoding import A, Kind, decoded
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
-from trioetcd.wire.status import Status
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message

@@ -24,9 +24,9 @@ from trioetcd.client.urls import User, addresses_and_user
 from trioetcd.client.values import Data, KeyValue, Value
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import Network, RealNetwork
-from trioetcd.wire.scoped_tasks import is_in_trio, outer_nursery
+from trioetcd.wire.net.network import Network, RealNetwork
+from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
 
 if TYPE_CHECKING:  # loaded on first use

@@ -21,12 +21,17 @@ from trioetcd.client.errors import fate_of_write
 from trioetcd.client.message_decoding import A, Kind, undecodable
 from trioetcd.client.urls import address_of, without_password
 from trioetcd.wire.deadline import checkpoint_if_late
-from trioetcd.wire.errors import AuthOldRevision, EtcdError, NoLeader, NotSupportedForLearner
+from trioetcd.wire.errors import (
+    AuthOldRevision,
+    EtcdError,
+    NoLeader,
+    NotSupportedForLearner,
+    Status,
+)
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import TRIES, Channel
 from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unseen
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.status import Status
 
 # Members without a leader refuse such calls, and end such streams.
 HAS_LEADER = ((b"hasleader", b"true"),)

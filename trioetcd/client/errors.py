@@ -24,12 +24,12 @@ from trioetcd.wire.errors import (
     EtcdError,
     NoAnswer,
     Refused,
+    Status,
     TooManyRequests,
     UnhealthyCluster,
 )
 from trioetcd.wire.grpc.client import errors as client_errors
-from trioetcd.wire.network import BadURL
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.tls.factory import TLSError
 
 # Statuses with which a server may also answer writes that it has already proposed.

@@ -19,11 +19,10 @@ from trioetcd.client.endpoints import LOCAL, READ, WRITE, Endpoints, may_repeat
 from trioetcd.client.errors import LeaseLost, MaybeApplied, NotApplied
 from trioetcd.client.message_decoding import decoded
 from trioetcd.client.values import AnyLease, lease_id_of
-from trioetcd.wire.errors import EtcdError, LeaseExists, Unanswered
+from trioetcd.wire.errors import EtcdError, LeaseExists, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
 
 MARGIN = 0.1  # part of the TTL by which the block is cancelled before the lease may end
 KEEP_ALIVES = 3  # within each TTL

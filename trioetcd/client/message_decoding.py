@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.wire.errors import EtcdError, Unanswered
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import EtcdError, Status, Unanswered
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message

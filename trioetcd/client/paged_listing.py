@@ -18,10 +18,9 @@ from trioetcd.client.endpoints import READ, Endpoints
 from trioetcd.client.message_decoding import decoded
 from trioetcd.client.open_stream import Streaming
 from trioetcd.client.values import Data, KeyValue, Listing, key_value, prefix_range
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
 
 _RANGE, _RANGE_STREAM = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/RangeStream"
 

@@ -26,7 +26,7 @@ from trioetcd.client.values import Data, KeyValue, Value, to_bytes, value_bytes
 from trioetcd.client.watch import Batch, Watch, WatchRange
 from trioetcd.wire.errors import EtcdError, LeaseNotFound, NoAnswer
 from trioetcd.wire.grpc.client.errors import ChannelClosed
-from trioetcd.wire.scoped_tasks import background_tasks
+from trioetcd.wire.support.tasks import background_tasks
 
 TROUBLE = (LeaseLost, LeaseNotFound, NoAnswer)  # errors that pass by themselves
 

@@ -19,9 +19,9 @@ import trio
 
 from trioetcd.client.errors import SnapshotDamaged
 from trioetcd.client.message_decoding import decoded
-from trioetcd.wire.file_replacement import create_file, replace_file
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.file_replacement import create_file, replace_file
 
 DIGEST_BYTES = hashlib.sha256().digest_size
 WRITE_BYTES = 1 << 20  # written at a time: the way to a thread and back costs more than 32 KiB

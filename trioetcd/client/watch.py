@@ -33,11 +33,10 @@ from trioetcd.client.watch_events import Batch as Batch
 from trioetcd.client.watch_events import Event as Event
 from trioetcd.client.watch_events import WatchRange as WatchRange
 from trioetcd.client.watch_events import by_revision, revision_of
-from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Unanswered
+from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.message_slices import SliceFormat
 from trioetcd.wire.pb import etcdserverpb, mvccpb
-from trioetcd.wire.status import Status
 
 SILENT_SECONDS = 5.0  # for a silent server to confirm a watch, before another one is asked
 BUSY_SECONDS = 60.0  # the same for a server that sends messages: it may have thousands to confirm

@@ -22,7 +22,7 @@ from trioetcd.testing.network import SimulatedNetwork
 from trioetcd.testing.trace import Trace, TraceLog
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.network import Address
+from trioetcd.wire.net.network import Address
 
 CLIENT_PORT = 2379
 EPOCH_SECONDS = 1_700_000_000.0  # what the wall clock shows at first

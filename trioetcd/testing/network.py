@@ -21,7 +21,7 @@ from itertools import count
 import trio
 
 from trioetcd.testing.stream import Pipe, Segment, SimulatedStream
-from trioetcd.wire.network import Address, NetworkError
+from trioetcd.wire.net.network import Address, NetworkError
 
 BACKLOG = 128  # connections that wait to be accepted; more are refused
 CONNECT_SECONDS = 127.0  # until connecting gives up: Linux's six repetitions of a SYN
@@ -256,7 +256,7 @@ class SimulatedNetwork:
 
 
 class Host:
-    """`trioetcd.wire.network.Network` for one host."""
+    """`trioetcd.wire.net.network.Network` for one host."""
 
     def __init__(self, network: SimulatedNetwork, name: str) -> None:
         self._network = network

@@ -22,8 +22,8 @@ from trioetcd.client.client import Client, open_client
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.server.node.node import Node, open_node
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.scoped_tasks import background_tasks
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.support.tasks import background_tasks
 
 LEADER_SECONDS = 30.0  # for one to be elected, and known to all
 LOOK_SECONDS = 0.01

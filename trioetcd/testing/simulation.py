@@ -20,7 +20,7 @@ from trioetcd.testing.member import Environment, Member, find_leader
 from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.scheduling import repeatable
 from trioetcd.testing.trace import Trace
-from trioetcd.wire.scoped_tasks import background_tasks, is_in_trio
+from trioetcd.wire.support.tasks import background_tasks, is_in_trio
 
 LEADER_SECONDS = 60.0  # within which a majority that can talk elects a leader
 LOOK_SECONDS = 0.05  # between two looks for a leader

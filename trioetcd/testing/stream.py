@@ -11,7 +11,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from trioetcd.wire.stream_base import CheckedStream
+from trioetcd.wire.net.streams import CheckedStream
 
 WINDOW_BYTES = 64 * 1024  # sent and not acknowledged, at which sending waits
 

@@ -1,7 +1,7 @@
 """Reads certificates and keys from PEM files, and tolerates common mistakes in them.
 
 Text around the blocks, blanks at the ends of lines and other kinds of blocks are ignored.
-`trioetcd.wire.pem` explains what makes a file unreadable for all programs.
+`trioetcd.wire.certificates.pem` explains what makes a file unreadable for all programs.
 Source: RFC 7468; Go crypto/tls (X509KeyPair), crypto/x509 (CertPool.AppendCertsFromPEM).
 """
 

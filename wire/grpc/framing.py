@@ -8,8 +8,7 @@ from __future__ import annotations
 import struct
 import zlib
 
-from trioetcd.wire.errors import Refused
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Refused, Status
 
 PREFIX = struct.Struct(">BI")  # compressed?, length
 PREFIX_BYTES = PREFIX.size

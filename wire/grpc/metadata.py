@@ -11,8 +11,7 @@ import re
 from collections.abc import Iterable
 from urllib.parse import unquote_to_bytes
 
-from trioetcd.wire.errors import Refused
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Refused, Status
 
 Metadata = dict[str, tuple[bytes, ...]]
 """Values by lower-case name, in the order they came; those of `-bin` names are decoded."""

@@ -14,7 +14,6 @@ from http import HTTPStatus
 import h11
 import trio
 
-from trioetcd.wire.error_groups import split
 from trioetcd.wire.http import (
     BodyRefusal,
     BodySender,
@@ -32,9 +31,10 @@ from trioetcd.wire.http1.request_head import (
     wants_keep_alive,
 )
 from trioetcd.wire.http1.response_writer import CLOSE, ResponseWriter, StreamedResponse, phrase_of
-from trioetcd.wire.lingering_close import end_and_drain
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.net.streams import end_and_drain
+from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.tasks import split
 from trioetcd.wire.websocket import (
     VERSION,
     WebSocket,

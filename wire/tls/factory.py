@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Generic, TypeVar
 
 from trioetcd.wire.certificates.names import Identity
-from trioetcd.wire.log import Log
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.engine import TLSEngine
 from trioetcd.wire.tls.files import TLSError, read_file
 from trioetcd.wire.tls.peer_address import check_address

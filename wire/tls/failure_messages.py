@@ -6,7 +6,7 @@ X509_V_ERR_… numbers.
 
 from __future__ import annotations
 
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
 from trioetcd.wire.tls.engine import TLSFailure
 
 _VERIFY_WORDS = {

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from trioetcd.wire.network import reason
-from trioetcd.wire.pem import flaw_of
+from trioetcd.wire.certificates.pem import flaw_of
+from trioetcd.wire.net.network import reason
 
 
 class TLSError(Exception):

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from trioetcd.wire.certificates.names import Identity
-from trioetcd.wire.network import lookup_addresses, reverse_lookup
+from trioetcd.wire.net.network import lookup_addresses, reverse_lookup
 from trioetcd.wire.tls.peer_check import PeerRefused
 
 

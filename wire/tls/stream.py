@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 
 import trio
 
-from trioetcd.wire.socket_io import (
+from trioetcd.wire.net.streams import (
     SocketInput,
     socket_input,
     socket_receiver,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.wire.test_lenient_parser import DEEP, field, nested
+from tests.wire.pb.test_lenient_parser import DEEP, field, nested
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.auth.token_settings import NoTokens
 from trioetcd.actors.backend.backend import Backend
@@ -10,7 +10,7 @@ from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.server.node.state import ReplicatedState
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb as pb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
 
 
 @pytest.fixture

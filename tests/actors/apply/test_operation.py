@@ -14,7 +14,7 @@ from trioetcd.actors.apply.operation import (
     unwrap,
     wrap,
 )
-from trioetcd.wire.varint import RUN, encode
+from trioetcd.wire.pb.varint import RUN, encode
 
 
 @pytest.mark.parametrize("size", [0, 1, 127, 128, 129, 16_383, 16_384, 70_000])

@@ -17,7 +17,7 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType
 from trioetcd.server.node.state import ReplicatedState
 from trioetcd.wire.pb import etcdserverpb as pb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
 
 MEMBER = Member(0xA, ("http://a:2380",))
 

@@ -16,7 +16,7 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, KEY, META
 from trioetcd.actors.backend.engine import Engine, MapFull, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
-from trioetcd.wire.invariant import InvariantBroken
+from trioetcd.wire.support.invariant import InvariantBroken
 
 
 @pytest.fixture(params=["memory", "lmdb"])

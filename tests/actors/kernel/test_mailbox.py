@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
-from trioetcd.wire.invariant import InvariantBroken
+from trioetcd.wire.support.invariant import InvariantBroken
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from trioetcd.actors.lease.ids import IDGenerator
-from trioetcd.wire.varint import RUN
+from trioetcd.wire.pb.varint import RUN
 
 
 def test_an_id_has_the_layout_of_etcd():

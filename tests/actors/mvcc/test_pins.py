@@ -15,8 +15,8 @@ from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.wire.errors import Compacted
-from trioetcd.wire.invariant import InvariantBroken
 from trioetcd.wire.pb import etcdserverpb as pb
+from trioetcd.wire.support.invariant import InvariantBroken
 
 KEYS = 12
 

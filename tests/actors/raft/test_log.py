@@ -8,7 +8,7 @@ import pytest
 
 from trioetcd.actors.raft.log import Log
 from trioetcd.actors.raft.types import Entry, SnapshotMetadata
-from trioetcd.wire.invariant import InvariantBroken
+from trioetcd.wire.support.invariant import InvariantBroken
 
 NO_LIMIT = 1 << 60
 

@@ -16,7 +16,7 @@ from trioetcd.actors.raft.types import (
     Snapshot,
     SnapshotMetadata,
 )
-from trioetcd.wire.invariant import InvariantBroken
+from trioetcd.wire.support.invariant import InvariantBroken
 
 ACK = Message(MessageType.APPEND_REPLY, 2, 1)
 OTHER = Message(MessageType.APPEND_REPLY, 3, 1)

@@ -32,7 +32,7 @@ from trioetcd.actors.raft.types import (
     Role,
     SnapshotMetadata,
 )
-from trioetcd.wire.invariant import InvariantBroken
+from trioetcd.wire.support.invariant import InvariantBroken
 
 
 def single(**settings: object) -> Raft:

@@ -18,7 +18,7 @@ from trioetcd.actors.raft.types import (
     MessageType,
     Role,
 )
-from trioetcd.wire.invariant import InvariantBroken
+from trioetcd.wire.support.invariant import InvariantBroken
 
 # 5 Log compaction
 

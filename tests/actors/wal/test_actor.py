@@ -26,8 +26,8 @@ from trioetcd.actors.wal.records import Encoder, SnapshotRecord
 from trioetcd.actors.wal.stalls import AFTER_STALL_FACTOR, CALM_SECONDS
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
-from trioetcd.wire.histogram import Histogram
-from trioetcd.wire.long_steps import LONG_SECONDS, long_steps
+from trioetcd.wire.support.histogram import Histogram
+from trioetcd.wire.support.long_steps import LONG_SECONDS, long_steps
 
 START = SnapshotRecord(0, 0)
 T = TypeVar("T")

@@ -15,7 +15,7 @@ from trioetcd.actors.watch.hub import WatchSet
 from trioetcd.actors.watch.progress_schedule import ProgressSchedule
 from trioetcd.actors.watch.watcher import Stream
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
 
 INTERVAL = 100.0  # seconds between progress ticks
 

@@ -10,7 +10,7 @@ from tests.cli.ctl.terminal import Terminal
 from trioetcd.cli.completion.scripts import SHELLS, script
 from trioetcd.cli.ctl.catalog import all_commands
 from trioetcd.cli.ctl.flags import GLOBAL
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 SECONDS = 20.0
 TRY = """

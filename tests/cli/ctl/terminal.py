@@ -11,8 +11,8 @@ from trioetcd import Client, NodeSettings, open_client, open_node
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.main import run_ctl
 from trioetcd.server.node.embedded_node import serve_clients
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import Network
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import Network
 
 URL = "http://127.0.0.1:2379"
 

@@ -13,7 +13,7 @@ from trioetcd import open_node
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.main import run_ctl
 from trioetcd.server.node.embedded_node import serve_clients
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
 class Follower(BytesIO):

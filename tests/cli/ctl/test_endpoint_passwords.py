@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import Terminal, open_terminal
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 TYPED = "http://root:secret@127.0.0.1:2379"
 SHOWN = "http://root:xxxxx@127.0.0.1:2379"

@@ -6,9 +6,9 @@ import pytest
 
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal
 from tests.wire.ca_files import Authority
-from trioetcd.wire import dns
-from trioetcd.wire.dns import NameNotFound, ServiceTarget
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net import dns
+from trioetcd.wire.net.dns import NameNotFound, ServiceTarget
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import yaml
 
 from trioetcd.cli.ctl.kubernetes import Undecodable, is_kubernetes, kind_of, to_yaml
 from trioetcd.cli.ctl.ui.value_views import readable, views_of
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
 
 Value = int | str | bytes
 

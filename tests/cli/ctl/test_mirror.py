@@ -13,7 +13,7 @@ from trioetcd import Client, NodeSettings, open_client, open_node
 from trioetcd.cli.ctl.mirror import Mirror, Plan
 from trioetcd.client.txn import delete, put
 from trioetcd.server.node.embedded_node import serve_clients
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 SOURCE, COPY = "http://127.0.0.1:2379", "http://127.0.0.1:22379"
 

@@ -15,7 +15,7 @@ from trioetcd.cli.ctl.json_lines import FileHeader, InvalidLine, Item, read, tai
 from trioetcd.client import put
 from trioetcd.client.watch import Watch
 from trioetcd.testing.nodes import open_cluster
-from trioetcd.wire.network import parse_url
+from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.pb import etcdserverpb as pb
 
 

@@ -11,7 +11,7 @@ from tests.cli.ctl.terminal import Terminal, open_terminal
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.server.node.embedded_node import open_node_client
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
 async def test_what_is_saved_can_be_restored_and_served(tmp_path: Path):

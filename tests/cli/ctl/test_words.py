@@ -13,11 +13,17 @@ from trioetcd.cli.ctl.commands.txn import parse_compare, split_words
 from trioetcd.cli.ctl.error_text import error_text
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.client.errors import fate_of_write
-from trioetcd.wire.errors import EtcdError, KeyNotFound, Refused, RequestTimeout, TooManyRequests
-from trioetcd.wire.go_quote import go_quote, go_unquote
+from trioetcd.wire.errors import (
+    EtcdError,
+    KeyNotFound,
+    Refused,
+    RequestTimeout,
+    Status,
+    TooManyRequests,
+)
+from trioetcd.wire.go import go_quote, go_unquote
 from trioetcd.wire.grpc.client.errors import Unavailable
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
 
 
 def fate(error: EtcdError) -> EtcdError:

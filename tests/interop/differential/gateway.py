@@ -14,7 +14,7 @@ from google.protobuf.message import Message
 
 from tests.interop.differential.clients import ANSWER_SECONDS, Answer
 from trioetcd.server.api.gateway.routes import ROUTES
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Status
 
 PATHS: dict[str, list[str]] = {}  # of each method; Go's etcd says 404 to a wrong one
 for _path, _route in ROUTES.items():

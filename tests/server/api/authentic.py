@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.server.node.caller import Caller
 from trioetcd.server.node.node import Node
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import authpb, etcdserverpb
 
 READ, WRITE, READWRITE = 0, 1, 2

@@ -8,7 +8,7 @@ import trio
 
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, frame
 from trioetcd.wire.grpc.server.service import Context
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 
 PATH = "/test.Test/Test"
 

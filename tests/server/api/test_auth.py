@@ -46,7 +46,7 @@ from trioetcd.wire.errors import (
     UserNotFound,
 )
 from trioetcd.wire.grpc.server.service import Context
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import authpb, etcdserverpb
 
 pb = etcdserverpb

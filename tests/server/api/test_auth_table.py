@@ -25,7 +25,7 @@ from trioetcd.wire.errors import (
     UserEmpty,
 )
 from trioetcd.wire.grpc.server.service import Context
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import authpb, etcdserverpb, healthpb, v3electionpb, v3lockpb
 
 pb = etcdserverpb

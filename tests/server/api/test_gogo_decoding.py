@@ -13,7 +13,7 @@ from trioetcd.server.api.gogo_decoding import MOST_FIELDS
 from trioetcd.server.api.request_parser import ACCEPTS_MORE, parse, parse_flat, parse_streamed
 from trioetcd.wire.errors import Refused, TooManyOperations
 from trioetcd.wire.pb import etcdserverpb as pb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
 
 PREFIX = "grpc: error unmarshalling request: "
 END, OVERFLOW = "unexpected EOF", "proto: integer overflow"

@@ -17,7 +17,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.grpc.server.service import Context
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
 
 LOCK, UNLOCK = "/v3lockpb.Lock/Lock", "/v3lockpb.Lock/Unlock"

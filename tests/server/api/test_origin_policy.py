@@ -8,7 +8,7 @@ from trioetcd.server.api.gateway.gateway import Gateway
 from trioetcd.server.api.origin_policy import OriginPolicy
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 
 
 async def pages(request: HTTPRequest) -> HTTPResponse:

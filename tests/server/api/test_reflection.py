@@ -9,10 +9,10 @@ from trioetcd.server.api.local_calls import Caller
 from trioetcd.server.api.reflection import PATHS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import open_node
+from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.service import Context
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import reflectionpb
-from trioetcd.wire.status import Status
 
 Request = reflectionpb.ServerReflectionRequest
 

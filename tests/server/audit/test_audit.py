@@ -19,11 +19,11 @@ from trioetcd.server.audit.audit import MOST_RECORDS, Audit, AuditFile, run_audi
 from trioetcd.server.audit.records import MOST_KEY_BYTES, Record, line_of
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
 from trioetcd.server.node.node import open_node
+from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.service import Context, Method
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
-from trioetcd.wire.status import Status
+from trioetcd.wire.support.log import NullLog
 
 PUT, TXN, RANGE = (f"/etcdserverpb.KV/{name}" for name in ("Put", "Txn", "Range"))
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from trioetcd.server.config.values import parse_list, parse_urls
-from trioetcd.wire.go_values import (
+from trioetcd.wire.go import (
     BadValue,
     parse_bool,
     parse_duration,

@@ -6,8 +6,8 @@ import pytest
 
 from trioetcd.server.discovery.dns import find_in_dns
 from trioetcd.server.discovery.errors import DiscoveryError
-from trioetcd.wire.dns import NameNotFound, ServiceTarget
-from trioetcd.wire.log import NullLog
+from trioetcd.wire.net.dns import NameNotFound, ServiceTarget
+from trioetcd.wire.support.log import NullLog
 
 ADDRESSES = {"a.example.com": "10.0.0.1", "b.example.com": "10.0.0.2", "c.example.com": "10.0.0.3"}
 THREE = [ServiceTarget(host, 2380) for host in ADDRESSES]

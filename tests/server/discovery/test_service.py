@@ -18,9 +18,9 @@ from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.discovery.registry import Unreachable, open_registry
 from trioetcd.server.discovery.service import Self, find_by_service
 from trioetcd.wire.grpc.client.channel import open_channel
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import RealNetwork, parse_url
+from trioetcd.wire.net.network import RealNetwork, parse_url
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import NullLog
 
 
 class Table:

@@ -17,10 +17,10 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import Address
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import Address
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import NullLog
 
 PUT, WATCH = "/etcdserverpb.KV/Put", "/etcdserverpb.Watch/Watch"
 ADDRESS = Address("server", 2379)

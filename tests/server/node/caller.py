@@ -8,12 +8,11 @@ from collections.abc import Sequence
 import trio
 
 from trioetcd.server.node.node import Node
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import Context, Method, UnaryCall, finish
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
 
 
 class Caller:

@@ -25,7 +25,7 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.testing.disk import SimulatedDisk
-from trioetcd.wire.network import RealNetwork, parse_url
+from trioetcd.wire.net.network import RealNetwork, parse_url
 from trioetcd.wire.tls.factory import TLSSettings
 
 

@@ -21,7 +21,7 @@ from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
 from trioetcd.wire.errors import LeaseNotFound, NoSpace, Stopped
 from trioetcd.wire.http import HTTPRequest
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb
 
 PATIENCE = 30.0  # seconds, real ones

@@ -12,7 +12,7 @@ import trio
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import open_node
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
-from trioetcd.wire.network import RealNetwork, parse_url
+from trioetcd.wire.net.network import RealNetwork, parse_url
 from trioetcd.wire.pb import etcdserverpb
 
 PUT = etcdserverpb.PutRequest(key=b"k", value=b"v" * 100).SerializeToString()

@@ -17,7 +17,7 @@ from trioetcd.server.node.components import Seams
 from trioetcd.server.node.node import Node, start_node
 from trioetcd.server.node.ports import PeerTLS
 from trioetcd.testing.disk import SimulatedDisk
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb
 
 PATIENCE = 60.0  # seconds of the test's clock

@@ -30,8 +30,8 @@ from trioetcd.server.peer.links import Links, run_links
 from trioetcd.server.peer.server import PeerService
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found
-from trioetcd.wire.memory_network import MemoryStream
-from trioetcd.wire.network import Address, Network, parse_url
+from trioetcd.wire.net.memory_network import MemoryStream
+from trioetcd.wire.net.network import Address, Network, parse_url
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS
 
 Clock = trio.testing.MockClock

@@ -17,7 +17,7 @@ from trioetcd.server.node.node import open_node
 from trioetcd.server.node.publication import LEADERLESS_SECONDS
 from trioetcd.server.node.recovery import StartError, open_storage
 from trioetcd.testing.disk import SimulatedDisk
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
 def wipe(member: Member) -> None:

@@ -23,12 +23,11 @@ from trioetcd.actors.raft.types import Entry, Message, MessageType
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
 from trioetcd.server.peer.protocol import MESSAGES, Introduction, Removed
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import parse_url
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import parse_url
 
 # -- Addresses
 

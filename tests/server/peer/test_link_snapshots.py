@@ -24,12 +24,11 @@ from trioetcd.actors.raft.codec import encode
 from trioetcd.actors.raft.types import MessageType
 from trioetcd.server.peer.protocol import CHUNK, END, SNAPSHOT, Introduction
 from trioetcd.server.peer.snapshot_sender import BYTES_PER_SECOND, STALL_SECONDS, moves
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import open_channel
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import parse_url
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import parse_url
 
 Clock = trio.testing.MockClock
 CHUNK_BYTES = 256 * 1024

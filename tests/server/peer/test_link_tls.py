@@ -13,8 +13,8 @@ import trio
 
 from tests.server.peer.members import Member, append, indexes, snapshot
 from tests.wire.ca_files import Authority
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 
 PATIENCE = 10.0  # seconds, real ones

@@ -21,7 +21,7 @@ from trioetcd.actors.raft.types import MessageType
 from trioetcd.server.peer.link import FAILURES_TO_TELL
 from trioetcd.server.peer.peer_queue import DIRECT_BYTES
 from trioetcd.server.peer.protocol import MESSAGES
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 # -- What arrives
 

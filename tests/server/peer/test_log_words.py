@@ -15,7 +15,7 @@ from trioetcd.actors.raft.types import Message, MessageType
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.peer_queue import MAX_MESSAGES
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb as pb
 
 

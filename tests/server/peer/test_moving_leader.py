@@ -18,8 +18,8 @@ from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.grpc.client.errors import Unavailable
-from trioetcd.wire.memory_network import MemoryNetwork
-from trioetcd.wire.network import parse_url
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.pb import etcdserverpb, v3lockpb
 
 KV, LEASE, AUTH = "/etcdserverpb.KV", "/etcdserverpb.Lease", "/etcdserverpb.Auth"

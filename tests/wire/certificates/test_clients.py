@@ -13,7 +13,7 @@ from tests.interop.etcd_process import program
 from tests.interop.processes import clean_environment
 from tests.wire.certificates.cases import CASES, Case
 from tests.wire.certificates.forge import authority, write_certificates
-from trioetcd.wire.log import NullLog
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.engine import TLSEngine, TLSFailure
 from trioetcd.wire.tls.factory import ServerTLS, TLSSettings
 

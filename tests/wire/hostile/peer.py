@@ -28,7 +28,7 @@ from hyperframe.frame import (
 
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
-from trioetcd.wire.log import NullLog
+from trioetcd.wire.support.log import NullLog
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 ECHO, HELD, TASK, STREAM = (

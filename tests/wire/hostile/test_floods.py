@@ -36,7 +36,7 @@ from tests.wire.hostile.peer import (
 )
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.log import NullLog
+from trioetcd.wire.support.log import NullLog
 
 ENOUGH = 100_000  # frames: far beyond what any limit allows
 KEPT_BYTES = 8 << 20  # what a server may take in from a peer that takes nothing

@@ -32,8 +32,8 @@ from tests.wire.hostile.peer import (
 )
 from trioetcd.wire.grpc.server.service import ServerStream
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.support.log import Log
 
 Fields = list[tuple[bytes, bytes]]
 SECRET = b"s3cr3t"

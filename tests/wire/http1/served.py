@@ -11,8 +11,8 @@ import trio.testing
 from tests.wire.ports import LinesLog, read_exactly
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1
-from trioetcd.wire.memory_network import MemoryStream, memory_stream_pair
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.memory_network import MemoryStream, memory_stream_pair
+from trioetcd.wire.net.network import Peer
 
 Handler = Callable[[HTTPRequest], Awaitable[HTTPResponse]]
 HEALTH = b"GET /health HTTP/1.1\r\nHost: h\r\n\r\n"

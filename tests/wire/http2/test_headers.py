@@ -15,7 +15,7 @@ from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http2.frames import Code, ConnectionFault
 from trioetcd.wire.http2.headers import HeaderDecoder, StatelessEncoder, encode
 from trioetcd.wire.http2.hpack_decoder import BadBlock, BlockDecoder, TooManyHeaders
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 
 LIST_BYTES = 2000
 

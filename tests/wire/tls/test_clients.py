@@ -18,8 +18,8 @@ from tests.wire.ports import LinesLog
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.http import not_found
 from trioetcd.wire.http1.server import serve_http1
-from trioetcd.wire.listener import Port, Protocols
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.net.network import Address, RealNetwork
+from trioetcd.wire.port.listener import Port, Protocols
 from trioetcd.wire.tls.factory import ServerTLS, TLSSettings
 
 REFUSALS = 25

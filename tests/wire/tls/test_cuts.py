@@ -13,14 +13,14 @@ import trio.testing
 from tests.wire.ca_files import Authority
 from tests.wire.hostile.peer import ECHO, PREFACE, EchoServer, call, settings
 from tests.wire.ports import ADDRESS, LinesLog
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.http import not_found
 from trioetcd.wire.http1.server import serve_http1
-from trioetcd.wire.listener import Port, Protocols
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.memory_network import MemoryNetwork, MemoryStream
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.memory_network import MemoryNetwork, MemoryStream
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
+from trioetcd.wire.port.listener import Port, Protocols
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 from trioetcd.wire.tls.stream import TLSStream
 

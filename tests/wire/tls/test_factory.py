@@ -21,7 +21,7 @@ from tests.wire.tls.handshakes import (
     talk,
 )
 from trioetcd.wire.certificates.names import Identity
-from trioetcd.wire.log import NullLog
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls import factory
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 

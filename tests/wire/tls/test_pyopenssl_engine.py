@@ -12,8 +12,8 @@ import pytest
 import trio
 
 from tests.wire.ca_files import Authority
-from trioetcd.wire.lingering_close import end_and_drain
-from trioetcd.wire.log import NullLog
+from trioetcd.wire.net.streams import end_and_drain
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ServerTLS, TLSSettings
 from trioetcd.wire.tls.stream import TLSStream
 

@@ -22,7 +22,7 @@ from tests.wire.tls.handshakes import (
     talk,
 )
 from tests.wire.tls.ssl_contexts import client_context
-from trioetcd.wire.log import NullLog
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.cipher_suites import SUITES
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
 from trioetcd.wire.tls.self_signed import self_signed

@@ -13,10 +13,10 @@ import trio
 import trio.testing
 
 from tests.wire.ca_files import Authority
-from trioetcd.wire.http2.transport import receiver_of, sender_of
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.memory_network import MemoryStream, memory_stream_pair
-from trioetcd.wire.ready_sockets import READ_BYTES, ReadySockets
+from trioetcd.wire.net.memory_network import MemoryStream, memory_stream_pair
+from trioetcd.wire.port.reader import READ_BYTES, ReadySockets
+from trioetcd.wire.port.transport import receiver_of, sender_of
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 from trioetcd.wire.tls.failure_messages import handshake_words
 from trioetcd.wire.tls.stream import TLSStream

@@ -8,7 +8,7 @@ from __future__ import annotations
 from trioetcd.cli.console import Console
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Parsed
-from trioetcd.wire.network import NetworkError
+from trioetcd.wire.net.network import NetworkError
 
 SERVICES = (("https", "etcd-client-ssl"), ("http", "etcd-client"))
 
@@ -33,7 +33,7 @@ async def _discovered(parsed: Parsed, domain: str, console: Console) -> tuple[st
     etcdctl falls back to --endpoints if none of them is secure enough; trioetcd does not.
     """
     # Imported late, because few commands need a resolver.
-    from trioetcd.wire.dns import NameNotFound, SystemNameService
+    from trioetcd.wire.net.dns import NameNotFound, SystemNameService
 
     names = SystemNameService()
     suffix = parsed.text("discovery-srv-name")

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from trioetcd.client.errors import MaybeApplied, NotApplied
-from trioetcd.wire.errors import EtcdError, Refused
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import EtcdError, Refused, Status
 
 # grpc-go's names of status codes.
 _NAMES = {

@@ -11,7 +11,7 @@ from typing import Any
 
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Flag, Parsed
-from trioetcd.wire.go_values import BadValue
+from trioetcd.wire.go import BadValue
 
 PREFIX = "ETCDCTL_"
 _NO_FLAGS = {  # read by single commands, or ignored

@@ -21,8 +21,8 @@ from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, parse_flags
 from trioetcd.client.urls import without_password
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.go_quote import go_quote
-from trioetcd.wire.network import Network
+from trioetcd.wire.go import go_quote
+from trioetcd.wire.net.network import Network
 from trioetcd.wire.version import ETCD_VERSION
 
 _WORDS = CommandWords(GLOBAL, unknown_take_values=True)

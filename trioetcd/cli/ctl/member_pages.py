@@ -10,8 +10,8 @@ import trio
 
 from trioetcd.cli.ctl.session import TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import BadURL, Network, RealNetwork, parse_url, reason
+from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, TLSError
 from trioetcd.wire.tls.failure_messages import handshake_words
 from trioetcd.wire.tls.stream import TLSStream

@@ -24,7 +24,7 @@ from trioetcd.actors.wal.disk import RealDisk, read_file
 from trioetcd.cli.ctl.flags import GLOBAL, LIMITS, REACHING, variable
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Parsed, Value
-from trioetcd.wire.go_values import BadValue
+from trioetcd.wire.go import BadValue
 
 FLAG = "profile"
 _CLUSTER = tuple(name for name in REACHING if name != FLAG)

@@ -17,7 +17,7 @@ from trioetcd.cli.ctl.member_pages import fetch_page
 from trioetcd.cli.ctl.number_parser import BadNumber, parse_signed
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Misused
-from trioetcd.wire.go_values import BadValue, parse_duration
+from trioetcd.wire.go import BadValue, parse_duration
 
 AGO = "-ago"
 

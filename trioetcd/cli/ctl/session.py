@@ -28,12 +28,11 @@ from trioetcd.cli.pflag import Parsed
 from trioetcd.client import Client, Retry, open_client
 from trioetcd.client.message_decoding import Kind
 from trioetcd.client.urls import url_of, without_password
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import BadURL, Network
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.network import BadURL, Network
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
+from trioetcd.wire.support.log import Log
 
 OURS = ("member", "fixtures")  # the member's data, and certificates of --auto-tls
 KEPT = ("member.etcd", "member.trioetcd")  # what `util migrate --in-place` leaves to be removed

@@ -32,9 +32,9 @@ from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.server.node.node_server import serve_node
 from trioetcd.server.node.recovery import StartError
-from trioetcd.wire.dns import SystemNameService
 from trioetcd.wire.input_callbacks import take_shortcut
-from trioetcd.wire.network import RealNetwork
+from trioetcd.wire.net.dns import SystemNameService
+from trioetcd.wire.net.network import RealNetwork
 
 FATAL, MISUSED = 1, 2  # exit statuses
 SIGNALS = (signal.SIGTERM, signal.SIGINT)

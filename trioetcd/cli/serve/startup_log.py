@@ -15,7 +15,7 @@ from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
 from trioetcd.actors.mvcc.size_estimate import DEFAULT_BYTES
 from trioetcd.cli.log_output import LineLog
 from trioetcd.server.config.server import ServerConfig
-from trioetcd.wire.go_values import show_duration
+from trioetcd.wire.go import show_duration
 from trioetcd.wire.version import ETCD_VERSION
 
 

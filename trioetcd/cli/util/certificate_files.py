@@ -12,10 +12,10 @@ from cryptography import x509
 
 from trioetcd.wire.certificates.flaws import Flaw, flaws_for
 from trioetcd.wire.certificates.parsed_certificate import Malformed, ParsedCertificate
+from trioetcd.wire.certificates.pem import flaw_of
 from trioetcd.wire.certificates.pem_reader import Key, belong_together, certificates_in, key_in
 from trioetcd.wire.certificates.remedies import called, command_for
 from trioetcd.wire.certificates.verification import CertificateRefused, Purpose, Roots, verify_chain
-from trioetcd.wire.pem import flaw_of
 
 USES = {Purpose.SERVER: "servers", Purpose.CLIENT: "clients"}
 

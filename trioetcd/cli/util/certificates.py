@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from trioetcd.wire.pem import flaw_of
+from trioetcd.wire.certificates.pem import flaw_of
 
 # Certificates are valid from so long before now, because clocks differ.
 SKEW = datetime.timedelta(hours=1)

@@ -11,7 +11,7 @@ from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, UnusableDatabase, lock_of
 from trioetcd.actors.wal.disk import DataDirLocked, Disk
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
 
 
 @dataclass(frozen=True)

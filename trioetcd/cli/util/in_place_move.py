@@ -30,9 +30,9 @@ from trioetcd.cli.util.etcd_member import CannotMove, read_member
 from trioetcd.cli.util.to_etcd import hand_back, target_version
 from trioetcd.cli.util.to_trioetcd import take_over
 from trioetcd.server.node.recovery import MOVING
-from trioetcd.wire.file_replacement import copy_owner
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.file_replacement import copy_owner
 from trioetcd.wire.version import ETCD_VERSION
 
 

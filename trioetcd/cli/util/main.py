@@ -17,7 +17,7 @@ from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, parse_flags, usage
 from trioetcd.cli.standard_streams import say
 from trioetcd.cli.util.catalog import all_commands, find
 from trioetcd.cli.util.command import Command, Invocation
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
 
 GLOBAL = {
     "write-out": Flag(

@@ -9,7 +9,7 @@ import json
 
 from trioetcd.actors.bolt.snapshot_file import Status
 from trioetcd.cli.formatting import Table
-from trioetcd.wire.go_values import show_size
+from trioetcd.wire.go import show_size
 
 _COLUMNS = ("hash", "revision", "total keys", "total size", "version")
 

@@ -21,11 +21,17 @@ from trioetcd.server.api.passwords import Passwords
 from trioetcd.server.api.proposals import Proposals
 from trioetcd.server.api.reads import Reads
 from trioetcd.server.api.request_parser import parse
-from trioetcd.wire.errors import AuthFailed, EtcdError, NoPasswordUser, Refused, RequestTimeout
+from trioetcd.wire.errors import (
+    AuthFailed,
+    EtcdError,
+    NoPasswordUser,
+    Refused,
+    RequestTimeout,
+    Status,
+)
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
+from trioetcd.wire.support.log import Log
 
 _SERVICE = "/etcdserverpb.Auth"
 MOST_TRIES = 100  # for one token, while users and roles change

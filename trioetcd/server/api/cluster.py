@@ -51,8 +51,8 @@ from trioetcd.wire.errors import (
 )
 from trioetcd.wire.grpc.client.errors import TimedOut, Unavailable
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
 
 _SERVICE = "/etcdserverpb.Cluster"
 RETRY_SECONDS = 0.1  # between attempts to have a leader promote a learner

@@ -12,9 +12,8 @@ import trio
 
 from trioetcd.server.api.local_calls import Caller, LocalStream
 from trioetcd.server.api.proposals import Proposals
-from trioetcd.wire.errors import Compacted, EtcdError, Refused
+from trioetcd.wire.errors import Compacted, EtcdError, Refused, Status
 from trioetcd.wire.pb import etcdserverpb, mvccpb
-from trioetcd.wire.status import Status
 
 SESSION_TTL = 60  # seconds; TTL of the lease that is granted when a request has none
 CLEANUP_SECONDS = 5.0  # to delete the key of a client that has gone

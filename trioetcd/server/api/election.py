@@ -22,10 +22,9 @@ from trioetcd.server.api.concurrency import (
 from trioetcd.server.api.local_calls import Caller
 from trioetcd.server.api.proposals import Proposals
 from trioetcd.server.api.request_parser import parse, parse_streamed
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb, mvccpb, v3electionpb
-from trioetcd.wire.status import Status
 
 _SERVICE = "/v3electionpb.Election"
 _Header = etcdserverpb.ResponseHeader

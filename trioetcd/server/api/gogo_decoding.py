@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
 
 VARINT, FIXED64, LENGTH, GROUP, GROUP_END, FIXED32 = range(6)  # wire types
 UNEXPECTED_END = "unexpected EOF"

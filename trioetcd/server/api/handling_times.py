@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from trioetcd.server.api.interceptors import Ended
 from trioetcd.wire.grpc.server.service import Context, Method, Registry
-from trioetcd.wire.histogram import Histogram
+from trioetcd.wire.support.histogram import Histogram
 
 BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # seconds; Prometheus'
 

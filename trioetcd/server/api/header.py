@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
 
 
 class HasTerm(Protocol):

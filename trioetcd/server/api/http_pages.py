@@ -17,9 +17,9 @@ from trioetcd.server.api.probes import Probes
 from trioetcd.server.api.reads import Reads
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, not_found
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import STORAGE_VERSION
 
 _JSON = [(b"content-type", b"application/json")]

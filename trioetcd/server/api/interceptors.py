@@ -12,6 +12,7 @@ from typing import NamedTuple, Protocol
 
 import trio
 
+from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.handler_errors import refusal_of
 from trioetcd.wire.grpc.server.service import (
     BatchHandler,
@@ -24,7 +25,6 @@ from trioetcd.wire.grpc.server.service import (
     UnaryCall,
     finish,
 )
-from trioetcd.wire.status import Status
 
 
 class Ended(NamedTuple):

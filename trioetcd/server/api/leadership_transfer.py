@@ -9,8 +9,8 @@ import trio
 
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.wire.go_values import show_duration
-from trioetcd.wire.log import Log
+from trioetcd.wire.go import show_duration
+from trioetcd.wire.support.log import Log
 
 
 async def transfer_leadership(raft: RaftActor, to: NodeID, log: Log) -> None:

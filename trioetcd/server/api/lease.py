@@ -21,7 +21,7 @@ from trioetcd.server.api.request_parser import parse, parse_streamed
 from trioetcd.wire.errors import LeaseNotFound, Stopped
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import encode, encode_signed
+from trioetcd.wire.pb.varint import encode, encode_signed
 
 _SERVICE = "/etcdserverpb.Lease"
 

@@ -17,10 +17,9 @@ from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.server.api.reads import Reads
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import LEASE_RENEW, LEASE_TIME_TO_LIVE
-from trioetcd.wire.errors import EtcdError, LeaseNotFound, NotPrimaryLessor, RequestTimeout
+from trioetcd.wire.errors import EtcdError, LeaseNotFound, NotPrimaryLessor, RequestTimeout, Status
 from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unavailable
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
 
 RETRY_SECONDS = 0.05  # between attempts without a reachable leader; etcd's
 

@@ -22,10 +22,9 @@ from trioetcd.server.api.concurrency import (
 from trioetcd.server.api.local_calls import Caller
 from trioetcd.server.api.proposals import Proposals
 from trioetcd.server.api.request_parser import parse
-from trioetcd.wire.errors import Refused
+from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb, v3lockpb
-from trioetcd.wire.status import Status
 
 _SERVICE = "/v3lockpb.Lock"
 

@@ -31,14 +31,14 @@ from trioetcd.wire.errors import (
     NoLeader,
     NotLeader,
     Refused,
+    Status,
     TimeoutLeaderTransfer,
 )
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
-from trioetcd.wire.histogram import Histogram, doubling
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
-from trioetcd.wire.status import Status
+from trioetcd.wire.support.histogram import Histogram, doubling
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import STORAGE_VERSION as STORAGE_RELEASE
 
 _SERVICE = "/etcdserverpb.Maintenance"

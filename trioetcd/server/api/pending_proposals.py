@@ -20,7 +20,7 @@ from trioetcd.server.api.proposals import Proposals
 from trioetcd.server.api.slow_requests import SlowRequestLog
 from trioetcd.wire.errors import EtcdError, RequestTimeout, Stopped
 from trioetcd.wire.grpc.server.service import Responder, UnaryCall
-from trioetcd.wire.invariant import invariant
+from trioetcd.wire.support.invariant import invariant
 
 
 class _Joined(NamedTuple):

@@ -23,7 +23,7 @@ from trioetcd.actors.raft.reply_slot import Result
 from trioetcd.server.api.permissions import Permissions
 from trioetcd.wire.errors import EtcdError, RequestTimeout, RequestTooLarge, Stopped
 from trioetcd.wire.grpc.server.service import Context
-from trioetcd.wire.varint import encode_length
+from trioetcd.wire.pb.varint import encode_length
 
 DEFAULT_MAX_REQUEST_BYTES = 1_572_864
 REQUEST_OVERHEAD_BYTES = 512 * 1024  # that gRPC accepts above the request limit

@@ -18,7 +18,7 @@ from trioetcd.server.api.sliced_work import read_through
 from trioetcd.wire.grpc.server.service import ServerStream
 from trioetcd.wire.grpc.server.stalled_clients import send_unless_stalled
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
 
 
 class RangeStream:

@@ -28,9 +28,9 @@ from trioetcd.actors.mvcc.incremental_txn import Cursor
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.server.api.sliced_work import read_through
 from trioetcd.wire.errors import EtcdError, NoLeader, RequestTimeout, Stopped, TooManyRequests
-from trioetcd.wire.go_values import show_duration
+from trioetcd.wire.go import show_duration
 from trioetcd.wire.grpc.server.service import Responder, UnaryCall
-from trioetcd.wire.log import Log
+from trioetcd.wire.support.log import Log
 
 INBOX_CALLS = 65_536  # thousands a second, for the seconds of an election
 LONG_READS = 256  # lists that are read side by side; others wait

@@ -10,11 +10,11 @@ from contextlib import suppress
 from functools import cache
 
 from trioetcd.server.api.request_parser import parse_streamed
+from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.service import Registry, ServerStream
 from trioetcd.wire.pb import reflectionpb
 from trioetcd.wire.pb.descriptors import FILES
 from trioetcd.wire.pb.pool import POOL
-from trioetcd.wire.status import Status
 
 V1, ALPHA = "grpc.reflection.v1", "grpc.reflection.v1alpha"  # two versions of one protocol
 PATHS = tuple(f"/{package}.ServerReflection/ServerReflectionInfo" for package in (V1, ALPHA))

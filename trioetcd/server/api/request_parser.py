@@ -14,9 +14,8 @@ from google.protobuf.message import DecodeError, Message
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from trioetcd.server.api.gogo_decoding import Malformed, TooDeep, TooManyFields, decode_anew
-from trioetcd.wire.errors import Refused, TooManyOperations
+from trioetcd.wire.errors import Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.server.service import UnaryCall, bad_request
-from trioetcd.wire.status import Status
 
 # Protobuf's parser in Python, which PyPy uses, accepts more than others, as lengths of six bytes.
 ACCEPTS_MORE = api_implementation.Type() == "python"

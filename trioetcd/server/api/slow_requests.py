@@ -21,10 +21,10 @@ from trioetcd.actors.raft.reply_slot import Result
 from trioetcd.actors.raft.types import Entry
 from trioetcd.server.api.request_summary import message_words, words
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.go_values import show_duration
+from trioetcd.wire.go import show_duration
 from trioetcd.wire.grpc.server.service import Method, Registry, UnaryCall
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
 
 APPLY_SECONDS = 0.1  # etcd's defaults
 REQUEST_SECONDS = 0.3

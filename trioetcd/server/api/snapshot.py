@@ -14,12 +14,11 @@ import trio
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.server.api.request_parser import parse_streamed
-from trioetcd.wire.errors import ClientStalled, Refused
+from trioetcd.wire.errors import ClientStalled, Refused, Status
 from trioetcd.wire.grpc.server.service import Registry, ServerStream
 from trioetcd.wire.grpc.server.stalled_clients import STALL_SECONDS, send_unless_stalled
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import STORAGE_VERSION
 
 __all__ = ["STALL_SECONDS", "SnapshotService"]

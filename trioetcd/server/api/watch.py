@@ -13,10 +13,9 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.actors.watch.watcher import Stream
 from trioetcd.server.api.request_parser import parse_streamed
-from trioetcd.wire.errors import EtcdError, Stopped
+from trioetcd.wire.errors import EtcdError, Status, Stopped
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
 
 UNSENT_BYTES = 1 << 20  # on one stream; its watchers then pause
 ROOM_BYTES = UNSENT_BYTES // 2  # unsent bytes at which they go on

@@ -23,10 +23,9 @@ from trioetcd.actors.wal.disk import Disk, WritableFile
 from trioetcd.server.api.interceptors import Ended
 from trioetcd.server.api.permissions import NotYetApplied, Permissions
 from trioetcd.server.audit.records import Record, line_of
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, code_name
 from trioetcd.wire.grpc.server.service import Context, Method
-from trioetcd.wire.log import Log
-from trioetcd.wire.status import code_name
+from trioetcd.wire.support.log import Log
 
 MOST_RECORDS = 10_000  # unwritten
 FILE_BYTES = 100 << 20  # after which another file is begun, and this one gets the time as suffix

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from google.protobuf.message import DecodeError
 
 from trioetcd.server.api.request_summary import message_words, request_of
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb
 
 MOST_OPERATIONS = 100  # of one transaction that are listed; the rest are counted

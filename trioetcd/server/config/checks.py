@@ -13,7 +13,7 @@ from trioetcd.server.config.certificates import check_tls, tls_remarks
 from trioetcd.server.config.sources import ConfigError, Given, Remark
 from trioetcd.server.config.urls import check_client_urls, check_urls
 from trioetcd.server.config.values import show_value
-from trioetcd.wire.go_values import BadValue, read_duration
+from trioetcd.wire.go import BadValue, read_duration
 
 MAX_ELECTION_MS = 50_000
 MAX_USUAL_REQUEST_BYTES = 10 << 20  # larger ones are allowed, with a warning

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from trioetcd.wire.go_values import BadValue, parse_bool
+from trioetcd.wire.go import BadValue, parse_bool
 
 ALPHA = {
     "StopGRPCServiceOnDefrag": False,

@@ -19,7 +19,7 @@ from trioetcd.server.config.flags import ANCIENT, BY_NAME
 from trioetcd.server.config.sources import ConfigError, Given, Names, Remark
 from trioetcd.server.config.values import parse_endpoints, parse_list, parse_text
 from trioetcd.server.config.yaml_reader import as_bool, as_number, read_yaml
-from trioetcd.wire.go_values import (
+from trioetcd.wire.go import (
     BadValue,
     parse_bool,
     parse_duration,

@@ -12,7 +12,7 @@ from trioetcd.server.config.values import (
     parse_text,
     parse_urls,
 )
-from trioetcd.wire.go_values import parse_bool, parse_duration, parse_int, parse_uint
+from trioetcd.wire.go import parse_bool, parse_duration, parse_int, parse_uint
 
 
 @dataclass(frozen=True, slots=True)

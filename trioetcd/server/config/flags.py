@@ -29,7 +29,7 @@ from trioetcd.server.config.values import (
     parse_release,
     parse_text,
 )
-from trioetcd.wire.go_values import parse_bool, parse_duration, parse_uint, parse_uint32
+from trioetcd.wire.go import parse_bool, parse_duration, parse_uint, parse_uint32
 from trioetcd.wire.version import ETCD_VERSION
 
 MEMBER = section(

@@ -14,7 +14,7 @@ from typing import Any
 from trioetcd.server.config.flag import variable
 from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.values import parse_urls
-from trioetcd.wire.go_values import BadValue, parse_bool
+from trioetcd.wire.go import BadValue, parse_bool
 
 NOT_FLAGS = frozenset({"ETCD_UNSUPPORTED_ARCH", "ETCD_VERSION", "ETCD_CONFIG_FILE"})
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from trioetcd.actors.auth.token_settings import DEFAULT_TTL, BadTokenOptions, JWTSettings
 from trioetcd.server.config.node_settings import SimpleTokenSettings, TokenSettings
-from trioetcd.wire.go_values import BadValue, read_duration
-from trioetcd.wire.network import reason
+from trioetcd.wire.go import BadValue, read_duration
+from trioetcd.wire.net.network import reason
 
 INVALID = "auth: invalid auth options"
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import ipaddress
 
 from trioetcd.server.config.sources import ConfigError, Given
-from trioetcd.wire.network import Address, BadURL, parse_url
+from trioetcd.wire.net.network import Address, BadURL, parse_url
 
 LISTENERS = (
     "listen-peer-urls",

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from trioetcd.actors.cluster.urls import BadURL, check_urls
-from trioetcd.wire.go_values import BadValue, show_duration
+from trioetcd.wire.go import BadValue, show_duration
 
 Parser = Callable[[str], Any]
 

@@ -13,9 +13,9 @@ from trioetcd.server.discovery.dns import find_in_dns
 from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.discovery.registry import open_registry
 from trioetcd.server.discovery.service import Self, find_by_service
-from trioetcd.wire.dns import NameService
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import Network
+from trioetcd.wire.net.dns import NameService
+from trioetcd.wire.net.network import Network
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS, TLSError, TLSSettings
 
 

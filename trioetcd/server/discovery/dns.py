@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 
 from trioetcd.actors.cluster.initial_cluster import InitialCluster
 from trioetcd.server.discovery.errors import DiscoveryError
-from trioetcd.wire.dns import NameNotFound, NameService, ServiceTarget
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import parse_url
+from trioetcd.wire.net.dns import NameNotFound, NameService, ServiceTarget
+from trioetcd.wire.net.network import parse_url
+from trioetcd.wire.support.log import Log
 
 SERVICES = (("https", "etcd-server-ssl"), ("http", "etcd-server"))
 

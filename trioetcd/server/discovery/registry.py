@@ -13,7 +13,7 @@ from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, ChannelOptions, open_channel
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.network import BadURL, Network, parse_url
+from trioetcd.wire.net.network import BadURL, Network, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import ClientTLS
 

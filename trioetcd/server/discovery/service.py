@@ -21,7 +21,7 @@ from trioetcd.actors.cluster.initial_cluster import format_initial_cluster, pars
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.discovery.registry import Registry, Unreachable
-from trioetcd.wire.log import Log
+from trioetcd.wire.support.log import Log
 
 LONGEST_PAUSE = 8  # doublings of a second between tries
 

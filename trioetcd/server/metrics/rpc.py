@@ -10,8 +10,8 @@ from functools import cache
 
 from trioetcd.server.api.handling_times import HandlingTimes
 from trioetcd.server.metrics.families import Family, braces, counter, histogram
+from trioetcd.wire.errors import Status, code_name
 from trioetcd.wire.grpc.server.service import Registry
-from trioetcd.wire.status import Status, code_name
 
 
 def labels_of(path: str, kind: str) -> dict[str, str]:

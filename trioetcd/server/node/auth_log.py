@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 from trioetcd.actors.apply.operation import FIELDS
 from trioetcd.actors.auth.store import AuthStore
-from trioetcd.wire.lenient_parser import parse
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import authpb, etcdserverpb
+from trioetcd.wire.pb.lenient_parser import parse
 from trioetcd.wire.pb.pool import word_of
+from trioetcd.wire.support.log import Log
 
 
 class AuthLog:

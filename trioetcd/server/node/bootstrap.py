@@ -17,7 +17,7 @@ import trio
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.recovery import StartError, first_members
 from trioetcd.server.peer.join import ask_members
-from trioetcd.wire.network import Network
+from trioetcd.wire.net.network import Network
 from trioetcd.wire.tls.factory import ClientTLS
 
 ASK_SECONDS = 1.0  # for all other members together; etcd waits as long for each

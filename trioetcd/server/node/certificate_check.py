@@ -17,8 +17,8 @@ from trioetcd.wire.certificates.identity import identity_of, refusal_for
 from trioetcd.wire.certificates.pem_reader import certificates_in
 from trioetcd.wire.certificates.remedies import called, command_for
 from trioetcd.wire.certificates.verification import CertificateRefused, Purpose, Roots, verify_chain
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import parse_url
+from trioetcd.wire.net.network import parse_url
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.files import read_file
 
 WARN_DAYS = 30  # before a certificate expires

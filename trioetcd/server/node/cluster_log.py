@@ -10,10 +10,10 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import Role
-from trioetcd.wire.go_values import show_duration
-from trioetcd.wire.log import Log
+from trioetcd.wire.go import show_duration
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
+from trioetcd.wire.support.log import Log
 
 _STANDING = (Role.PRE_CANDIDATE, Role.CANDIDATE)
 _NAMES = {

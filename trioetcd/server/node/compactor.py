@@ -21,8 +21,8 @@ from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.proposals import Proposals
 from trioetcd.wire.errors import Compacted, EtcdError
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
 
 REVISION_SECONDS = 300.0  # between compactions by count
 LONGEST_SECONDS = 3600.0  # between compactions by age

@@ -60,9 +60,9 @@ from trioetcd.server.peer.link import LinkSettings
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.server import PeerService
 from trioetcd.wire.grpc.server.service import Registry
-from trioetcd.wire.histogram import Histogram
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import Network
+from trioetcd.wire.net.network import Network
+from trioetcd.wire.support.histogram import Histogram
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
 
 if TYPE_CHECKING:

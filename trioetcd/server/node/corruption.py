@@ -21,9 +21,9 @@ from trioetcd.server.api.reads import Reads
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import HASH_KV
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.go_values import show_duration
-from trioetcd.wire.log import Log
+from trioetcd.wire.go import show_duration
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
 
 ANSWER_SECONDS = 30.0  # for one member's hash
 REACH_SECONDS = 5.0  # for the other members to be reached before the first check

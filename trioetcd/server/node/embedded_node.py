@@ -19,8 +19,8 @@ from trioetcd.server.node.ports import Answers, make_port
 from trioetcd.server.node.recovery import StartError
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.network import BadURL, Network, RealNetwork, parse_url, reason
-from trioetcd.wire.scoped_tasks import outer_nursery
+from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
+from trioetcd.wire.support.tasks import outer_nursery
 from trioetcd.wire.tls.factory import ServerTLS
 
 if TYPE_CHECKING:
@@ -129,7 +129,7 @@ async def open_node_client(
 ) -> AsyncIterator[Client]:
     """Open a client of a node in this program, without a socket."""
     from trioetcd.client.client import open_client  # servers without clients need not load it
-    from trioetcd.wire.memory_network import MemoryNetwork
+    from trioetcd.wire.net.memory_network import MemoryNetwork
 
     network = MemoryNetwork()
     async with (

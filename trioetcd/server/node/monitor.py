@@ -17,8 +17,8 @@ from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.kernel import Call, Inbox, Reply
 from trioetcd.server.api.proposals import Proposals
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
 
 INBOX_CALLS = 65_536  # refused requests whose clients wait for the alarm
 

@@ -37,9 +37,9 @@ from trioetcd.server.node.tree import build_tree
 from trioetcd.server.peer.join import CannotJoin, Joining, find_cluster
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
 from trioetcd.wire.errors import EtcdError, TimeoutLeaderTransfer
-from trioetcd.wire.log import Log, NullLog
-from trioetcd.wire.network import Network, RealNetwork
-from trioetcd.wire.scoped_tasks import AS_IT_IS, is_in_trio, outer_nursery
+from trioetcd.wire.net.network import Network, RealNetwork
+from trioetcd.wire.support.log import Log, NullLog
+from trioetcd.wire.support.tasks import AS_IT_IS, is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:

@@ -29,10 +29,10 @@ from trioetcd.server.node.ports import Answers, PeerTLS, make_port, peer_answers
 from trioetcd.server.node.recovery import StartError
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found, plain_refusal
-from trioetcd.wire.invariant import invariant
-from trioetcd.wire.listener import Port
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import Address, RealNetwork, parse_url
+from trioetcd.wire.net.network import Address, RealNetwork, parse_url
+from trioetcd.wire.port.listener import Port
+from trioetcd.wire.support.invariant import invariant
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:

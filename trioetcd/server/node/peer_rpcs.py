@@ -21,10 +21,9 @@ from trioetcd.server.peer.protocol import (
     VERSION,
 )
 from trioetcd.server.peer.server import Question
-from trioetcd.wire.errors import Refused
+from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
 
 
 class PeerRPCs:

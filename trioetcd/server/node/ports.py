@@ -11,7 +11,6 @@ import trio
 
 from trioetcd.server.node.components import Components
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.grpc.server.service import Registry
@@ -26,9 +25,10 @@ from trioetcd.wire.http import (
 )
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.listener import DRAIN_SECONDS, Port, Protocols
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import Network, Peer, parse_url
+from trioetcd.wire.net.network import Network, Peer, parse_url
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
+from trioetcd.wire.port.listener import DRAIN_SECONDS, Port, Protocols
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.legacy_attributes import attributes, may_hold_3_4
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.log import Log
+from trioetcd.wire.support.log import Log
 
 PUBLISH_RETRY = 1.0  # seconds between attempts
 LEADERLESS_SECONDS = 10.0  # without a leader at the start; then a warning is logged, repeatedly

@@ -16,7 +16,7 @@ from trioetcd.server.api.passwords import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.processor_load import ProcessorLoad
-from trioetcd.wire.network import Network
+from trioetcd.wire.net.network import Network
 from trioetcd.wire.tls.factory import ClientTLS
 
 

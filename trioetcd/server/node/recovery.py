@@ -34,7 +34,7 @@ from trioetcd.actors.wal.segments import SegmentsBroken
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.peer.join import Joining
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
 from trioetcd.wire.pb import etcdserverpb
 
 MOVING = ".moving"  # suffix of a directory that will replace another; see `util migrate`

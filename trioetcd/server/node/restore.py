@@ -43,8 +43,8 @@ from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.node.cluster_log import member_fields
 from trioetcd.server.node.recovery import first_entries
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
 
 FIRST_TERM = 1
 # Inside the data directory, so that renaming it stays on one file system.

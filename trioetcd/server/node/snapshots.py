@@ -16,7 +16,7 @@ from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
 from trioetcd.actors.raft.types import SnapshotMetadata
 from trioetcd.actors.snapshot.files import SnapshotBroken
 from trioetcd.actors.snapshot.rows import RowWriter, chunks, metadata_of
-from trioetcd.wire.histogram import Histogram
+from trioetcd.wire.support.histogram import Histogram
 
 
 class BackendSource:

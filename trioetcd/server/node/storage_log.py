@@ -20,8 +20,8 @@ from trioetcd.actors.raft.types import SnapshotMetadata
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.actor import SLOW_SYNC, WalActor
 from trioetcd.server.node.recovery import Storage
-from trioetcd.wire.go_values import show_duration, show_size
-from trioetcd.wire.log import Log
+from trioetcd.wire.go import show_duration, show_size
+from trioetcd.wire.support.log import Log
 
 
 class StorageLog:

@@ -17,8 +17,8 @@ from trioetcd.server.node.legacy_attributes import cluster_version, may_hold_3_4
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import VERSION
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import membershippb
+from trioetcd.wire.support.log import Log
 
 LOOK_SECONDS = 5.0  # between checks of the members' versions; etcd's value
 FIRST_LOOKS = 10  # quick checks before the first decision, to give all members time to answer

@@ -16,7 +16,7 @@ from google.protobuf.message import DecodeError
 from trioetcd.actors.cluster.member import Member
 from trioetcd.server.peer.protocol import MEMBERS
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.network import BadURL, Network, parse_url
+from trioetcd.wire.net.network import BadURL, Network, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import ClientTLS
 

@@ -36,8 +36,8 @@ from trioetcd.server.peer.snapshot_sender import moves, send_snapshot
 from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import Address, BadURL, Network, parse_url
+from trioetcd.wire.net.network import Address, BadURL, Network, parse_url
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.version import ETCD_VERSION
 

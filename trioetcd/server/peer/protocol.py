@@ -18,12 +18,11 @@ from trioetcd.actors.backend.name_keys import MAX_KEY_BYTES
 from trioetcd.actors.cluster.formats import FIRST_FORMAT, FORMAT
 from trioetcd.actors.raft.codec import MalformedMessage, decode, encode
 from trioetcd.actors.raft.types import Message, MessageType, NodeID
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.status import Status
-from trioetcd.wire.varint import decode as decode_varint
-from trioetcd.wire.varint import encode_length
+from trioetcd.wire.pb.varint import decode as decode_varint
+from trioetcd.wire.pb.varint import encode_length
 from trioetcd.wire.version import ETCD_VERSION
 
 _SERVICE = "/trioetcd.Peer"

@@ -28,10 +28,9 @@ from trioetcd.server.peer.protocol import (
 )
 from trioetcd.server.peer.snapshot_receiver import receive_snapshot
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
-from trioetcd.wire.log import Log
-from trioetcd.wire.status import Status
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import ETCD_VERSION
 
 Question = Callable[[bytes], Awaitable[bytes]]

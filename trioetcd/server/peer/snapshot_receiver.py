@@ -13,9 +13,8 @@ from trioetcd.actors.snapshot.files import SnapshotBroken
 from trioetcd.actors.snapshot.transfer import IncomingSnapshot, SnapshotTarget
 from trioetcd.server.peer.protocol import CHUNK, END
 from trioetcd.server.peer.snapshot_sender import STALL_SECONDS
-from trioetcd.wire.errors import Refused
+from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.grpc.server.service import ServerStream
-from trioetcd.wire.status import Status
 
 DIGEST_BYTES, SIZE_BYTES = 32, 8
 

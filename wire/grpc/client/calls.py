@@ -9,7 +9,7 @@ from typing import Protocol
 import trio
 from trio.lowlevel import reschedule
 
-from trioetcd.wire.errors import EtcdError, Refused, Unanswered
+from trioetcd.wire.errors import EtcdError, Refused, Status, Unanswered
 from trioetcd.wire.grpc.client.errors import ResponseHeaders, Unavailable, lost_error, reset_error
 from trioetcd.wire.grpc.client.message_slices import SliceFormat, SlicingReader
 from trioetcd.wire.grpc.framing import (
@@ -21,8 +21,7 @@ from trioetcd.wire.grpc.framing import (
     too_large,
 )
 from trioetcd.wire.http2.client_stream import ClientStream
-from trioetcd.wire.invariant import invariant
-from trioetcd.wire.status import Status
+from trioetcd.wire.support.invariant import invariant
 
 SEND_BUFFER_BYTES = 256 * 1024  # unsent on one stream; with as many, `send` waits
 

@@ -29,7 +29,7 @@ from trioetcd.wire.grpc.client.errors import CLOSED, ChannelClosed, TimedOut, Un
 from trioetcd.wire.grpc.client.headers import RequestHeaders
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.network import Address, Network
+from trioetcd.wire.net.network import Address, Network
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.failure_messages import handshake_words
 from trioetcd.wire.tls.stream import TLSStream

@@ -31,7 +31,7 @@ from trioetcd.wire.http2.client_stream import ClientStream
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.request_encoder import Request
-from trioetcd.wire.http2.transport import receiver_of, sender_of
+from trioetcd.wire.port.transport import receiver_of, sender_of
 from trioetcd.wire.tls.failure_messages import handshake_words
 
 READ_BYTES = 256 * 1024

@@ -12,13 +12,13 @@ from trioetcd.wire.errors import (
     EtcdError,
     NoAnswer,
     Refused,
+    Status,
     Unanswered,
     from_status,
 )
 from trioetcd.wire.grpc.metadata import decode_message
 from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.status import Status
 
 CLOSED = "the connection was closed"  # by the program, which has closed the channel
 

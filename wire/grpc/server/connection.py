@@ -19,7 +19,6 @@ from contextlib import suppress
 
 import trio
 
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
 from trioetcd.wire.grpc.server.connection_timer import ConnectionTimer
 from trioetcd.wire.grpc.server.h2_calls import H2Calls
 from trioetcd.wire.grpc.server.idle_connection import ClientPreface
@@ -30,11 +29,12 @@ from trioetcd.wire.http import BodyRefusal, HTTPHandler
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.keepalive import PingMonitor
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.http2.transport import Sender, receiver_of, sender_of
 from trioetcd.wire.input_callbacks import after_input
-from trioetcd.wire.log import Log
-from trioetcd.wire.long_steps import long_steps
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
+from trioetcd.wire.port.transport import Sender, receiver_of, sender_of
+from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.long_steps import long_steps
 
 READ_BYTES = 65536
 BURST_BYTES = 256 * 1024  # of the send queue, in one write

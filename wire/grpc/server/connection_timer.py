@@ -7,12 +7,12 @@ from typing import Protocol
 
 import trio
 
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
 from trioetcd.wire.errors import DeadlineExceeded
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.unary_tasks import UnaryTasks
 from trioetcd.wire.http2.frames import Type, frame
 from trioetcd.wire.http2.keepalive import PingMonitor
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 
 SWEEP_SECONDS = 0.01  # between two passes over the deadlines of all calls
 PING = b"trioetcd"  # the eight bytes of our pings

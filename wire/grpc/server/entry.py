@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import trio
 
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.grpc.server.connection import OPENING_SECONDS, Connection
 from trioetcd.wire.grpc.server.idle_connection import IdleConnection, PrefaceCache
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import BodyRefusal, HTTPHandler, not_found, plain_refusal
 from trioetcd.wire.http2.keepalive import KeepAlive, PingMonitor
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.log import Log
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
+from trioetcd.wire.support.log import Log
 
 
 async def serve_connection(

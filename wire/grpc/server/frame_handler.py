@@ -36,7 +36,7 @@ from trioetcd.wire.http2.frames import (
 from trioetcd.wire.http2.headers import BlockFrames, HeaderDecoder, StatelessEncoder
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.http2.send_queue import SendQueue
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 
 _END_STREAM, _END_HEADERS = int(Flag.END_STREAM), int(Flag.END_HEADERS)
 _ACK = int(Flag.ACK)

@@ -12,7 +12,7 @@ import h2.exceptions
 import trio
 from h2.settings import SettingCodes
 
-from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused
+from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import status_headers
 from trioetcd.wire.grpc.server.plain_http import HTTPCall
 from trioetcd.wire.grpc.server.request_headers import context_of, is_grpc
@@ -24,8 +24,7 @@ from trioetcd.wire.http import BodyRefusal, HTTPHandler, HTTPResponse
 from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.network import Peer
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.network import Peer
 
 INITIAL_WINDOW = SettingCodes.INITIAL_WINDOW_SIZE
 

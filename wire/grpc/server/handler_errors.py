@@ -9,10 +9,9 @@ from collections.abc import Iterator
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import bad_request
-from trioetcd.wire.invariant import InvariantBroken
-from trioetcd.wire.status import Status
+from trioetcd.wire.support.invariant import InvariantBroken
 
 INTERNAL = Refused(Status.INTERNAL, "internal error")
 

@@ -14,7 +14,6 @@ from typing import NamedTuple
 
 import trio
 
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.http2.frames import (
@@ -27,9 +26,10 @@ from trioetcd.wire.http2.frames import (
     frame,
 )
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.http2.transport import receiver_of, sender_of
-from trioetcd.wire.lingering_close import end_and_drain
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.net.streams import end_and_drain
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
+from trioetcd.wire.port.transport import receiver_of, sender_of
 
 READ_BYTES = 65536
 MAX_PREFACE_BYTES = 512  # Go's clients send 50, browsers 100

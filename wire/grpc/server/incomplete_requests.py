@@ -6,13 +6,12 @@ Source: grpc/doc/PROTOCOL-HTTP2.md ("Requests").
 
 from __future__ import annotations
 
-from trioetcd.wire.errors import Refused
+from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES, decompress, too_large
 from trioetcd.wire.grpc.server.request_admission import NO_ROOM, RequestAdmission
 from trioetcd.wire.grpc.server.request_headers import CallHeaders
 from trioetcd.wire.grpc.server.responses import Responses
 from trioetcd.wire.http2.frames import MAX_FRAME_BYTES, MAX_WINDOW, window_update
-from trioetcd.wire.status import Status
 
 PIECE_BYTES = 4096  # shorter DATA is joined as it comes, since each piece takes memory of its own
 

@@ -13,7 +13,7 @@ from trioetcd.wire.grpc.server import stream_output
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 
 UNSENT_BYTES = 256 * 1024  # of a streamed response; with as many, `send` waits
 LINGER_SECONDS = 0.5  # for a client that is still sending to read why it was refused

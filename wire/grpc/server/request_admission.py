@@ -15,8 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from trioetcd.wire.errors import Refused
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Refused, Status
 
 SMALL_WINDOW = 16_384  # bytes that a stream of a crowded connection begins with: one frame
 CROWDED_PART = 4  # a connection is crowded when it keeps more than capacity / CROWDED_PART

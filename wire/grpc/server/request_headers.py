@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from operator import itemgetter
 
-from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused
+from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import metadata_of, parse_timeout
 from trioetcd.wire.grpc.server.service import (
     ArrivalCounts,
@@ -24,8 +24,7 @@ from trioetcd.wire.grpc.server.service import (
 )
 from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.network import Peer
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.network import Peer
 
 TOO_SHORT = 20e-6  # seconds; a call with less time is answered with DeadlineExceeded at once
 GRPC = b"application/grpc"

@@ -16,6 +16,7 @@ from functools import lru_cache
 import trio
 from h2.connection import H2Connection
 
+from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
 from trioetcd.wire.grpc.metadata import encode_message
 from trioetcd.wire.grpc.server.service import UnaryCall
@@ -32,7 +33,6 @@ from trioetcd.wire.http2.frames import (
 )
 from trioetcd.wire.http2.headers import StatelessEncoder, encode
 from trioetcd.wire.http2.send_queue import Piece, SendQueue
-from trioetcd.wire.status import Status
 
 _END_HEADERS = int(Flag.END_HEADERS)
 _LAST = int(Flag.END_HEADERS | Flag.END_STREAM)

@@ -39,7 +39,7 @@ from trioetcd.wire.http2.frames import (
     frame,
 )
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 
 _DATA, _HEADERS = int(Type.DATA), int(Type.HEADERS)
 _END_STREAM, _END_HEADERS = int(Flag.END_STREAM), int(Flag.END_HEADERS)

@@ -15,10 +15,9 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import Metadata, first
-from trioetcd.wire.network import Peer
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.network import Peer
 
 CLIENT_VERSION, UNKNOWN_VERSION = "client-api-version", "unknown"  # metadata of etcd's clients
 KNOWN_VERSIONS, VERSION_LENGTH = 32, 32  # limits of the counters below; others count as unknown

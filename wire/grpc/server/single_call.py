@@ -10,9 +10,8 @@ from collections.abc import Sequence
 
 import trio
 
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Method, UnaryCall, finish
-from trioetcd.wire.status import Status
 
 
 class ResponseSlot:

@@ -7,14 +7,13 @@ from collections.abc import Callable
 
 import trio
 
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader, frame
 from trioetcd.wire.grpc.server.request_admission import NO_ROOM
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.grpc.server.stream_output import StreamConnection, StreamOutput
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.invariant import invariant
-from trioetcd.wire.status import Status
+from trioetcd.wire.support.invariant import invariant
 
 SEND_BUFFER_BYTES = 256 * 1024  # unsent; with as many, `send` waits
 UPDATE_BYTES = 512 * 1024  # taken by the handler; after as many, a WINDOW_UPDATE is sent at last

@@ -6,7 +6,7 @@ Source: RFC 9113 §5.1, §8.1; grpc/doc/PROTOCOL-HTTP2.md ("UnaryRequests").
 
 from __future__ import annotations
 
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.incomplete_requests import IncompleteRequest
 from trioetcd.wire.grpc.server.request_admission import RequestAdmission
 from trioetcd.wire.grpc.server.request_headers import CallBatch, CallHeaders, are_trailers
@@ -16,7 +16,6 @@ from trioetcd.wire.http2.budget import Budget, ResetBudget
 from trioetcd.wire.http2.frames import Code, Flag, rst_stream, unpadded
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.status import Status
 
 _END_STREAM, _PADDED = int(Flag.END_STREAM), int(Flag.PADDED)
 _REMEMBERED = 1000  # streams that either side has reset

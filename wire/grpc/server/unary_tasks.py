@@ -9,7 +9,7 @@ import trio
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.handler_errors import INTERNAL, is_fatal, refusal_of
 from trioetcd.wire.grpc.server.service import UnaryCall
-from trioetcd.wire.log import Log
+from trioetcd.wire.support.log import Log
 
 
 class UnaryTasks:

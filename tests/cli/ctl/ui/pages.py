@@ -20,7 +20,7 @@ from trioetcd.cli.ctl.ui.server import Pages
 from trioetcd.cli.pflag import parse_flags
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 HOST = b"127.0.0.1:2385"
 GUARD = Guard("the token", "the-session", "ui")

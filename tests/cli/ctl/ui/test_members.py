@@ -13,7 +13,7 @@ from trioetcd import NodeSettings, open_client, open_node
 from trioetcd.cli.ctl.ui.members import WAITS_ON
 from trioetcd.cli.ctl.ui.server import READS
 from trioetcd.server.node.embedded_node import serve_clients
-from trioetcd.wire.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 PASSWORD = "never to be seen"
 

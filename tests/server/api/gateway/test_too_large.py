@@ -16,8 +16,8 @@ from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.memory_network import memory_stream_pair
+from trioetcd.wire.net.memory_network import memory_stream_pair
+from trioetcd.wire.support.log import NullLog
 
 LIMIT = 40_000
 WORDS = "grpc: received message larger than max (10000 bytes, or 40000 as JSON)"

@@ -10,7 +10,7 @@ import trio.testing
 
 from trioetcd.server.peer.rafthttp.snapshot_upload import first_bytes, is_upload, serve_upload
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
 
 HEAD = (
     b"POST /raft/snapshot HTTP/1.1\r\nHost: a\r\nX-Server-From: 1\r\nTransfer-Encoding: chunked\r\n"

@@ -18,8 +18,8 @@ import trio.testing
 from trioetcd.wire.grpc.client.channel import Channel, ChannelOptions, open_channel
 from trioetcd.wire.grpc.client.errors import Unavailable
 from trioetcd.wire.grpc.framing import frame
-from trioetcd.wire.memory_network import MemoryNetwork, MemoryStream
-from trioetcd.wire.network import Address
+from trioetcd.wire.net.memory_network import MemoryNetwork, MemoryStream
+from trioetcd.wire.net.network import Address
 
 Clock = trio.testing.MockClock
 WINDOW = h2.settings.SettingCodes.INITIAL_WINDOW_SIZE

@@ -14,10 +14,10 @@ from trioetcd.wire.errors import (
     EtcdError,
     LeaseNotFound,
     Refused,
+    Status,
 )
 from trioetcd.wire.grpc.client import connection
 from trioetcd.wire.http2.frames import Code
-from trioetcd.wire.status import Status
 
 # -- Calls that go well
 

@@ -14,12 +14,12 @@ import grpc
 import pytest
 import trio
 
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
 from trioetcd.wire.errors import FutureRevision
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
-from trioetcd.wire.log import NullLog
 from trioetcd.wire.pb import etcdserverpb, mvccpb
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
+from trioetcd.wire.support.log import NullLog
 
 ETCDCTL = "/usr/bin/etcdctl"
 

@@ -27,14 +27,13 @@ from tests.wire.hostile.peer import (
     settings,
     window_update,
 )
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
-from trioetcd.wire.errors import NoLeader
+from trioetcd.wire.errors import NoLeader, Status
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.grpc.server.service import ServerStream, UnaryCall
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.status import Status
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
+from trioetcd.wire.support.log import NullLog
 
 HEADER_TABLE_SIZE, INITIAL_WINDOW, MAX_FRAME = 1, 4, 5
 EITHER = pytest.mark.parametrize("path", [ECHO, STREAM])

@@ -28,13 +28,13 @@ from tests.wire.hostile.peer import (
     raw,
     request_fields,
 )
+from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.headers import MAX_LIST_BYTES
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.network import Peer
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.network import Peer
 
 LANE, STREAM = "/test.Echo/Batch", "/test.Echo/Bidi"
 LIMITS = Limits(control_frames=10_000, resets=10_000)

@@ -14,8 +14,7 @@ import trio.testing
 
 from tests.wire.hostile.peer import ECHO, STREAM, TASK, EchoServer, RawPeer, call, raw
 from tests.wire.ports import EchoPort
-from trioetcd.wire.acceptor import BATCH
-from trioetcd.wire.connection_lifecycle import TURNS, ConnectionLifecycle
+from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.connection import Connection
 from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
@@ -24,10 +23,10 @@ from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.http2.frames import PREFACE, Type
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.listener import Port, Protocols
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import Address, Peer, RealNetwork
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.network import Address, Peer, RealNetwork
+from trioetcd.wire.port.lifecycle import TURNS, ConnectionLifecycle
+from trioetcd.wire.port.listener import BATCH, Port, Protocols
+from trioetcd.wire.support.log import NullLog
 
 MANY = 8 * TURNS
 HELLO = PREFACE + raw(Type.SETTINGS, 0, 0, b"")
@@ -213,7 +212,7 @@ async def test_a_port_that_never_served_leaves_its_address_free():
 
 
 async def test_a_peer_with_unread_input_is_not_closed_as_silent(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr("trioetcd.wire.listener.SILENT", 2)
+    monkeypatch.setattr("trioetcd.wire.port.listener.SILENT", 2)
     echo = EchoPort()
     async with served(Protocols(echo.http2, echo.http1)) as (port, address):
         with clients(address, MANY, REQUEST) as connected:

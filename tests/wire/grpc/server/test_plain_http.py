@@ -7,10 +7,10 @@ import trio
 from h2.errors import ErrorCodes as E
 
 from tests.wire.hostile.peer import attacked, block, call, data, raw, rst
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 
 
 def get(

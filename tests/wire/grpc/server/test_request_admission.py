@@ -14,7 +14,7 @@ from trioetcd.wire.grpc.server.connection import LINGER_SECONDS
 from trioetcd.wire.grpc.server.service import UnaryCall
 from trioetcd.wire.grpc.server.stalled_clients import LOOK_SECONDS, STALL_SECONDS
 from trioetcd.wire.http2.keepalive import KeepAlive
-from trioetcd.wire.http2.transport import Sender
+from trioetcd.wire.port.transport import Sender
 
 LARGE, HELD = "/test.Echo/Large", "/test.Echo/Held"
 BODY = bytes(700_000)

@@ -25,12 +25,11 @@ from tests.wire.hostile.peer import (
     request_fields,
     rst,
 )
-from trioetcd.wire.errors import KeyNotProvided, Refused
+from trioetcd.wire.errors import KeyNotProvided, Refused, Status
 from trioetcd.wire.grpc.server.service import ServerStream, UnaryCall
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.invariant import InvariantBroken
-from trioetcd.wire.network import Peer
-from trioetcd.wire.status import Status
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.support.invariant import InvariantBroken
 
 UNARY = [ECHO, TASK]
 ALL = [ECHO, TASK, STREAM]

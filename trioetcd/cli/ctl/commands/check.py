@@ -22,11 +22,10 @@ from trioetcd.cli.ctl.session import TIMED_OUT, Session
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.progress_bar import ProgressBar
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.scoped_tasks import background_tasks
-from trioetcd.wire.status import Status
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.varint import encode
+from trioetcd.wire.support.tasks import background_tasks
 
 WRITE_SECONDS = 10.0  # limit for one write; a slower one counts as an error
 CLEANUP_SECONDS = 30.0  # limit for each of deletion, compaction and defragmentation

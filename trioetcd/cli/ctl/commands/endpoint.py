@@ -21,7 +21,7 @@ from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.pflag import Flag
 from trioetcd.wire.errors import EtcdError, PermissionDenied
-from trioetcd.wire.go_values import show_duration, show_size
+from trioetcd.wire.go import show_duration, show_size
 from trioetcd.wire.pb import etcdserverpb
 
 HEALTH_KEY = b"health"

@@ -26,7 +26,7 @@ from trioetcd.cli.text_lines import TextLines
 from trioetcd.client import Client, Listing, delete, get, put
 from trioetcd.client.values import to_bytes
 from trioetcd.wire.errors import LeaseExists, PermissionDenied
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
 
 MARK = b"\0trioetcd/import/"  # followed by the prefix; the value is the revision, in decimal
 UNFINISHED = 0  # noted while a file is imported, in place of its revision

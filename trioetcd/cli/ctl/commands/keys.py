@@ -17,7 +17,7 @@ from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.client.values import ALL, prefix_range
-from trioetcd.wire.go_quote import go_quote
+from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
 
 _KV = "/etcdserverpb.KV"

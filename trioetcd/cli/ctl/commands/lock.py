@@ -21,7 +21,7 @@ from trioetcd.client import Client, Hold, LeaseLost
 from trioetcd.client.lock import DEFAULT_TTL
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.scoped_tasks import background_tasks
+from trioetcd.wire.support.tasks import background_tasks
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 

@@ -23,7 +23,7 @@ from trioetcd.server.config.load import load
 from trioetcd.server.config.server import ServerConfig
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
 from trioetcd.server.node.certificate_check import warn_of_certificates
-from trioetcd.wire.log import NullLog
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import TLSError
 
 V2_KEYS = "/v2/keys/"  # of members that serve the v2 API

@@ -14,7 +14,7 @@ from trioetcd.cli.ctl.mirror import Mirror, Plan
 from trioetcd.cli.ctl.session import Access, secured_access, user_of
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.pflag import Flag, Parsed
-from trioetcd.wire.scoped_tasks import background_tasks
+from trioetcd.wire.support.tasks import background_tasks
 
 TOLD_SECONDS = 30.0  # between two outputs of the total; etcdctl's value
 

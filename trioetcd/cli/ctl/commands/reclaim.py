@@ -21,7 +21,7 @@ from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Flag
 from trioetcd.wire.errors import Compacted, EtcdError
-from trioetcd.wire.go_quote import go_quote
+from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
 
 PATIENCE = 3600.0  # limit in seconds for one member; a large database takes minutes

@@ -18,7 +18,7 @@ from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.client.values import ALL, prefix_end
-from trioetcd.wire.go_quote import go_quote
+from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import authpb, etcdserverpb
 
 TYPES = {"READ": 0, "WRITE": 1, "READWRITE": 2}

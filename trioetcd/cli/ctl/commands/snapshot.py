@@ -21,8 +21,8 @@ from trioetcd.cli.progress_bar import ProgressBar
 from trioetcd.cli.util.command import Invocation as OfflineInvocation
 from trioetcd.cli.util.commands.snapshot import RESTORE, restore_snapshot
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.go_values import show_size
-from trioetcd.wire.network import reason
+from trioetcd.wire.go import show_size
+from trioetcd.wire.net.network import reason
 
 _COLUMNS = ("hash", "revision", "total keys", "total size")  # as in etcdctl up to 3.5
 

@@ -16,7 +16,7 @@ from trioetcd.cli.ctl.prometheus import Samples
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.pflag import Flag
-from trioetcd.wire.go_values import show_size
+from trioetcd.wire.go import show_size
 
 ROWS = ("fsync", "commit", "rtt")
 COLUMNS = (

@@ -28,7 +28,7 @@ from trioetcd.cli.ctl.output.fields import lines, txn_rows
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, parse_flags
 from trioetcd.cli.text_lines import invisible_characters
-from trioetcd.wire.go_quote import go_quote, go_unquote
+from trioetcd.wire.go import go_quote, go_unquote
 from trioetcd.wire.pb import etcdserverpb
 
 _WORDS = re.compile(r'"(?:[^"\\]|\\.)*"|\'[^\']*\'|[^\'"\s]\S*[^\'"\s]?')

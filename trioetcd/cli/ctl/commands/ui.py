@@ -16,7 +16,7 @@ from trioetcd.cli.ctl.ui.request_guard import Guard
 from trioetcd.cli.ctl.ui.server import Pages, serving
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.pflag import Flag, Parsed
-from trioetcd.wire.network import RealNetwork
+from trioetcd.wire.net.network import RealNetwork
 
 PORT = 2385  # fixed, so that links to the page can be shared
 SIGNALS = (signal.SIGINT, signal.SIGTERM)

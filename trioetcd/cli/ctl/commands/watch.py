@@ -25,10 +25,9 @@ from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, parse_flags
 from trioetcd.cli.standard_streams import OutputLost
 from trioetcd.client.values import prefix_range
 from trioetcd.client.watch import WatchRange, WatchResponses
-from trioetcd.wire.errors import Compacted, EtcdError, Refused
-from trioetcd.wire.go_quote import go_quote
+from trioetcd.wire.errors import Compacted, EtcdError, Refused, Status
+from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
 
 NO_ARGUMENTS = "bad number of arguments"
 

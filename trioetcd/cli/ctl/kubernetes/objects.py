@@ -20,8 +20,8 @@ from functools import cache
 from typing import Any
 
 from trioetcd.actors.wal.disk import RealDisk, read_file
-from trioetcd.wire.go_values import show_duration
-from trioetcd.wire.varint import decode
+from trioetcd.wire.go import show_duration
+from trioetcd.wire.pb.varint import decode
 
 MAGIC = b"k8s\0"
 _META = ".k8s.io.apimachinery.pkg.apis.meta.v1"

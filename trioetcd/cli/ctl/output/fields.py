@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from trioetcd.wire.go_quote import go_quote
+from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import authpb, etcdserverpb, mvccpb
 from trioetcd.wire.pb.pool import word_of
 

@@ -16,7 +16,7 @@ from trioetcd.cli.ctl.ui.overview import Monitor
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Parsed
 from trioetcd.client import Client, KeyValue
-from trioetcd.wire.network import Network
+from trioetcd.wire.net.network import Network
 
 KEPT_BYTES = 64 << 20  # bytes of cached values, since the page reads a value in pieces
 

@@ -11,7 +11,7 @@ from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, text_of
 from trioetcd.client import Auth, EtcdError
 from trioetcd.client.values import ALL, prefix_end
-from trioetcd.wire.status import Status
+from trioetcd.wire.errors import Status
 
 PARALLEL_CALLS = 8
 # The actors whose answers an actor waits for, as in the `Waits on` lines of their modules.

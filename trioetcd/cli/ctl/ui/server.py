@@ -33,13 +33,13 @@ from trioetcd.cli.ctl.ui.protocol import (
 )
 from trioetcd.cli.ctl.ui.request_guard import HEADERS, NO_STORE, Guard
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.connection_lifecycle import ConnectionLifecycle
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1
-from trioetcd.wire.listener import Port, Protocols
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import Address, Network, NetworkError, Peer
+from trioetcd.wire.net.network import Address, Network, NetworkError, Peer
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle
+from trioetcd.wire.port.listener import Port, Protocols
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.version import ETCD_VERSION
 
 BODY_BYTES = 32 << 20  # largest body of a change

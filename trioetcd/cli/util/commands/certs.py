@@ -24,8 +24,8 @@ from trioetcd.cli.util.certificates import (
     renewed,
 )
 from trioetcd.cli.util.command import Command, Invocation
-from trioetcd.wire.file_replacement import create_file, replace_file
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
+from trioetcd.wire.support.file_replacement import create_file, replace_file
 
 CA = "ca"
 CA_DAYS, DAYS = 3650, 365

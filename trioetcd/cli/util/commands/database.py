@@ -26,8 +26,8 @@ from trioetcd.cli.util.data_dir import opened
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.server.node.storage_log import tell_defragmented, tell_defragmenting
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.go_values import show_size
-from trioetcd.wire.network import reason
+from trioetcd.wire.go import show_size
+from trioetcd.wire.net.network import reason
 
 MIN_TTL = 1  # a store that is only read grants no leases
 

@@ -21,7 +21,7 @@ from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
 from trioetcd.cli.util.status_output import UnsupportedFormat, show_status
 from trioetcd.server.node.restore import Restoration, restore
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
 
 RESTORE = {
     "data-dir": Flag("", "Path to the output data directory (default: that of --name, NAME.etcd)"),

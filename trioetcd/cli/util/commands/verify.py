@@ -9,7 +9,7 @@ from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import opened
 from trioetcd.cli.util.verification import verify
-from trioetcd.wire.network import reason
+from trioetcd.wire.net.network import reason
 
 
 def run_verify(invocation: Invocation) -> None:

@@ -14,10 +14,9 @@ from google.protobuf.message import Message
 from trioetcd.server.api.gateway.json_messages import PIECE_BYTES, in_pieces, to_line
 from trioetcd.server.api.gateway.routes import Route, response_of
 from trioetcd.server.api.local_calls import LocalStream, call_unary
-from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused
+from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.http import BodySender, HTTPResponse
-from trioetcd.wire.status import Status
 
 HTTP_STATUS: dict[Status, int] = {
     Status.OK: 200,

@@ -23,12 +23,11 @@ from trioetcd.server.api.gateway.json_messages import from_json
 from trioetcd.server.api.gateway.json_text import BadJSON, read_first, read_values
 from trioetcd.server.api.gateway.routes import ROUTES, Route
 from trioetcd.server.api.local_calls import call_unary
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import too_large
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import DEFAULT_MESSAGE_BYTES, Context, Method, Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.status import Status
 
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _NO_SNIFFING = (b"x-content-type-options", b"nosniff")

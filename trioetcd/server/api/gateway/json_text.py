@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple, NoReturn
 
-from trioetcd.wire.go_quote import CONTROLS
+from trioetcd.wire.go import CONTROLS
 
 _SPACE = " \t\r\n"
 _ESCAPES = '"\\/bfnrt'

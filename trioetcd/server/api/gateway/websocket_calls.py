@@ -17,9 +17,8 @@ from trioetcd.server.api.gateway.answers import GatewayStream, StreamedCall, err
 from trioetcd.server.api.gateway.json_text import BadJSON, Document, read_document
 from trioetcd.server.api.gateway.routes import Route
 from trioetcd.server.api.local_calls import call_unary
-from trioetcd.wire.errors import EtcdError, Refused
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Method
-from trioetcd.wire.status import Status
 from trioetcd.wire.websocket import WebSocket
 
 MOST_PIECES = 64  # messages in one document, which is parsed again with each

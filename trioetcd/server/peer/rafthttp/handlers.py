@@ -26,8 +26,8 @@ from trioetcd.server.peer.rafthttp.streams import APPENDS, MESSAGE
 from trioetcd.server.peer.server import Question
 from trioetcd.wire.errors import EtcdError, LeaseNotFound, MemberNotFound
 from trioetcd.wire.http import BodySender, HTTPHandler, HTTPRequest, HTTPResponse
-from trioetcd.wire.log import Log
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
 
 if TYPE_CHECKING:
     from trioetcd.server.peer.links import Links

@@ -14,8 +14,8 @@ import trio
 
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.network import Address, Network, parse_url
+from trioetcd.wire.net.network import Address, Network, parse_url
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.stream import TLSStream
 

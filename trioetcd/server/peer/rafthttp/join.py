@@ -11,7 +11,7 @@ import trio
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.server.peer.rafthttp.http_client import BROKEN, Dialler
-from trioetcd.wire.network import BadURL
+from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.pb import etcdserverpb
 
 

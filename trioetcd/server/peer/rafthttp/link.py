@@ -32,7 +32,7 @@ from trioetcd.server.peer.rafthttp.streams import (
 )
 from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.http import BodySender
-from trioetcd.wire.network import BadURL
+from trioetcd.wire.net.network import BadURL
 
 SILENCE_SECONDS = 5.0  # after which a stream is given up; etcd's
 RETRY_SECONDS = 0.1  # between tries to open a stream; etcd's

@@ -17,7 +17,7 @@ from trioetcd.actors.cluster.formats import FORMAT
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.peer.link import LinkSettings
 from trioetcd.server.peer.traffic import Traffic
-from trioetcd.wire.network import BadURL
+from trioetcd.wire.net.network import BadURL
 
 if TYPE_CHECKING:
     from trioetcd.server.peer.rafthttp.http_client import Dialler

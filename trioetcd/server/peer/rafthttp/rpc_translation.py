@@ -21,13 +21,13 @@ from trioetcd.wire.errors import (
     MemberNotLearner,
     NotPrimaryLessor,
     Refused,
+    Status,
 )
 from trioetcd.wire.grpc.client.errors import TimedOut, Unavailable
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.network import BadURL
+from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.status import Status
-from trioetcd.wire.varint import decode, encode
+from trioetcd.wire.pb.varint import decode, encode
 
 DEFAULT_SECONDS = 5.0
 

@@ -12,8 +12,8 @@ import h11
 import trio
 
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
-from trioetcd.wire.lingering_close import end_and_drain
-from trioetcd.wire.network import Peer
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.net.streams import end_and_drain
 
 _LINE = b"POST /raft/snapshot "
 _READ_BYTES = 256 * 1024

@@ -13,9 +13,9 @@ from cryptography.hazmat.primitives import serialization
 
 from tests.wire.ca_files import Authority
 from tests.wire.certificates.forge import authority
+from trioetcd.wire.certificates.pem import flaw_of
 from trioetcd.wire.certificates.pem_reader import certificates_in
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.pem import flaw_of
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
 
 READABLE: dict[str, Callable[[str], bytes]] = {

@@ -3,9 +3,9 @@
 import pytest
 from google.protobuf.message import DecodeError
 
-from trioetcd.wire.lenient_parser import parse
 from trioetcd.wire.pb import authpb, etcdserverpb
-from trioetcd.wire.varint import encode
+from trioetcd.wire.pb.lenient_parser import parse
+from trioetcd.wire.pb.varint import encode
 
 DEEP = 127  # transactions in each other, that etcd takes with its default --max-txn-ops
 

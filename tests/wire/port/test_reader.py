@@ -13,7 +13,7 @@ import pytest
 import trio
 import trio.testing
 
-from trioetcd.wire.ready_sockets import WOKEN, ReadySockets
+from trioetcd.wire.port.reader import WOKEN, ReadySockets
 from trioetcd.wire.sole_source import SOLE_AFTER
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="there is no epoll")

@@ -6,8 +6,9 @@ from collections.abc import Callable
 
 import trio
 
-from trioetcd.wire.network import acknowledged_by
-from trioetcd.wire.socket_io import (
+from trioetcd.wire.net.network import acknowledged_by
+from trioetcd.wire.net.streams import (
+    CheckedStream,
     Receive,
     SendNow,
     SocketInput,
@@ -16,7 +17,6 @@ from trioetcd.wire.socket_io import (
     socket_receiver,
     socket_sender,
 )
-from trioetcd.wire.stream_base import CheckedStream
 from trioetcd.wire.tls.stream import TLSStream
 
 WHOLE_BYTES = 16384  # sent in one `send_all` to any stream

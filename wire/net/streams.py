@@ -6,15 +6,99 @@ work for a unary call.  A TCP socket nearly always takes all data at once, so th
 
 from __future__ import annotations
 
+import operator
 import os
 import sys
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from abc import abstractmethod
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import NamedTuple, Protocol
 
 import trio
 
-from trioetcd.wire.stream_base import CheckedStream
+# -- Base class for Trio streams that are not sockets.
+#
+# It keeps the rules that Trio sets for streams: one sender and one receiver at a time, a checkpoint
+# in every call, and `ClosedResourceError` after the stream was closed.  Subclasses move the bytes.
+# Source: Trio's documentation, "The abstract Stream API".
+
+
+class CheckedStream(trio.abc.HalfCloseableStream):
+    """Checks every call, and leaves the bytes to `_send`, `_receive` and `_room`."""
+
+    def __init__(self) -> None:
+        self.peer_name = ""
+        self.sent_bytes = 0  # accepted by the other side's buffer
+        self._sending = False
+        self._receiving = False
+
+    async def send_all(self, data: bytes | bytearray | memoryview) -> None:
+        with self._one_sender():
+            await trio.lowlevel.checkpoint()
+            self._check_sending()
+            rest = memoryview(data)
+            while rest:
+                await self._room()
+                count = self._send(rest)
+                self.sent_bytes += count
+                rest = rest[count:]
+
+    def send_now(self, data: bytes) -> int:
+        """Send as much as fits, without waiting; return the number of bytes."""
+        if self._sending:
+            return 0
+        try:
+            self._check_sending()
+            count = self._send(memoryview(data))
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            return 0
+        self.sent_bytes += count
+        return count
+
+    async def wait_send_all_might_not_block(self) -> None:
+        with self._one_sender():
+            await trio.lowlevel.checkpoint()
+            self._check_sending()
+            await self._room()
+
+    async def receive_some(self, max_bytes: int | None = None) -> bytes:
+        if max_bytes is not None and operator.index(max_bytes) < 1:
+            raise ValueError("max_bytes must be >= 1")
+        if self._receiving:
+            raise trio.BusyResourceError("another task is receiving on this stream")
+        self._receiving = True
+        try:
+            await trio.lowlevel.checkpoint()
+            return await self._receive(max_bytes)
+        finally:
+            self._receiving = False
+
+    @contextmanager
+    def _one_sender(self) -> Iterator[None]:
+        if self._sending:
+            raise trio.BusyResourceError("another task is sending on this stream")
+        self._sending = True
+        try:
+            yield
+        finally:
+            self._sending = False
+
+    @abstractmethod
+    def _check_sending(self) -> None:
+        """Raise ClosedResourceError or BrokenResourceError if sending is impossible."""
+
+    @abstractmethod
+    async def _room(self) -> None:
+        """Wait until at least one byte fits; raises what `_check_sending` raises."""
+
+    @abstractmethod
+    def _send(self, rest: memoryview) -> int:
+        """Send as much of `rest` as fits; return the number of bytes."""
+
+    @abstractmethod
+    async def _receive(self, most: int | None) -> bytes:
+        """Wait for bytes and return up to `most` of them; b"" at the end of the stream."""
+
 
 IS_PYPY = sys.implementation.name == "pypy"
 SHORT_BYTES = 8192  # that `read_in_parts` asks for first: most requests are shorter
@@ -135,3 +219,28 @@ def read_in_parts(descriptor: int, limit: int) -> bytes:
         with suppress(OSError):  # there is no more, or the next call finds out why
             data += os.read(descriptor, limit - SHORT_BYTES)
     return data
+
+
+# -- Lingering close: lets the peer read the last output before the socket is closed.
+#
+# Closing a socket with unread input resets the connection.  The peer's system may then drop unread
+# data: the alert, GOAWAY or error response that says why the connection closes.
+# Source: RFC 9112 §9.6.
+
+
+LINGER_SECONDS = 1.0  # for the peer to close its half; grpc-go's value
+LINGER_BYTES = 1 << 20  # that the peer may still send
+READ_BYTES = 65536
+
+
+async def end_and_drain(stream: trio.abc.Stream, seconds: float = LINGER_SECONDS) -> None:
+    """End our half of the connection, and read and drop input until the peer ends its half.
+
+    Afterwards `stream` can be closed without loss.  No other task may be using it.
+    """
+    rest = LINGER_BYTES
+    with trio.move_on_after(seconds), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+        if isinstance(stream, trio.abc.HalfCloseableStream):
+            await stream.send_eof()
+        while rest > 0 and (data := await stream.receive_some(READ_BYTES)):
+            rest -= len(data)

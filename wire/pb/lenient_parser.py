@@ -13,7 +13,7 @@ from typing import TypeVar
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import DecodeError, Message
 
-from trioetcd.wire.varint import decode
+from trioetcd.wire.pb.varint import decode
 
 M = TypeVar("M", bound=Message)
 

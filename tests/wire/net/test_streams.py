@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from trioetcd.wire.socket_io import SHORT_BYTES, read_in_parts
+from trioetcd.wire.net.streams import SHORT_BYTES, read_in_parts
 
 
 @pytest.mark.parametrize("size", [1, SHORT_BYTES - 1, SHORT_BYTES, SHORT_BYTES + 1, 20_000])

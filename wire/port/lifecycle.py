@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 import trio
 
-from trioetcd.wire.ready_sockets import ReadySockets
+from trioetcd.wire.port.reader import ReadySockets
 
 TURNS = 8  # in one pass of the event loop; each takes up to half a millisecond
 

@@ -11,8 +11,13 @@ import pytest
 import trio
 import trio.testing
 
-from trioetcd.wire.memory_network import BACKLOG, MemoryNetwork, MemoryStream, memory_stream_pair
-from trioetcd.wire.network import (
+from trioetcd.wire.net.memory_network import (
+    BACKLOG,
+    MemoryNetwork,
+    MemoryStream,
+    memory_stream_pair,
+)
+from trioetcd.wire.net.network import (
     Address,
     BadURL,
     Network,

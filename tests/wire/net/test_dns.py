@@ -12,7 +12,7 @@ import dns.rrset
 import pytest
 import trio
 
-from trioetcd.wire.dns import NameNotFound, ServiceTarget, SystemNameService
+from trioetcd.wire.net.dns import NameNotFound, ServiceTarget, SystemNameService
 
 RECORDS = {
     "_etcd-server._tcp.example.com.": (

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from typing import Any
 
 import sniffio
 import trio
@@ -66,3 +67,23 @@ async def _hold(scope: trio.CancelScope, opened: trio.MemorySendChannel[trio.Nur
         async with trio.open_nursery() as nursery:
             opened.send_nowait(nursery)
             await trio.sleep_forever()
+
+
+# -- What `except*` does, for PyPy.
+#
+# PyPy 7.3.19 raises AssertionError when `except*` leaves something that is no Exception, such as
+# the Cancelled of several tasks.
+
+
+Kinds = type[BaseException] | tuple[type[BaseException], ...]
+
+
+def split(
+    error: BaseException | None, kinds: Kinds
+) -> tuple[BaseExceptionGroup[Any] | None, BaseException | None]:
+    """Return what is of these kinds, as a group, and the rest; None where there is nothing."""
+    if isinstance(error, BaseExceptionGroup):
+        return error.split(kinds)
+    if isinstance(error, kinds):
+        return BaseExceptionGroup("", [error]), None
+    return None, error

@@ -12,8 +12,8 @@ from collections import deque
 
 import trio
 
-from trioetcd.wire.network import Address, NetworkError
-from trioetcd.wire.stream_base import CheckedStream
+from trioetcd.wire.net.network import Address, NetworkError
+from trioetcd.wire.net.streams import CheckedStream
 
 PIPE_BYTES = 64 * 1024  # sent and not received; with as many, sending waits
 BACKLOG = 128  # connections not accepted yet; with as many, connecting waits

@@ -6,7 +6,7 @@ import trio
 import trio.testing
 
 from tests.cancelling import cancelled_at
-from trioetcd.wire.scoped_tasks import outer_nursery
+from trioetcd.wire.support.tasks import outer_nursery, split
 
 
 async def test_cancelling_while_the_nursery_opens_leaves_no_half_open_block():
@@ -38,3 +38,28 @@ async def test_its_tasks_outlive_a_cancelled_block():
                     await asked.send("given back")
                     await trio.testing.wait_all_tasks_blocked()
     assert heard == ["given back"]
+
+
+# -- Errors of several tasks, sorted as `except*` does.
+
+
+def test_what_is_no_exception_is_left_as_it_is():
+    gone, cancelled = OSError(), KeyboardInterrupt()
+    found, rest = split(BaseExceptionGroup("", [gone, cancelled]), OSError)
+    assert found is not None
+    assert found.exceptions == (gone,)
+    assert isinstance(rest, BaseExceptionGroup)
+    assert rest.exceptions == (cancelled,)
+    found, left = split(rest, Exception)
+    assert found is None
+    assert isinstance(left, BaseExceptionGroup)
+    assert left.exceptions == (cancelled,)
+
+
+def test_an_error_alone_becomes_a_group():
+    gone = OSError()
+    found, rest = split(gone, OSError)
+    assert found is not None
+    assert (found.exceptions, rest) == ((gone,), None)
+    assert split(gone, ValueError) == (None, gone)
+    assert split(None, ValueError) == (None, None)

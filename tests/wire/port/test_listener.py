@@ -13,7 +13,9 @@ from tests.wire.ca_files import Authority
 from tests.wire.ports import EchoPort, LinesLog, echo_port, read_all, read_exactly
 from tests.wire.tls.ssl_contexts import client_context
 from trioetcd.wire.http2.frames import PREFACE
-from trioetcd.wire.listener import (
+from trioetcd.wire.net.memory_network import MemoryNetwork, MemoryStream
+from trioetcd.wire.net.network import Address, RealNetwork
+from trioetcd.wire.port.listener import (
     DRAIN_SECONDS,
     OPENING_SECONDS,
     PAUSE_SECONDS,
@@ -21,9 +23,7 @@ from trioetcd.wire.listener import (
     Port,
     Protocols,
 )
-from trioetcd.wire.log import NullLog
-from trioetcd.wire.memory_network import MemoryNetwork, MemoryStream
-from trioetcd.wire.network import Address, RealNetwork
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ServerTLS, TLSSettings
 
 REQUEST = b"GET /health HTTP/1.1\r\n\r\n"
@@ -234,7 +234,7 @@ async def test_a_shortage_of_descriptors_is_waited_for_and_reported_once(
 
 async def test_the_last_descriptors_are_for_files(monkeypatch: pytest.MonkeyPatch):
     """Several ports could take them all, and then the log has no file to go on in."""
-    monkeypatch.setattr("trioetcd.wire.listener.most_descriptors", lambda: 4)
+    monkeypatch.setattr("trioetcd.wire.port.listener.most_descriptors", lambda: 4)
     echo = EchoPort()
     (listener,) = await RealNetwork().listen(Address("127.0.0.1", 0))
     assert isinstance(listener, trio.SocketListener)

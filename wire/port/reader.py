@@ -20,9 +20,9 @@ from functools import partial
 import outcome
 import trio
 
-from trioetcd.wire.http2.transport import input_of, receiver_of
 from trioetcd.wire.input_callbacks import call_on_input, has_shortcut
-from trioetcd.wire.socket_io import HasDescriptor, SocketInput
+from trioetcd.wire.net.streams import HasDescriptor, SocketInput
+from trioetcd.wire.port.transport import input_of, receiver_of
 from trioetcd.wire.sole_source import LatestSource
 
 WOKEN = 64  # sockets looked after in one pass: about a millisecond of work if they are idle

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.varint import decode, encode, encode_length
+from trioetcd.wire.pb.varint import decode, encode, encode_length
 
 NUMBERS = [(1 << bits) + step for bits in range(1, 64) for step in (-1, 0)] + [(1 << 64) - 1]
 

@@ -1,0 +1,1 @@
+"""The network seam: real and in-memory networks, streams and DNS."""

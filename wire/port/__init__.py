@@ -1,0 +1,1 @@
+"""A listening port: accepts connections, detects their protocol and reads their input."""

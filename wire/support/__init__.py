@@ -1,0 +1,1 @@
+"""Small tools that every layer uses: logging, invariants, measurements, tasks and files."""
