@@ -25,12 +25,11 @@ class CommitNews:
     def waits(self) -> bool:
         return self.leaves_at != math.inf
 
-    def committed(self, now: float, *, is_news: bool = True) -> None:
-        """There is a new commit index; it is no news if all followers find it out by themselves."""
+    def committed(self, now: float) -> None:
+        """There is a new commit index."""
         if self._delay:
             self._pause_from = now + PAUSE_FACTOR * self._delay
-            if is_news:
-                self.leaves_at = min(self.leaves_at, now + self._delay)
+            self.leaves_at = min(self.leaves_at, now + self._delay)
 
     def appended(self, now: float) -> None:
         """Entries were appended, with which it can travel."""

@@ -25,7 +25,7 @@ class Config:
     heartbeat_interval: float = 0.1
     # How long a new commit index may wait for entries to travel with, when no follower needs it.
     commit_delay: float = 0.0
-    # Asked with each heartbeat of a leader; see `gathering` and `precedence`.
+    # Asked with each heartbeat of a leader; see `gathering`.
     processors_are_busy: Callable[[], bool] = never
     pre_vote: bool = True  # thesis §9.6
     # A leader that hears no quorum steps down (thesis §6.2), and a member that heard a leader

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable
 
 from trioetcd.actors.raft.errors import TransferRefused
 from trioetcd.actors.raft.interfaces import Peers, StableStorage, StateMachine
-from trioetcd.actors.raft.leader import Leader
 from trioetcd.actors.raft.proposer import Proposer
 from trioetcd.actors.raft.raft import Raft
 from trioetcd.actors.raft.read_indexes import ReadIndexes
@@ -169,10 +168,6 @@ class Driver:
             self._storage.end_write()
         log = core.log
         self.status.commit_index = log.committed
-        role = core.role_state
-        self.status.may_lag = (
-            isinstance(role, Leader) and role.replication.delegation.index > log.committed
-        )
         self.status.awaits_applied = self.reads.update_reads_open() or (
             log.applying < min(log.committed, log.stable)
         )

@@ -10,7 +10,6 @@ from trioetcd.actors.raft.errors import NoLeader, TransferRefused
 from trioetcd.actors.raft.types import (
     NO_NODE,
     NO_REPLY,
-    TAKES_DELEGATION,
     AnyConfChange,
     Entry,
     EntryType,
@@ -159,26 +158,20 @@ class Follower:
         """
         raft, log = self._raft, self._raft.log
         reply = Message(MessageType.APPEND_REPLY, message.sender, term=raft.term)
-        reply.context = TAKES_DELEGATION
-        delegated = 0
         if message.index < log.committed:
             reply.index = log.committed  # committed entries are the same in every leader's log
         elif log.merge(message.index, message.log_term, message.entries):
             reply.index = message.index + len(message.entries)
             log.commit_to(min(message.commit, reply.index))
-            delegated = min(message.hint, reply.index)
             if message.context == NO_REPLY:
-                if delegated <= log.committed:
-                    return
-                reply.to = raft.id  # only this member counts it
+                return
         else:
             reply.index = message.index
             reply.reject = True
             reply.hint, reply.log_term = log.find_conflict_by_term(
                 min(message.index, log.last_index), message.log_term
             )
-        # What is delegated is committed once this answer may leave; see `Raft._release`.
-        reply.commit = max(log.committed, delegated)
+        reply.commit = log.committed
         raft.send_after_write(reply)
 
     def _heartbeat(self, message: Message) -> None:

@@ -28,7 +28,6 @@ from trioetcd.actors.raft.quorum import Vote
 from trioetcd.actors.raft.replication import Replication
 from trioetcd.actors.raft.types import (
     NO_NODE,
-    TAKES_DELEGATION,
     AnyConfChange,
     ConfChangeMalformed,
     ConfChangeV2,
@@ -313,7 +312,7 @@ class Leader:
         Proposals that this leader could append a little later, or the next leader could, are
         deferred. `now` is infinite for those.
         """
-        entries, first = message.entries, self._raft.log.last_index + 1
+        entries = message.entries
         try:
             datas = [data for kind, _, _, data in entries if not kind]  # of normal entries
             if 0 < len(datas) == len(entries):
@@ -330,7 +329,7 @@ class Leader:
         except ConfChangeMalformed:
             self._raft.decline(message, DeclineReason.NOT_LEGAL)
         else:
-            self.replication.forwarded(message.sender, first, is_busy=self._gathering.is_busy)
+            self.replication.expect_commit(message.sender, self._raft.log.last_index)
 
     def _append_deferred(self) -> None:
         for message in self._deferred.take_all():
@@ -348,7 +347,6 @@ class Leader:
         if message.reject:
             self.replication.rejected(progress, message)
             return
-        progress.takes_delegation = message.context == TAKES_DELEGATION
         if self.replication.acknowledged(progress, message.index):
             self._follower_advanced(message.sender, message.index, now)
 
@@ -378,6 +376,4 @@ class Leader:
         index = self.replication.agreed_index()
         if index > raft.log.committed and raft.log.term(index) == raft.term:
             raft.log.commit_to(index)
-            self._commit_news.committed(now, is_news=not self.replication.all_were_told(index))
-            if self._reads.held:
-                self._reads.committed()
+            self._commit_news.committed(now)

@@ -1,9 +1,6 @@
 """Answers a leader's requests for a read index, its own and its followers'.
 
-An answer needs proof that this member still leads (`read_rounds`), and an index that includes every
-write that a client may have been told of. That is the commit index, or what the leader has
-delegated, if that is more (`delegation`). Such an index is named only once it is committed: a
-reader could otherwise wait for an entry that is lost with this leadership.
+An answer is the commit index, with proof that this member still leads (`read_rounds`).
 Source: Raft thesis §6.4; etcd-io/raft raft.go (responseToReadIndexReq).
 """
 
@@ -28,7 +25,6 @@ class LeaderReads:
         self._raft = raft
         self._replication = replication
         self.rounds = ReadRounds(raft.id, raft.config.max_waiting_reads)
-        self.held: list[tuple[WaitingRead, int]] = []  # proven reads whose index is not committed
 
     def requested(self, message: Message) -> None:
         """Handle a follower's request.
@@ -39,7 +35,7 @@ class LeaderReads:
         read, progress = WaitingRead(message.sender, message.context), self._replication.progress
         is_proof = message.term == self._raft.term and progress[message.sender].makes_quorum
         if is_proof and self._has_committed_in_term():
-            self._answer(read, self._read_index())
+            self._answer(read, self._raft.log.committed)
         else:
             with suppress(TooManyReads):  # the follower will ask again
                 self.rounds.add(*read)
@@ -47,7 +43,7 @@ class LeaderReads:
     def open_round(self) -> None:
         """Send heartbeats for the gathered reads, unless the commit index may be outdated."""
         if self._has_committed_in_term():
-            self.rounds.open(self._read_index())
+            self.rounds.open(self._raft.log.committed)
             self._replication.send_heartbeats(self.rounds.context)
             self._answer_confirmed()
 
@@ -55,15 +51,6 @@ class LeaderReads:
         """`node` has answered a heartbeat of this round."""
         self.rounds.returned(node, number)
         self._answer_confirmed()
-
-    def committed(self) -> None:
-        """Answer the held reads whose index is committed."""
-        held, self.held = self.held, []
-        for read, index in held:
-            self._answer(read, index)
-
-    def _read_index(self) -> int:
-        return max(self._raft.log.committed, self._replication.delegation.index)
 
     def _has_committed_in_term(self) -> bool:
         return self._raft.log.term(self._raft.log.committed) == self._raft.term
@@ -74,10 +61,7 @@ class LeaderReads:
 
     def _answer(self, read: WaitingRead, index: int) -> None:
         raft, (asker, token) = self._raft, read
-        if index > raft.log.committed:
-            if len(self.held) < raft.config.max_waiting_reads:  # else it will be asked again
-                self.held.append((read, index))
-        elif asker == raft.id:
+        if asker == raft.id:
             raft.answer_read(token, index)
         else:
             self._replication.expect_commit(asker, index)

@@ -73,11 +73,6 @@ class Log:
     def last_term(self) -> int:
         return self._entries[-1].term if self._entries else self._offset_term
 
-    @property
-    def last_change(self) -> int:
-        """Index of the last change of configuration that is not compacted; 0 if there is none."""
-        return self._conf_changes[-1] if self._conf_changes else 0
-
     def term(self, index: int) -> int | None:
         """Term of the entry at `index`; None if it is compacted or does not exist."""
         position = index - self.offset

@@ -73,7 +73,6 @@ class Progress:
         "recent_active",
         "sent_commit",
         "state",
-        "takes_delegation",
     )
 
     def __init__(self, next_index: int, inflights: Inflights, *, recent_active: bool) -> None:
@@ -81,10 +80,9 @@ class Progress:
         self.match = 0  # the highest index known to be on the follower's disk
         self.next = next_index  # the index of the next entry to send
         self.commit = 0  # the commit index that the follower has reported
-        # The highest index that it was sent as committed or delegated, unless that message was lost
+        # The highest commit index that it was sent, unless that message was lost
         self.sent_commit = 0
         self.makes_quorum = False  # together with the leader
-        self.takes_delegation = False  # as its latest acknowledgement says
         self.awaited_commit = 0  # clients of the follower wait until its commit index is this high
         self.pending_snapshot = 0  # SNAPSHOT: the least index that the snapshot includes
         # The log after `kept_from` is kept for the follower while it receives a snapshot, and for a

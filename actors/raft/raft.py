@@ -208,8 +208,7 @@ class Raft:
         last = role.flush() if isinstance(role, Leader) else self.log.last_index
         write, free = self.writes.begin(self.log, last, self.term, self.vote, self._snapshot)
         self._snapshot = None
-        for message in free:
-            self._release(message)
+        self._release(free)
         committed = self.log.begin_apply(self.config.max_apply_bytes)
         if self._published == (self.term, self.leader, role.role):
             if not (write or committed or self._outbox or self._read_states):
@@ -228,18 +227,16 @@ class Raft:
         free = self.writes.finish(self.log, receipt)
         if isinstance(self.role_state, Leader):
             self.role_state.persisted(now)
+        self._release(free)
         for message in free:
-            if message.to == self.id and message.type is MessageType.VOTE_REPLY:
+            if message.to == self.id:
                 self.step(message, now)  # a candidate's own vote
-            else:
-                self._release(message)
 
-    def _release(self, message: Message) -> None:
-        """Send a message that has waited for the disk; an acknowledgement commits the delegated."""
-        if message.to != self.id:
-            self._outbox.append(message)
-        if message.commit > self.log.committed and message.term == self.term:
-            self.log.commit_to(message.commit)
+    def _release(self, messages: list[Message]) -> None:
+        """Send messages that have waited for the disk."""
+        for message in messages:
+            if message.to != self.id:
+                self._outbox.append(message)
 
     def applied(self, index: int) -> None:
         """Record that everything through `index` is in the state machine."""

@@ -9,8 +9,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from trioetcd.actors.raft.delegation import Delegation
-from trioetcd.actors.raft.precedence import Precedence
 from trioetcd.actors.raft.progress import PROBE, REPLICATE, SNAPSHOT, Inflights, Progress
 from trioetcd.actors.raft.ready import PeerStatus
 from trioetcd.actors.raft.types import (
@@ -37,8 +35,6 @@ class Replication:
         self._raft = raft
         self.progress: dict[NodeID, Progress] = {}
         self.peers: list[tuple[NodeID, Progress]] = []  # the other members, by id
-        self.delegation = Delegation(raft.log)
-        self._precedence = Precedence()
         self.follow_configuration(active=False)
 
     def follow_configuration(self, *, active: bool) -> None:
@@ -69,14 +65,6 @@ class Replication:
             own.become_replicate()
         self.persisted()
 
-    def forwarded(self, node: NodeID, first: int, *, is_busy: bool) -> None:
-        """The entries from `first` on have come from clients of this follower."""
-        progress, last = self.progress.get(node), self._raft.log.last_index
-        if progress is not None:
-            progress.awaited_commit = last
-            if is_busy and progress.makes_quorum:
-                self._precedence.give(progress, first, last)
-
     def expect_commit(self, node: NodeID, commit: int) -> None:
         """Clients of a follower wait until it knows that this index is committed."""
         progress = self.progress.get(node)
@@ -106,10 +94,6 @@ class Replication:
         """Whether every follower has all through `index` on disk."""
         return all(progress.match >= index for _, progress in self.peers)
 
-    def all_were_told(self, commit: int) -> bool:
-        """Whether every follower was sent this commit index, or can find it out by itself."""
-        return all(progress.sent_commit >= commit for _, progress in self.peers)
-
     def known_commit(self) -> int:
         """The highest index that a quorum, not counting the leader, knows to be committed."""
         knows = {peer: progress.commit for peer, progress in self.peers}
@@ -131,18 +115,10 @@ class Replication:
 
     def send_appends(self, last_index: int, *, commit_is_due: bool) -> None:
         """Send every follower what it lacks up to `last_index`, as far as its window allows."""
-        log, precedence = self._raft.log, self._precedence
-        for_others = last_index
-        if precedence.follower is not None:
-            for_others = min(last_index, precedence.last_for_others(log.last_index))
+        commit = self._raft.log.safe_commit
         for peer, progress in self.peers:
-            last = last_index if progress is precedence.follower else for_others
-            commit = log.safe_commit
-            # With more entries waiting, the commit index will travel with those.
-            if progress.awaited_commit > commit < log.stable and last_index == log.last_index:
-                commit = self.delegation.limit(progress, progress.next - 1) or commit
-            while progress.lacks(last, commit, commit_is_due) and progress.may_send:
-                if not self._send_append(peer, progress, last):
+            while progress.lacks(last_index, commit, commit_is_due) and progress.may_send:
+                if not self._send_append(peer, progress, last_index):
                     break
 
     def _send_append(self, peer: NodeID, progress: Progress, last_index: int) -> bool:
@@ -167,8 +143,6 @@ class Replication:
             limits = config.max_message_bytes, config.max_message_entries
             entries = log.slice(progress.next, last_index, *limits)
             size_bytes = log.size_bytes(before, before + len(entries))
-        last = before + len(entries)
-        delegated = self.delegation.delegate(progress, last) if log.stable > commit else 0
         # Nothing depends on the answer to a commit index alone, unless it commits a change of
         # configuration: then the leader may wait until a quorum knows of it.
         wants_reply = (
@@ -186,11 +160,10 @@ class Replication:
                 log_term=log_term,
                 commit=commit,
                 entries=entries,
-                hint=delegated,
                 context=0 if wants_reply else NO_REPLY,
             )
         )
-        progress.sent(len(entries), size_bytes, delegated or commit)
+        progress.sent(len(entries), size_bytes, commit)
         return True
 
     def _send_snapshot(self, peer: NodeID, progress: Progress) -> None:
@@ -214,7 +187,6 @@ class Replication:
         Source: etcd-io/raft `sendHeartbeat`.
         """
         raft = self._raft
-        self._precedence.end()  # that follower may never answer
         for peer, progress in self.peers:
             raft.send(
                 Message(

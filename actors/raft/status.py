@@ -24,7 +24,6 @@ class RaftStatus:
     role: Role = Role.FOLLOWER
     leading_term: int = 0  # `term` while this member leads, else 0
     commit_index: int = 0
-    may_lag: bool = False  # followers of this leader may have committed more; see `delegation`
     reads_open: bool = False  # local reads are linearizable without a read index
     awaits_applied: bool = False  # raft must hear at once what is applied
     leader_changes: int = 0

@@ -120,11 +120,11 @@ class Snapshot(NamedTuple):
 class MessageType(IntEnum):
     """Kinds of message. Senders: L a leader, C a candidate, F any member that does not lead."""
 
-    # L: entries after (index, log_term), and the commit index; `context` may be NO_REPLY; the
-    # commit of what follows, up to `hint`, is delegated
+    # L: entries after (index, log_term), and the commit index; `context` may be NO_REPLY. `hint`
+    # stays 0: a follower of format version 2 would commit up to it by itself.
     APPEND = 1
-    # F: durable through `index`, knows `commit`; `context` may be TAKES_DELEGATION; or a rejection
-    # with a hint
+    # F: durable through `index`, knows `commit`; or a rejection with a hint. `context` stays 0: a
+    # leader of format version 2 would expect this follower to commit entries by itself.
     APPEND_REPLY = 2
     # L: keeps followers from campaigning; `context` is the newest round of reads, or 0
     HEARTBEAT = 3
@@ -156,8 +156,6 @@ class DeclineReason(IntEnum):
 
 # `context` of an APPEND that only tells a commit index; a rejection is sent all the same
 NO_REPLY = 1
-# `context` of an APPEND_REPLY whose sender commits what is delegated; release 0.1.0 and etcd do not
-TAKES_DELEGATION = 1
 # `context` of a VOTE in a leadership transfer, which the leader's lease does not prevent
 TRANSFER = 1
 

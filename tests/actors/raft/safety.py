@@ -80,9 +80,6 @@ class Safety:
             known = self.committed.setdefault(index, term)
             assert known == term, f"{member.id} commits term {term} at {index}, was {known}"
         index, raft = log.committed, member.raft
-        # A follower is the first to know of a delegated commit; the leader's configuration counts.
-        if index > self.last_committed and raft.leader in self._leading:
-            raft = self._members[raft.leader].raft
         self.last_committed = max(self.last_committed, index)
         # (Of an earlier term a leader may have learnt, with a vote, what another has committed.)
         if raft.role is Role.LEADER and index > log.offset and log.term(index) == raft.term:

@@ -25,8 +25,6 @@ def show_message(message: Message) -> str:
     details = [f"term {message.term}"] if message.term else []
     if kind is MessageType.APPEND:
         details += [f"after {message.log_term}/{message.index}", f"commit {message.commit}"]
-        if message.hint:
-            details.append(f"delegated {message.hint}")
     elif kind in _VOTES:
         details.append(f"last {message.log_term}/{message.index}")
         if message.context == TRANSFER:

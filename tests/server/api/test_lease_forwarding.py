@@ -23,7 +23,6 @@ class Leader:
         self.reads_fail = False
         self.reads = 0
         self.is_leader = True
-        self.may_lag = False
 
     def may_be_deposed(self, now: float) -> bool:
         return False
@@ -67,13 +66,6 @@ async def test_a_lease_that_is_there_costs_no_read_of_the_log():
     leader.is_applied = True
     await questions(leader).renew(RENEW)
     assert leader.reads == 0
-
-
-async def test_a_lease_that_a_follower_may_have_revoked_is_not_renewed():
-    leader = Leader(is_granted=False)
-    leader.is_applied = leader.may_lag = True
-    with pytest.raises(LeaseNotFound):
-        await questions(leader).renew(RENEW)
 
 
 async def test_a_lease_that_was_never_granted_is_not_found():

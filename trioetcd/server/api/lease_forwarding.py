@@ -66,9 +66,7 @@ class PrimaryLessor:
         return await self._known_here(lambda: self.local.time_to_live(lease_id, keys=keys))
 
     async def _known_here(self, ask: Callable[[], Awaitable[T]]) -> T:
-        """Ask the lessor, once caught up: a follower may have changed the lease first."""
-        if self._raft.status.may_lag:
-            await self._catch_up()
+        """Ask the lessor; a lease that it lacks may be committed and not applied yet."""
         try:
             return await ask()
         except LeaseNotFound:
