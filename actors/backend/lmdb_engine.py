@@ -211,7 +211,7 @@ class LMDBEngine:
             self._defragmented.touch(0o600)
             # LMDB gets a descriptor, not a path. Given a path, it bypasses the page cache, and
             # every later read would wait for the disk.
-            with open(self._defragmented, "wb") as file:
+            with open(self._defragmented, "r+b") as file:
                 self._environment.copyfd(file.fileno(), compact=True)
                 sync_file(file.fileno())
             self._next = self._open_beside(self._defragmented)
@@ -303,7 +303,7 @@ class LMDBEngine:
         assert isinstance(received, LMDBEngine)
         received.close()
         if self._fsync:
-            with open(received._path, "rb") as file:
+            with open(received._path, "r+b") as file:
                 sync_file(file.fileno())
         os.replace(received._path, self._kept(index))
         lock_of(received._path).unlink(missing_ok=True)

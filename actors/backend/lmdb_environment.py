@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 import lmdb
 
 from trioetcd.actors.backend.buckets import ALL
-from trioetcd.actors.backend.file_sync import close_file
 
 if TYPE_CHECKING:
     from trioetcd.actors.backend.lmdb_snapshot import LMDBSnapshot
@@ -39,7 +38,7 @@ class OpenDatabase:
 
     environment: lmdb.Environment
     databases: dict[str, lmdb._Database]
-    file: int  # descriptor of the data file, for reading and to free its space
+    file: int  # descriptor of the data file, for reading and syncing
     map_bytes: int
     page_bytes: int
     is_replaced: bool = False  # whether this is not the member's present database
@@ -65,7 +64,7 @@ class OpenDatabase:
     def close(self) -> None:
         """Close the file.  Blocks if it has no name, because the disk space is freed then."""
         self.environment.close()
-        close_file(self.file)
+        os.close(self.file)
 
 
 def open_environment(path: Path, map_bytes: int, *, fsync: bool) -> OpenDatabase:

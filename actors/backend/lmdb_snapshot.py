@@ -23,7 +23,6 @@ import lmdb
 
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import Row
-from trioetcd.actors.backend.file_sync import close_file
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION, OpenDatabase
 from trioetcd.actors.backend.lmdb_format import Tree
 from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
@@ -225,7 +224,7 @@ class SnapshotCopy:
         if self.opened is not None:
             self.opened.close()
         elif self._file >= 0:
-            close_file(self._file)
+            os.close(self._file)
 
 
 def copy_piece(source: int, target: int, at: int, size: int) -> int:

@@ -14,7 +14,6 @@ import os.path
 from contextlib import suppress
 from typing import Protocol
 
-from trioetcd.actors.backend import file_sync
 from trioetcd.actors.wal.device_load import DeviceLoad
 from trioetcd.actors.wal.file_lock import RealLock
 from trioetcd.actors.wal.kernel_sync import KernelSync, begin_sync, end_sync
@@ -288,8 +287,7 @@ class RealFile:
             self._zeroed = self._offset + count
 
     def begin_writeback(self) -> None:
-        if self._fsync:
-            file_sync.begin_sync(self._descriptor)
+        pass
 
     def begin_datasync(self) -> None:
         if self._begins and self._begun is None:

@@ -13,10 +13,8 @@ import pytest
 import trio
 
 from tests.actors.backend.test_blocking import started
-from trioetcd.actors.backend import file_sync
 from trioetcd.actors.backend.actor import LARGE_COMMIT_BYTES, READ_AHEAD_BYTES, Backend
 from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.backend.file_sync import PART_BYTES
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 
 ROWS, VALUE_BYTES = 200, 100_000
@@ -115,25 +113,3 @@ async def test_others_know_while_a_large_commit_is_written(
         nursery.cancel_scope.cancel()
     backend.engine.close()
     assert under_way == [1, 2]
-
-
-def test_a_defragmentation_lets_other_syncs_go_between_its_parts(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-):
-    engine = filled(tmp_path)
-    write_part = file_sync._find_sync_file_range()
-    if write_part is None:
-        pytest.skip("this system cannot write a part of a file")
-    written: list[tuple[int, int]] = []
-
-    def recorded(file: int, at: int, count: int, flags: int) -> int:
-        written.append((at, count))
-        return write_part(file, at, count, flags)
-
-    monkeypatch.setattr(file_sync, "_find_sync_file_range", lambda: recorded)
-    engine.defragment()
-    engine.swap()
-    size = (tmp_path / "db.lmdb").stat().st_size
-    assert written == [(at, PART_BYTES) for at in range(0, size, PART_BYTES)]
-    assert len(written) > 1
-    engine.close()
