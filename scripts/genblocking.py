@@ -21,9 +21,15 @@ ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT))
 
 import trioetcd.client  # noqa: E402
-from trioetcd.blocking.client import Client, open_client  # noqa: E402
-from trioetcd.blocking.proxies import Leased, Proxy, proxy_of  # noqa: E402
-from trioetcd.blocking.signatures import blocking_doc, blocking_signature  # noqa: E402
+from trioetcd.blocking.client import (  # noqa: E402  # noqa: E402  # noqa: E402
+    Client,
+    Leased,
+    Proxy,
+    blocking_doc,
+    blocking_signature,
+    open_client,
+    proxy_of,
+)
 from trioetcd.client.watch import WatchResponses  # noqa: E402
 
 CLIENT = ROOT / "trioetcd" / "client"
@@ -53,7 +59,7 @@ ELSEWHERE = {  # names that no class tells the module of
     "etcdserverpb": "trioetcd.wire.pb",
     "ChannelOptions": "trioetcd.wire.grpc.client.channel",
     "EtcdError": "trioetcd.errors",
-    "Kind": "trioetcd.client.message_decoding",
+    "Kind": "trioetcd.client.transport.endpoints",
     "Network": "trioetcd.wire.net.network",
     "TLSSettings": "trioetcd.wire.tls.factory",
 }
@@ -209,8 +215,8 @@ def imports(text: str, own: set[str]) -> str:
 def home_of(name: str) -> str | None:
     """The client's module that defines a class or an alias of types."""
     defined = re.compile(rf"^(class {name}\b|{name}(: TypeAlias)? = )", re.MULTILINE)
-    homes = (path.stem for path in sorted(CLIENT.glob("*.py")) if defined.search(path.read_text()))
-    return next((f"trioetcd.client.{home}" for home in homes), None)
+    homes = (path for path in sorted(CLIENT.rglob("*.py")) if defined.search(path.read_text()))
+    return next((".".join(home.relative_to(ROOT).with_suffix("").parts) for home in homes), None)
 
 
 if __name__ == "__main__":

@@ -346,7 +346,7 @@ def text_of(name: str, thing: Any, role: str) -> str:
 
 def alias_doc(name: str) -> str:
     """What stands below the definition of a type that is no class."""
-    sources = (path.read_text() for path in (ROOT / "trioetcd" / "client").glob("*.py"))
+    sources = (path.read_text() for path in (ROOT / "trioetcd" / "client").rglob("*.py"))
     found = (re.search(rf'^{name} = [^\n]*\n"""(.*?)"""', text, re.M | re.S) for text in sources)
     return next(one[1].strip() for one in found if one is not None)
 

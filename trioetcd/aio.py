@@ -34,11 +34,10 @@ from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
 import trio
 
 from trioetcd.client import client as trio_client
-from trioetcd.client import proxies
-from trioetcd.client.guest import Answer, in_loop, in_trio
-from trioetcd.client.interrupts import Undisturbed
-from trioetcd.client.lock import asking_task
-from trioetcd.client.proxies import (
+from trioetcd.client.bridge import proxies
+from trioetcd.client.bridge.guest import Answer, in_loop, in_trio
+from trioetcd.client.bridge.interrupts import Undisturbed
+from trioetcd.client.bridge.proxies import (
     HeldBlock,
     Mapped,
     cancelled_in,
@@ -47,6 +46,7 @@ from trioetcd.client.proxies import (
     takes_functions,
     target_of,
 )
+from trioetcd.client.recipes.lock import asking_task
 from trioetcd.wire.support.tasks import is_in_trio
 
 if TYPE_CHECKING:

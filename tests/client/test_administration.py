@@ -13,7 +13,7 @@ import trio
 
 from trioetcd import open_client
 from trioetcd.client import Permission, SnapshotDamaged
-from trioetcd.client.snapshot import DIGEST_BYTES, WRITE_BYTES, SnapshotChunks
+from trioetcd.client.maintenance import DIGEST_BYTES, WRITE_BYTES, SnapshotChunks
 from trioetcd.wire.errors import (
     AuthFailed,
     EtcdError,

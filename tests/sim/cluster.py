@@ -25,9 +25,9 @@ from tests.sim.workload import Client, ClientRecords, open_client
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.member import Environment, find_leader
 from trioetcd.testing.network import SimulatedNetwork
-from trioetcd.testing.scheduling import repeatable
 from trioetcd.testing.simulation import settings_of
 from trioetcd.testing.trace import Trace
+from trioetcd.trio_internals import repeatable
 
 LOOK_SECONDS = 0.05  # between two looks at a condition
 

@@ -10,7 +10,7 @@ import trio.testing
 from tests.sim.process import PausableProcess, processes
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount, SlowWorker
-from trioetcd.testing.scheduling import repeatable
+from trioetcd.trio_internals import repeatable
 
 
 def run(play: Callable[[PausableProcess, trio.Nursery], Awaitable[None]]) -> None:

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from trioetcd.blocking.limits import timeout
+from trioetcd.client.bridge.limits import timeout
 
 if TYPE_CHECKING:
     from trioetcd.blocking.interface import (

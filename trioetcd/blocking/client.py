@@ -2,20 +2,306 @@
 
 from __future__ import annotations
 
+import inspect
 import os
-from collections.abc import Callable
-from functools import partial
-from threading import Lock
+import re
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import AbstractAsyncContextManager, suppress
+from functools import cache, partial, update_wrapper
+from threading import Lock, Thread, current_thread
 from types import TracebackType
 from typing import Any, Self
 
+import trio
+
 import trioetcd.client
-from trioetcd.blocking.loop import ENDED, Loop, Portal
-from trioetcd.blocking.proxies import Proxy, method, proxy_of
-from trioetcd.blocking.signatures import blocking_signature
 from trioetcd.client import client as trio_client
-from trioetcd.client.proxies import proxy_class
-from trioetcd.client.urls import User, addresses_and_user
+from trioetcd.client.bridge import limits, proxies
+from trioetcd.client.bridge.interrupts import Undisturbed
+from trioetcd.client.bridge.proxies import (
+    HeldBlock,
+    Mapped,
+    has_waiting_methods,
+    proxy_class,
+    takes_functions,
+    target_of,
+)
+from trioetcd.client.bridge.thread import ENDED, Loop, Portal, current_call
+from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.cache import Cache
+from trioetcd.client.recipes.lock import asking_task
+from trioetcd.client.transport.urls import User, addresses_and_user
+
+READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
+
+
+class Proxy(proxies.Proxy):
+    """A part of the client, or the value of one of its blocks."""
+
+    def __init__(self, portal: Portal, target: Any) -> None:
+        self._portal = portal
+        self._target = target
+
+    def _given(self, value: Any) -> Any:
+        return blocking(self._portal, value)
+
+    def _property(self, name: str) -> Any:
+        """In the loop, since some properties use Trio's clock."""
+        return self._portal.run(_at_once(partial(getattr, self._target, name)))
+
+    def __repr__(self) -> str:
+        return f"<blocking {self._target!r}>"
+
+
+class Leased(Proxy):
+    """Something that is held by a lease."""
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease has ended or may end soon: stop the work that depends on it."""
+        lease: Lease = getattr(self._target, "lease", self._target)
+        return bool(lease.lost_because) or self._portal.loop.has_ended
+
+
+class Collection(Mapped, Proxy):
+    """Also a mapping: a cache."""
+
+    def __iter__(self) -> Iterator[Any]:
+        items: tuple[Any, ...] = self._portal.run(_at_once(tuple, self._target))
+        return iter(items)
+
+
+class Iteration(Proxy):
+    """An iterator.  After an interrupted call, iteration goes on without a gap."""
+
+    def __init__(self, portal: Portal, target: Any) -> None:
+        super().__init__(portal, target)
+        self._found = deque[Any]()  # kept here, since an interrupted call loses its result
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Any:
+        while not self._found:
+            if not self._portal.run(self._find):
+                raise StopIteration
+        return self._given(self._found.popleft())
+
+    async def _find(self) -> bool:
+        """In Trio."""
+        with suppress(StopAsyncIteration):
+            self._found.append(await anext(self._target))
+        return bool(self._found)
+
+
+class Block(limits.Limit):
+    """`with`: an async context manager that a Trio task enters and leaves."""
+
+    def __init__(self, portal: Portal, manager: AbstractAsyncContextManager[Any]) -> None:
+        super().__init__()
+        self._portal = portal
+        self._held = HeldBlock(manager)
+        self._is_held = self._is_lost = False
+        self._ended = trio.Event()
+        self._thread: Thread  # the one that entered the block
+
+    def __enter__(self) -> Any:
+        """Raises what the manager raises."""
+        self._thread = current_thread()
+        try:
+            with Undisturbed():
+                value = self._portal.run(partial(self._portal.loop.nursery.start, self._hold))
+            limits.enter(self)
+            return blocking(self._portal, value)
+        except BaseException as error:
+            if self._is_held:  # Ctrl-C came after the Trio task had entered it
+                self.__exit__(type(error), error, error.__traceback__)
+            raise
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> bool:
+        limits.leave(self)
+        if self._portal.loop.is_foreign:  # a forked child exits; the block is its parent's
+            return False
+        try:
+            self._end(error)
+        except KeyboardInterrupt:
+            if not self._held.is_left:  # it came before the call was sent
+                self._end(error)
+            raise
+        except RuntimeError:  # the client was closed, which ended the block
+            if error is None:
+                raise
+            return False
+        if self._held.failure is not None and self._held.failure is not error:
+            raise self._held.failure
+        return isinstance(error, Exception) and self._held.failure is None
+
+    def _check(self) -> None:
+        """Raises the manager's error, such as LeaseLost, if it was cancelled from inside."""
+        if self._is_lost:
+            self._end(None)
+            if self._held.failure is not None:
+                raise self._held.failure
+            raise RuntimeError("what the block held is lost")  # `__exit__` suppresses it
+
+    def _end(self, error: BaseException | None) -> None:
+        async def leave() -> None:
+            self._held.leave(error)
+            try:
+                await self._ended.wait()
+            except trio.Cancelled:  # Ctrl-C
+                self._held.cancel()
+                raise
+
+        self._portal.run(leave, is_limited=False)
+
+    # -- In Trio
+
+    async def _hold(self, *, task_status: trio.TaskStatus[Any]) -> None:
+        def entered(value: Any) -> None:
+            self._is_held = True
+            task_status.started(value)
+
+        def abandon() -> None:
+            self._held.leave(GeneratorExit())
+
+        asking_task.set(self._thread)
+        self._portal.loop.open.add(abandon)
+        try:
+            await self._held.hold(entered, self._lose)
+            if self._held.failure is not None and not self._is_held:
+                raise self._held.failure
+        finally:
+            self._portal.loop.open.discard(abandon)
+            self._ended.set()
+
+    def _lose(self) -> None:
+        self._is_lost = True
+        for call in tuple(self._calls):
+            call.cancel()
+
+
+class BlockingStream(Iteration, Block):
+    """A block that is also an iterator: a watch."""
+
+    def __init__(self, portal: Portal, target: Any) -> None:
+        Iteration.__init__(self, portal, target)
+        Block.__init__(self, portal, target)
+
+
+def blocking(portal: Portal, value: Any) -> Any:
+    """The blocking proxy for an object of the Trio client; plain values are returned as is."""
+    if inspect.ismethod(value) or inspect.isfunction(value):
+        return partial(_caller(value), portal)
+    proxy = proxy_of(value.__class__)
+    return value if proxy is None else proxy(portal, value)
+
+
+@cache
+def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
+    is_block, is_iterated = hasattr(kind, "__aenter__"), hasattr(kind, "__anext__")
+    if is_iterated:
+        return proxy_class(kind, BlockingStream if is_block else Iteration, method)
+    if is_block:
+        return Block
+    if kind is Lease or "lease" in getattr(kind, "__annotations__", ()):
+        return proxy_class(kind, Leased, method)
+    if not has_waiting_methods(kind):
+        return None
+    return proxy_class(kind, Collection if issubclass(kind, Cache) else Proxy, method)
+
+
+def method(function: Callable[..., Any]) -> Callable[..., Any]:
+    """The proxy's method for a method of the Trio client."""
+    called = _caller(function)
+
+    def call(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+        return called(proxy._portal, proxy._target, *arguments, **named)
+
+    def read(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
+        return function(proxy._target, *arguments, **named)
+
+    made = update_wrapper(read if function.__qualname__ in READS else call, function)
+    del made.__wrapped__
+    made.__signature__ = blocking_signature(function)  # type: ignore[attr-defined]
+    made.__doc__ = blocking_doc(function.__doc__)
+    return made
+
+
+def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
+    """A blocking function that takes a portal and the arguments of `function`."""
+    for_trio = _for_trio if takes_functions(function) else _target_of
+    as_awaited = partial if inspect.iscoroutinefunction(function) else _at_once
+
+    def called(portal: Portal, *arguments: Any, **named: Any) -> Any:
+        call = as_awaited(
+            function,
+            *(for_trio(portal, value) for value in arguments),
+            **{name: for_trio(portal, value) for name, value in named.items()},
+        )
+        return blocking(portal, portal.run(call))
+
+    return called
+
+
+def _target_of(_: Portal, value: Any) -> Any:
+    return target_of(value)
+
+
+def _for_trio(portal: Portal, value: Any) -> Any:
+    """An argument that may be a function, such as an STM's: the calling thread runs it."""
+    if isinstance(value, type) or not callable(value) or inspect.iscoroutinefunction(value):
+        return target_of(value)
+
+    async def called(*arguments: Any) -> Any:
+        given = (blocking(portal, one) for one in arguments)
+        return target_of(await current_call.get().ask(value, *given))
+
+    return called
+
+
+def _at_once(function: Callable[..., Any], *arguments: Any, **named: Any) -> Callable[[], Any]:
+    async def run() -> Any:
+        return function(*arguments, **named)
+
+    return run
+
+
+_WORDS = (
+    (r"\bAbstractAsyncContextManager\b", "AbstractContextManager"),
+    (r"\bAsync(Iterator|Iterable|Generator)\b", r"\1"),
+    (r"\bAwaitable\[(\w+)\]", r"\1"),
+)
+
+
+def blocking_signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Annotations are text, as they stand in the source."""
+    found = inspect.signature(function)
+    returns = str(found.return_annotation)
+    if inspect.isasyncgenfunction(inspect.unwrap(function)):  # made by `asynccontextmanager`
+        returns = returns.replace("AsyncIterator", "AbstractContextManager")
+    parameters = [
+        one.replace(annotation=_in_words(one.annotation)) for one in found.parameters.values()
+    ]
+    return found.replace(parameters=parameters, return_annotation=_in_words(returns))
+
+
+def _in_words(annotation: Any) -> Any:
+    if not isinstance(annotation, str):
+        return annotation
+    for pattern, word in _WORDS:
+        annotation = re.sub(pattern, word, annotation)
+    return annotation
+
+
+def blocking_doc(text: str | None) -> str | None:
+    return text and re.sub(r"\b(async(?= with| for)|await) ", "", text)
 
 
 class Opened(Proxy):

@@ -6,19 +6,17 @@ from contextlib import AbstractContextManager
 from google.protobuf.message import Message
 from os import PathLike
 from trioetcd.client.auth import Access, AuthStatus, Permission
-from trioetcd.client.cache import Change
 from trioetcd.client.cluster import Member
-from trioetcd.client.endpoints import Retry
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.kv import Order
 from trioetcd.client.lease import GrantedLease, TimeToLive
-from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus
-from trioetcd.client.message_decoding import Kind
-from trioetcd.client.snapshot import SavedSnapshot
-from trioetcd.client.stm import Isolation
+from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, SavedSnapshot
+from trioetcd.client.recipes.cache import Change
+from trioetcd.client.recipes.stm import Isolation
+from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.txn import Condition, Deleted, Operation, Put, Txn
 from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, Value
-from trioetcd.client.watch_events import Batch, WatchRange
+from trioetcd.client.watch import Batch, WatchRange
 from trioetcd.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 from trioetcd.wire.net.network import Network

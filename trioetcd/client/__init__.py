@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 from trioetcd.client import op
 from trioetcd.client.client import Client, open_client
-from trioetcd.client.endpoints import Retry
 from trioetcd.client.errors import (
     BarrierFull,
     BarrierHeld,
@@ -24,10 +23,11 @@ from trioetcd.client.errors import (
     WatchCompacted,
     maybe_applied,
 )
+from trioetcd.client.kv import Pages
 from trioetcd.client.lease import GrantedLease, Lease, TimeToLive
-from trioetcd.client.lock import Hold, Leaders
-from trioetcd.client.paged_listing import Pages
-from trioetcd.client.stm import STM, Isolation
+from trioetcd.client.recipes.lock import Hold, Leaders
+from trioetcd.client.recipes.stm import STM, Isolation
+from trioetcd.client.transport.endpoints import Retry
 from trioetcd.client.txn import (
     Deleted,
     Put,
@@ -48,25 +48,31 @@ from trioetcd.wire.tls.factory import TLSSettings
 
 if TYPE_CHECKING:
     from trioetcd.client.auth import Auth, AuthStatus, Permission
-    from trioetcd.client.barrier import Barrier, DoubleBarrier
-    from trioetcd.client.cache import Cache, Change
     from trioetcd.client.cluster import Cluster, Member
-    from trioetcd.client.leadership_terms import Terms
-    from trioetcd.client.maintenance import Alarm, KeysHash, Maintenance, MemberStatus
-    from trioetcd.client.presence import Presence
-    from trioetcd.client.queue import Job, PriorityQueue, Queue
-    from trioetcd.client.snapshot import SavedSnapshot, SnapshotChunks
+    from trioetcd.client.maintenance import (
+        Alarm,
+        KeysHash,
+        Maintenance,
+        MemberStatus,
+        SavedSnapshot,
+        SnapshotChunks,
+    )
+    from trioetcd.client.recipes.barrier import Barrier, DoubleBarrier
+    from trioetcd.client.recipes.cache import Cache, Change
+    from trioetcd.client.recipes.lock import Terms
+    from trioetcd.client.recipes.presence import Presence
+    from trioetcd.client.recipes.queue import Job, PriorityQueue, Queue
 
 _HOMES = {
     **dict.fromkeys(("Auth", "AuthStatus", "Permission"), "auth"),
-    **dict.fromkeys(("Barrier", "DoubleBarrier"), "barrier"),
-    **dict.fromkeys(("Cache", "Change"), "cache"),
+    **dict.fromkeys(("Barrier", "DoubleBarrier"), "recipes.barrier"),
+    **dict.fromkeys(("Cache", "Change"), "recipes.cache"),
     **dict.fromkeys(("Cluster", "Member"), "cluster"),
     **dict.fromkeys(("Alarm", "KeysHash", "Maintenance", "MemberStatus"), "maintenance"),
-    "Presence": "presence",
-    **dict.fromkeys(("Job", "PriorityQueue", "Queue"), "queue"),
-    **dict.fromkeys(("SavedSnapshot", "SnapshotChunks"), "snapshot"),
-    "Terms": "leadership_terms",
+    "Presence": "recipes.presence",
+    **dict.fromkeys(("Job", "PriorityQueue", "Queue"), "recipes.queue"),
+    **dict.fromkeys(("SavedSnapshot", "SnapshotChunks"), "maintenance"),
+    "Terms": "recipes.lock",
 }
 
 __all__ = [

@@ -13,8 +13,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal, get_args
 
-from trioetcd.client.calls import Calls
-from trioetcd.client.message_decoding import A, Kind
+from trioetcd.client.transport.calls import Calls
+from trioetcd.client.transport.endpoints import A, Kind
 from trioetcd.client.values import Data, range_of
 from trioetcd.wire.pb import authpb, etcdserverpb
 from trioetcd.wire.pb.pool import word_of

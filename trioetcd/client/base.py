@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import trio
 
-from trioetcd.client.calls import Calls
-from trioetcd.client.endpoints import Endpoints
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Leases
+from trioetcd.client.transport.calls import Calls
+from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.values import Data, range_of
 from trioetcd.client.watch import Watch, WatchRange, WatchResponses
 

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.credentials import Credentials, GivenToken
-from trioetcd.client.endpoints import Endpoints, Retry
-from trioetcd.client.lock import DEFAULT_TTL, Hold, Leaders, Locks
-from trioetcd.client.stm import MOST_ATTEMPTS, STM, Isolation, Turns, run_stm
-from trioetcd.client.urls import User, addresses_and_user
+from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
+from trioetcd.client.recipes.stm import MOST_ATTEMPTS, STM, Isolation, Turns, run_stm
+from trioetcd.client.transport.credentials import Credentials, GivenToken
+from trioetcd.client.transport.endpoints import Endpoints, Retry
+from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, KeyValue, Value
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
@@ -31,13 +31,13 @@ from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
 
 if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.auth import Auth
-    from trioetcd.client.barrier import Barrier, DoubleBarrier
-    from trioetcd.client.cache import Cache
     from trioetcd.client.cluster import Cluster
-    from trioetcd.client.leadership_terms import Terms
     from trioetcd.client.maintenance import Maintenance
-    from trioetcd.client.presence import Presence
-    from trioetcd.client.queue import PriorityQueue, Queue
+    from trioetcd.client.recipes.barrier import Barrier, DoubleBarrier
+    from trioetcd.client.recipes.cache import Cache
+    from trioetcd.client.recipes.lock import Terms
+    from trioetcd.client.recipes.presence import Presence
+    from trioetcd.client.recipes.queue import PriorityQueue, Queue
 
 PRESENCE_TTL = 10  # seconds
 KEEP_ALIVE = ClientKeepAlive(interval=6.0, timeout=5.0)  # etcd requires at least 5 s between pings
@@ -131,7 +131,7 @@ class Client(BaseClient):
             NoAnswer: no server has answered at the beginning.
             EtcdError: the server refuses.
         """
-        from trioetcd.client.leadership_terms import Terms
+        from trioetcd.client.recipes.lock import Terms
 
         return Terms(self._endpoints, self._locks, name, value, ttl)
 
@@ -164,7 +164,7 @@ class Client(BaseClient):
             NoAnswer: no server has answered at the beginning; or the client was closed.
             EtcdError: the server refuses, at the beginning.
         """
-        from trioetcd.client.presence import open_presence
+        from trioetcd.client.recipes.presence import open_presence
 
         return open_presence(self, name, value, ttl)
 
@@ -175,7 +175,7 @@ class Client(BaseClient):
             await client.put("schema", 7)
         await client.barrier("migration").wait()  # in other programs
         """
-        from trioetcd.client.barrier import Barrier
+        from trioetcd.client.recipes.barrier import Barrier
 
         return Barrier(self, self._locks, name)
 
@@ -185,7 +185,7 @@ class Client(BaseClient):
         async with client.double_barrier("benchmark", 1).inside():
             print("all are there")
         """
-        from trioetcd.client.barrier import DoubleBarrier
+        from trioetcd.client.recipes.barrier import DoubleBarrier
 
         return DoubleBarrier(self, self._locks, name, count)
 
@@ -197,7 +197,7 @@ class Client(BaseClient):
         async with jobs.take() as job:  # another worker gets it if the block fails
             print(job.text)
         """
-        from trioetcd.client.queue import Queue
+        from trioetcd.client.recipes.queue import Queue
 
         return Queue(self, self._locks, name, self._endpoints.rng)
 
@@ -207,7 +207,7 @@ class Client(BaseClient):
         jobs = client.priority_queue("jobs")
         await jobs.put("urgent", priority=1)
         """
-        from trioetcd.client.queue import PriorityQueue
+        from trioetcd.client.recipes.queue import PriorityQueue
 
         return PriorityQueue(self, self._locks, name, self._endpoints.rng)
 
@@ -222,7 +222,7 @@ class Client(BaseClient):
         Raises:
             EtcdError: the copy cannot be kept up to date; the block was cancelled.
         """
-        from trioetcd.client.cache import open_cache
+        from trioetcd.client.recipes.cache import open_cache
 
         return open_cache(self, prefix)
 

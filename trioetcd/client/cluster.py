@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from trioetcd.client.calls import Calls
+from trioetcd.client.transport.calls import Calls
 from trioetcd.wire.pb import etcdserverpb
 
 _CLUSTER = "/etcdserverpb.Cluster"

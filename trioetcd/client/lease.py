@@ -15,9 +15,8 @@ from typing import NamedTuple
 
 import trio
 
-from trioetcd.client.endpoints import LOCAL, READ, WRITE, Endpoints, may_repeat
 from trioetcd.client.errors import LeaseLost, MaybeApplied, NotApplied
-from trioetcd.client.message_decoding import decoded
+from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints, decoded, may_repeat
 from trioetcd.client.values import AnyLease, lease_id_of
 from trioetcd.wire.errors import EtcdError, LeaseExists, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall

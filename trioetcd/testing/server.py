@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from trioetcd import blocking
 from trioetcd.blocking.client import Client as BlockingClient
-from trioetcd.blocking.loop import Loop, Portal
+from trioetcd.client.bridge.thread import Loop, Portal
 from trioetcd.client.client import Client, open_client
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import open_node

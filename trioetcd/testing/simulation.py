@@ -18,8 +18,8 @@ from trioetcd.client.client import Client, open_client
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.member import Environment, Member, find_leader
 from trioetcd.testing.network import Route, SimulatedNetwork
-from trioetcd.testing.scheduling import repeatable
 from trioetcd.testing.trace import Trace
+from trioetcd.trio_internals import repeatable
 from trioetcd.wire.support.tasks import background_tasks, is_in_trio
 
 LEADER_SECONDS = 60.0  # within which a majority that can talk elects a leader

@@ -14,7 +14,7 @@ import trio
 import trio.testing
 
 from tests.actors.lease.test_actor import ELECTION, Log
-from trioetcd.testing.scheduling import repeatable
+from trioetcd.trio_internals import repeatable
 from trioetcd.wire.errors import EtcdError, LeaseExists, RequestTimeout
 
 STEPS = 300

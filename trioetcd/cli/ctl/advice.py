@@ -16,7 +16,7 @@ from pathlib import Path
 
 from trioetcd.cli.ctl.flags import LIMITS, REACHING, variable
 from trioetcd.cli.pflag import Parsed, Value
-from trioetcd.client.urls import split_user
+from trioetcd.client.transport.urls import split_user
 from trioetcd.wire.go import show_duration
 
 NAME = "trioetcd"

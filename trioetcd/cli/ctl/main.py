@@ -19,7 +19,7 @@ from trioetcd.cli.ctl.profiles import with_profile
 from trioetcd.cli.ctl.session import TIMED_OUT, UNCONNECTED, Session, check_style
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, parse_flags
-from trioetcd.client.urls import without_password
+from trioetcd.client.transport.urls import without_password
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.net.network import Network

@@ -26,8 +26,8 @@ from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import FORMATS
 from trioetcd.cli.pflag import Parsed
 from trioetcd.client import Client, Retry, open_client
-from trioetcd.client.message_decoding import Kind
-from trioetcd.client.urls import url_of, without_password
+from trioetcd.client.transport.endpoints import Kind
+from trioetcd.client.transport.urls import url_of, without_password
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive

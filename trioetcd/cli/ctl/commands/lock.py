@@ -18,7 +18,7 @@ from trioetcd.cli.ctl.subprocess_run import ChildFailed, run_child
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
 from trioetcd.client import Client, Hold, LeaseLost
-from trioetcd.client.lock import DEFAULT_TTL
+from trioetcd.client.recipes.lock import DEFAULT_TTL
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.tasks import background_tasks

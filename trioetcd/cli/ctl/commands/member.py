@@ -17,7 +17,7 @@ from trioetcd.cli.ctl.output.fields import header, lines
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.pflag import Flag
-from trioetcd.client.message_decoding import Kind
+from trioetcd.client.transport.endpoints import Kind
 from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from trioetcd.cli.ctl.number_parser import BadNumber, parse_hex, parse_unsigned_
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import Misused
-from trioetcd.client.message_decoding import Kind
+from trioetcd.client.transport.endpoints import Kind
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message

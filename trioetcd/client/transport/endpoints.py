@@ -9,17 +9,15 @@ from __future__ import annotations
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum, auto
-from typing import NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.client.credentials import STALE, Credentials, GivenToken
-from trioetcd.client.error_hints import advise
-from trioetcd.client.errors import fate_of_write
-from trioetcd.client.message_decoding import A, Kind, undecodable
-from trioetcd.client.urls import address_of, without_password
+from trioetcd.client.errors import advise, fate_of_write
+from trioetcd.client.transport.credentials import STALE, Credentials, GivenToken
+from trioetcd.client.transport.urls import address_of, without_password
 from trioetcd.wire.deadline import checkpoint_if_late
 from trioetcd.wire.errors import (
     AuthOldRevision,
@@ -27,6 +25,7 @@ from trioetcd.wire.errors import (
     NoLeader,
     NotSupportedForLearner,
     Status,
+    Unanswered,
 )
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import TRIES, Channel
@@ -326,3 +325,28 @@ def may_repeat(error: EtcdError, is_write: bool) -> bool:
     if isinstance(error, TimedOut | ChannelClosed) or error.status is not Status.UNAVAILABLE:
         return False
     return not is_write or getattr(error, "maybe_sent", True) is False
+
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
+
+A = TypeVar("A", bound="Message", covariant=True)
+
+
+class Kind(Protocol[A]):
+    """A message's class."""
+
+    def FromString(self, data: bytes, /) -> A: ...
+
+
+def decoded(kind: Kind[A], data: bytes) -> A:
+    """Parse a response.  Raises EtcdError if it is malformed."""
+    try:
+        return kind.FromString(data)
+    except DecodeError as error:
+        raise undecodable(error) from error
+
+
+def undecodable(error: DecodeError) -> EtcdError:
+    text = f"grpc: failed to unmarshal the received message: {error}"
+    return Unanswered(Status.INTERNAL, text)

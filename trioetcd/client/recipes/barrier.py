@@ -15,7 +15,7 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import BarrierFull, BarrierHeld, NotAcquired
 from trioetcd.client.lease import Lease
-from trioetcd.client.lock import Locks, until
+from trioetcd.client.recipes.lock import Locks, until
 from trioetcd.client.txn import delete, key, put
 from trioetcd.client.values import AnyLease, Data, KeyValue, to_bytes
 

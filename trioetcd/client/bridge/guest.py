@@ -17,7 +17,8 @@ from typing import Any, TypeVar
 
 import trio
 
-from trioetcd.client.interrupts import Undisturbed
+from trioetcd.client.bridge.interrupts import Undisturbed
+from trioetcd.trio_internals import forget_run
 
 T = TypeVar("T")
 
@@ -199,9 +200,7 @@ _going = set[Guest]()  # referenced here, or Python would finalize a run whose t
 def _after_fork() -> None:
     """A forked child must not use its parent's Trio, and may start its own."""
     if _going:
-        from trio._core._run import GLOBAL_RUN_CONTEXT
-
-        GLOBAL_RUN_CONTEXT.__dict__.clear()
+        forget_run()
 
 
 os.register_at_fork(after_in_child=_after_fork)

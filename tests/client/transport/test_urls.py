@@ -8,8 +8,14 @@ from tests.wire.ca_files import Authority
 from trioetcd import TLSSettings, errors, open_client, open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.client import Retry
-from trioetcd.client.error_hints import advise
-from trioetcd.client.urls import User, address_of, addresses_and_user, split_user, without_password
+from trioetcd.client.errors import advise
+from trioetcd.client.transport.urls import (
+    User,
+    address_of,
+    addresses_and_user,
+    split_user,
+    without_password,
+)
 from trioetcd.wire.net.network import Address
 
 PLACE = Address("h", 2379)

@@ -11,8 +11,8 @@ import trio
 from tests.wire.grpc.client.scripted import METHOD, scene
 from trioetcd import open_client, open_node
 from trioetcd.client import MaybeApplied, NotApplied, Retry
-from trioetcd.client.endpoints import WRITE, Endpoints
 from trioetcd.client.errors import fate_of_write
+from trioetcd.client.transport.endpoints import WRITE, Endpoints
 from trioetcd.client.watch import WatchRange
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.errors import EtcdError

@@ -25,7 +25,7 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, NotAcquired
 from trioetcd.client.lease import Lease
-from trioetcd.client.lock import Locks, until
+from trioetcd.client.recipes.lock import Locks, until
 from trioetcd.client.txn import Condition, Operation, delete, key, put
 from trioetcd.client.values import Data, KeyValue, Listing, Value, to_bytes
 from trioetcd.wire.errors import EtcdError

@@ -21,7 +21,7 @@ from typing import Self, TypeVar, overload
 import trio
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.calls import retry_forever
+from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.values import Data, KeyValue, Listing, prefix_range, to_bytes
 from trioetcd.client.watch import Batch
 from trioetcd.wire.errors import EtcdError

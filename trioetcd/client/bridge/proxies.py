@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from trioetcd.client.calls import Calls
+from trioetcd.client.transport.calls import Calls
 
 if TYPE_CHECKING:
-    from trioetcd.client.cache import Cache
+    from trioetcd.client.recipes.cache import Cache
     from trioetcd.client.values import Data, KeyValue
 
 

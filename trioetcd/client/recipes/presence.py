@@ -18,9 +18,9 @@ from contextlib import asynccontextmanager
 import trio
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.calls import retry_forever
 from trioetcd.client.errors import LeaseLost, shown
 from trioetcd.client.lease import KEEP_ALIVES, Lease
+from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.txn import get, key, put
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, value_bytes
 from trioetcd.client.watch import Batch, Watch, WatchRange

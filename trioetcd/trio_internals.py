@@ -1,10 +1,10 @@
-"""Makes a run of Trio repeatable from a seed.
+"""The only module that uses Trio's private names, for two things that have no public interface.
 
-Trio shuffles ready tasks on purpose.  For its own tests and for Hypothesis it can order them by
-number first, and its generator can be seeded.  Scopes with one deadline, and tasks that one
-cancellation ends, still come in the order of their addresses in memory; here they come in the order
-in which they were made.  Trio has no public interface for this, so its private names are replaced
-while the run lasts.
+Trio shuffles ready tasks on purpose.  For its own tests and for Hypothesis it can sort them first,
+and its generator can be seeded.  Scopes with the same deadline, and tasks that one cancellation
+wakes, would still be ordered by memory address; `repeatable` orders them by creation.
+
+A forked child inherits the thread-local state of its parent's guest run; `forget_run` clears it.
 Source: trio/_core/_run.py (unrolled_run, Deadlines, CancelStatus, _hypothesis_plugin_setup).
 """
 
@@ -15,10 +15,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import count
 from typing import Any
-from unittest.mock import patch
 
 import trio
 from trio._core import _run
+
+
+def forget_run() -> None:
+    """In a forked child: drop the parent's Trio run, so that this thread can start its own."""
+    _run.GLOBAL_RUN_CONTEXT.__dict__.clear()
 
 
 @contextmanager
@@ -44,7 +48,9 @@ def repeatable(seed: int) -> Iterator[None]:
 
 
 def _ordered_scheduling(run: Any) -> Iterator[Any]:
-    """Patches that make Trio take tasks, scopes and deadlines in the order of their creation."""
+    """Patches that make Trio process tasks, scopes and deadlines in the order of their creation."""
+    from unittest.mock import patch  # slow to import, and only simulations need it
+
     numbers = count()
     status = run.CancelStatus
     make_status = status.__init__

@@ -1,0 +1,1 @@
+"""Locks, elections, barriers, queues, caches and STM, built from keys, leases and watches."""
