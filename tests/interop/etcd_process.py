@@ -4,12 +4,16 @@
         ... etcd.address, etcd.client_url, etcd.etcdctl("put", "a", "1") ...
 
 It is ready when its log says so; nothing sleeps.  A missing program fails the test.
+
+`TRIOETCD_EXTRA_ETCD` adds other releases: paths of `etcd` programs, separated by colons, each with
+its `etcdctl` and `etcdutl` next to it.  They are known by the version that they report.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -26,9 +30,9 @@ from tests.free_port import free_port
 from trioetcd.wire.net.network import Address
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-VERSIONS = ("3.4", "3.5")
+INSTALLED = ("3.4", "3.5")  # by scripts/test.sh
 READY_SECONDS = 30.0
-READY = "serving client traffic"  # "… securely" or "… insecurely"; both versions, zap
+READY = "serving client traffic"  # "… securely" or "… insecurely"; in every version, with zap
 STOP_SECONDS = 15.0  # for SIGTERM to take effect
 LOG_LINES = 200  # kept, to be shown when something fails
 PORT_TRIES = 5  # another process may take a free port before etcd does
@@ -38,22 +42,64 @@ class EtcdFailed(Exception):
     """It did not start, or ended by itself; the end of its log is the message."""
 
 
+def extra_releases(paths: str) -> dict[str, Path]:
+    """The `etcd` programs in a value of TRIOETCD_EXTRA_ETCD by release, such as `3.6.14`.
+
+    Raises:
+        EtcdFailed: a path is no etcd program, or two are of the same minor version.
+    """
+    releases: dict[str, Path] = {}
+    for path in map(Path, filter(None, paths.split(os.pathsep))):
+        release = _release_of(path, "etcd")
+        if release is None:
+            raise EtcdFailed(f"TRIOETCD_EXTRA_ETCD: {path} is not an etcd program")
+        if minor_version(release) in map(minor_version, releases):
+            raise EtcdFailed(f"TRIOETCD_EXTRA_ETCD: two programs are etcd {minor_version(release)}")
+        releases[release] = path.absolute()
+    return releases
+
+
+def minor_version(release: str) -> str:
+    """`3.6` for `3.6.14`."""
+    return release.rpartition(".")[0]
+
+
+def _release_of(path: Path, name: str) -> str | None:
+    command = [str(path), "version" if name != "etcd" else "--version"]
+    try:
+        found = subprocess.run(command, capture_output=True, text=True, timeout=READY_SECONDS)
+    except (OSError, subprocess.TimeoutExpired):
+        return None
+    match = re.search(rf"^{name} version: (\d+\.\d+\.\d+)", found.stdout.lower(), re.MULTILINE)
+    return match[1] if match else None
+
+
+EXTRA = extra_releases(os.environ.get("TRIOETCD_EXTRA_ETCD", ""))
+VERSIONS = tuple(sorted({*INSTALLED, *map(minor_version, EXTRA)}))
+
+
 @cache
 def program(version: str, name: str = "etcd") -> str:
-    """The path of `etcd`, `etcdctl` or `etcdutl` of a version: from ETCD_3_4 or ETCD_3_5 (a
-    directory), from PATH, or beside this Python.
+    """The path of `etcd`, `etcdctl` or `etcdutl` of a minor version or of an exact release.
+
+    Looks in TRIOETCD_EXTRA_ETCD, in the directory ETCD_3_4 or ETCD_3_5, next to this Python, and
+    in PATH.
 
     Raises:
         EtcdFailed: there is none.
     """
     for path in _candidates(version, name):
-        if path.exists() and _reports(path, name, version):
+        if path.exists() and f"{_release_of(path, name)}.".startswith(f"{version}."):
             return str(path)
-    raise EtcdFailed(f"{name} {version} is not installed; scripts/test.sh installs it")
+    remedy = "scripts/test.sh installs it" if version in INSTALLED else "set TRIOETCD_EXTRA_ETCD"
+    raise EtcdFailed(f"{name} {version} is not installed; {remedy}")
 
 
 def _candidates(version: str, name: str) -> Iterator[Path]:
-    named = os.environ.get(f"ETCD_{version.replace('.', '_')}")
+    for release, path in EXTRA.items():
+        if release == version or (minor_version(release) == version and version not in INSTALLED):
+            yield path if name == "etcd" else path.with_name(name)
+    named = os.environ.get("ETCD_{}_{}".format(*version.split(".")))
     if named:
         yield Path(named) / name
     for folder in (Path(sys.prefix), ROOT / ".venv-etcd"):
@@ -63,15 +109,6 @@ def _candidates(version: str, name: str) -> Iterator[Path]:
             yield from (package / "etcdbin" / name, package / name)
     for folder in map(Path, [*os.get_exec_path(), "/usr/bin"]):
         yield folder / name
-
-
-def _reports(path: Path, name: str, version: str) -> bool:
-    command = [str(path), "version" if name != "etcd" else "--version"]
-    try:
-        found = subprocess.run(command, capture_output=True, text=True, timeout=READY_SECONDS)
-    except (OSError, subprocess.TimeoutExpired):
-        return False
-    return f"{name} version: {version}." in found.stdout.lower()
 
 
 class EtcdProcess:

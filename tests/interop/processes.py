@@ -23,9 +23,10 @@ from itertools import islice
 from pathlib import Path
 
 from tests.free_port import free_port
-from tests.interop.etcd_process import READY, ROOT, EtcdFailed, program
+from tests.interop.etcd_process import EXTRA, READY, ROOT, EtcdFailed, program
 
-GO = {"etcd-3.4.23": "3.4", "etcd-3.5.1": "3.5"}
+# The kinds of Go's etcd, each with the version by which `program` finds it.
+GO = {"etcd-3.4.23": "3.4", "etcd-3.5.1": "3.5"} | {f"etcd-{one}": one for one in EXTRA}
 KINDS = ("trioetcd", *GO)
 READY_SECONDS = 60.0  # a recovery after a crash included, on a busy machine
 STOP_SECONDS = 20.0  # from SIGTERM to the end

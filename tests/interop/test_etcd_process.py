@@ -1,4 +1,4 @@
-"""The oracle itself: both versions of Go's etcd start, answer, survive kill -9, and end."""
+"""The oracle itself: every version of Go's etcd starts, responds and survives kill -9."""
 
 from __future__ import annotations
 
@@ -7,7 +7,14 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.interop.etcd_process import VERSIONS, EtcdFailed, EtcdProcess, etcd_process
+from tests.interop.etcd_process import (
+    VERSIONS,
+    EtcdFailed,
+    EtcdProcess,
+    etcd_process,
+    extra_releases,
+    program,
+)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -26,3 +33,12 @@ async def test_a_member_that_cannot_start_says_why(version: str, tmp_path: Path)
         etcd = EtcdProcess(nursery, version, tmp_path / "data", ["--no-such-flag"])
         with pytest.raises(EtcdFailed, match="no-such-flag"):
             await etcd.start()
+
+
+def test_extra_programs_are_known_by_the_release_that_they_report():
+    etcd = program("3.5")
+    assert extra_releases(f":{etcd}:") == {"3.5.1": Path(etcd)}
+    with pytest.raises(EtcdFailed, match=r"two programs are etcd 3\.5"):
+        extra_releases(f"{etcd}:{etcd}")
+    with pytest.raises(EtcdFailed, match="is not an etcd program"):
+        extra_releases(str(Path(etcd).parent))
