@@ -3,7 +3,7 @@
 #     trioetcd serve --config-file etcd.yaml
 #
 # With a file, flags and ETCD_* variables count for nothing.  Times are whole nanoseconds
-# (1000000000 is a second), except where milliseconds are named.  Made by scripts/genflags.py.
+# (1000000000 is a second), except where milliseconds are named.  Made by scripts/generate/flags.py.
 
 # Member
 #name: default  # Human-readable name for this member.

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 import trioetcd
-from scripts import genblocking
+from scripts.generate import blocking as genblocking
 from trioetcd import aio, blocking
 from trioetcd.testing import serve
 
@@ -56,7 +56,7 @@ def test_all_clients_are_opened_in_the_same_way():
 
 
 def test_the_types_are_those_of_the_client():
-    """If not: python scripts/genblocking.py"""
+    """If not: python scripts/generate/blocking.py"""
     assert genblocking.TARGET.read_text() == genblocking.interface()
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.cli.ctl.catalog import CATALOG as CTL
-from trioetcd.cli.util.catalog import CATALOG as UTIL
+from trioetcd.cli.ctl.command import CATALOG as CTL
+from trioetcd.cli.util.command import CATALOG as UTIL
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 
-from trioetcd.cli.rotating_file import RotatingFile
+from trioetcd.cli.log_output import RotatingFile
 from trioetcd.server.config.log import DAY, Rotation
 
 START = datetime.datetime(2026, 1, 2, 3, 4, 5, 678_900, tzinfo=datetime.UTC)

@@ -83,7 +83,7 @@ def test_every_class_exists(page: str):
 @pytest.mark.parametrize("page", PAGES)
 def test_every_option_is_known_to_its_script(page: str):
     for code in spans(page):
-        script = re.search(r"scripts/[\w-]+\.\w+", code)
+        script = re.search(r"scripts/[\w/-]+\.\w+", code)
         if script is not None:
             text = (ROOT / script[0]).read_text(encoding="utf-8")
             assert [option for option in _OPTION.findall(code) if option not in text] == []

@@ -6,12 +6,12 @@ from importlib import import_module
 
 import pytest
 
-from scripts import genreference
+from scripts.generate import reference as genreference
 
 
 def test_the_pages_are_what_the_script_writes():
     written = {path: path.read_text() for path in genreference.TARGET.glob("*.md")}
-    assert written == genreference.pages(), "run `python scripts/genreference.py`"
+    assert written == genreference.pages(), "run `python scripts/generate/reference.py`"
 
 
 @pytest.mark.parametrize("module", genreference.MODULES)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.genflags import FOLDER, GATES, SERVE, pages
+from scripts.generate.flags import FOLDER, GATES, SERVE, pages
 from trioetcd.server.config import feature_gates
 from trioetcd.server.config.file import read_file
 from trioetcd.server.config.flags import BY_NAME
@@ -18,7 +18,7 @@ from trioetcd.server.config.sources import ConfigError
 @pytest.mark.parametrize("path", pages(), ids=lambda path: path.name)
 def test_the_page_is_what_the_script_makes(path: Path):
     made = pages()[path]
-    assert path.read_text(encoding="utf-8") == made, "run scripts/genflags.py"
+    assert path.read_text(encoding="utf-8") == made, "run scripts/generate/flags.py"
 
 
 def test_the_file_has_every_key_with_its_default():

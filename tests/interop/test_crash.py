@@ -1,4 +1,4 @@
-"""kill -9 under eight concurrent writers: the short form of scripts/crash.py."""
+"""kill -9 under eight concurrent writers: the short form of scripts/soak/crash.py."""
 
 from __future__ import annotations
 

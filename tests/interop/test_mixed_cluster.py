@@ -20,7 +20,7 @@ from tests.interop.moving_cluster import LOOK_SECONDS, MovingCluster, moving_clu
 from tests.interop.peer_cut import PeerCut
 from tests.interop.processes import READY_SECONDS, Server
 from trioetcd.blocking import open_client
-from trioetcd.cli.ctl import mixed_cluster
+from trioetcd.cli.ctl.doctor import mixed_cluster
 from trioetcd.errors import EtcdError
 
 GO = ["etcd-3.4.23", "etcd-3.5.1"]

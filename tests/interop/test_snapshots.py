@@ -26,7 +26,7 @@ from tests.interop.snapshots import (
     state_of,
 )
 
-FLIPS = 20  # a thousand by scripts/snapshots.py
+FLIPS = 20  # a thousand by scripts/soak/snapshots.py
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -174,5 +174,5 @@ def test_the_database_of_a_data_directory_is_taken_too(tmp_path: Path):
 
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.4.23"])
 def test_many_keys_are_the_same_everywhere_and_change_alike(kind: str, tmp_path: Path):
-    """The short form of scripts/snapshots.py."""
+    """The short form of scripts/soak/snapshots.py."""
     round_trip(kind, 8000, 4, tmp_path, print)  # enough for whole pages to be copied

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from scripts.bench import main, parse_arguments, ratios_to_go, ratios_to_plain
-from scripts.bench_servers import PLAIN, Server, commands
+from scripts.bench.compare import main, parse_arguments, ratios_to_go, ratios_to_plain
+from scripts.bench.servers import PLAIN, Server, commands
 
 
 def started(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> set[str]:

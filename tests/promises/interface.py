@@ -61,11 +61,11 @@ def _commands() -> dict[str, list[str] | None]:
     flags = import_module("trioetcd.server.config.flags").BY_NAME
     found: dict[str, list[str] | None] = {"trioetcd serve": sorted(flags)}
     everywhere = import_module("trioetcd.cli.ctl.flags").GLOBAL
-    for command in import_module("trioetcd.cli.ctl.catalog").all_commands():
+    for command in import_module("trioetcd.cli.ctl.command").all_commands():
         found[f"trioetcd ctl {command.name}"] = sorted(
             {*everywhere, *command.inherited, *command.flags}
         )
-    for command in import_module("trioetcd.cli.util.catalog").all_commands():
+    for command in import_module("trioetcd.cli.util.command").all_commands():
         found[f"trioetcd util {' '.join(command.path)}"] = sorted(command.flags)
     return found
 

@@ -1,4 +1,4 @@
-"""The blocking client's types.  Made by scripts/genblocking.py; do not edit."""
+"""The blocking client's types.  Made by scripts/generate/blocking.py; do not edit."""
 
 import random
 from collections.abc import Callable, Iterator, Sequence

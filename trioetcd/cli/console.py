@@ -1,4 +1,7 @@
-"""Console: the streams and the environment of a command; tests pass their own."""
+"""Console: the streams, terminal and environment of a command; tests pass their own.
+
+Source: https://no-color.org.
+"""
 
 from __future__ import annotations
 
@@ -6,12 +9,15 @@ import os
 import select
 import signal
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from io import FileIO
-from typing import BinaryIO
+from types import TracebackType
+from typing import BinaryIO, Self
+
+import trio
 
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.standard_streams import write_whole, writing
@@ -135,3 +141,85 @@ class Console:
     def line(self) -> str:
         """The next line without its line break; empty at the end of the input."""
         return self.text.readline().decode(errors="surrogateescape").rstrip("\r\n")
+
+
+_CODES = {"red": 31, "green": 32, "yellow": 33, "cyan": 36, "bold": 1}
+
+
+class Colours:
+    def __init__(self, console: Console) -> None:
+        environ = console.environ
+        self.are_on = (
+            console.is_terminal and not environ.get("NO_COLOR") and environ.get("TERM") != "dumb"
+        )
+
+    def paint(self, text: str, colour: str) -> str:
+        return f"\x1b[{_CODES[colour]}m{text}\x1b[0m" if self.are_on else text
+
+
+REDRAW_SECONDS = 0.1
+WIDTH = 40  # characters of the bar
+
+
+class ProgressBar:
+    """A progress bar in one line, which is drawn again as work goes on; `with` ends the line."""
+
+    def __init__(
+        self,
+        console: Console,
+        total: int,
+        *,
+        show: Callable[[int], str] = str,
+        beside_output: bool = False,
+    ) -> None:
+        """`total` is 0 while it is unknown.
+
+        With `beside_output` the bar goes to standard error, and only if standard output is no
+        terminal.
+        """
+        self._show = show
+        self._stream = console.stderr if beside_output else console.stdout
+        self._is_drawn = self._stream.isatty() and not (beside_output and console.is_terminal)
+        self._total = total
+        self._done = 0
+        self._drawn_at = -REDRAW_SECONDS
+
+    def __enter__(self) -> Self:
+        self._draw()
+        return self
+
+    def advance(self) -> None:
+        self._done += 1
+        if trio.current_time() - self._drawn_at >= REDRAW_SECONDS:
+            self._draw()
+
+    def reach(self, done: int, total: int) -> None:
+        """Set how much is done, and the total."""
+        self._total, self._done = total, done - 1
+        self.advance()
+
+    def _draw(self) -> None:
+        if self._is_drawn and self._total:
+            self._drawn_at = trio.current_time()
+            self._print(f"\r{REST_OF_LINE}{self.line()}")
+
+    def _print(self, text: str) -> None:
+        with writing():
+            self._stream.write(text.encode())
+            self._stream.flush()
+
+    def line(self) -> str:
+        share = self._done / self._total
+        full = round(share * WIDTH)
+        bar = "█" * full + "░" * (WIDTH - full)
+        return f"{self._show(self._done)} / {self._show(self._total)} {bar} {share:7.2%}"
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None:
+        self._draw()
+        if self._is_drawn and self._total:
+            self._print("\n")

@@ -1,4 +1,4 @@
-"""Made by scripts/genpb.py; do not edit."""
+"""Made by scripts/generate/pb.py; do not edit."""
 
 from typing import Any
 

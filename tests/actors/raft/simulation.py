@@ -319,5 +319,5 @@ def run_schedule(
         Schedule(seed, voters, trace=trace).run(steps)
     except Exception as error:
         again = f"--seed {seed} --voters {voters} --steps {steps} --trace"
-        error.add_note(f"again: python scripts/simulate_raft.py {again}")
+        error.add_note(f"again: python scripts/soak/simulate_raft.py {again}")
         raise

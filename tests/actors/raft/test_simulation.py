@@ -1,4 +1,4 @@
-"""Random schedules of one to seven members; `scripts/simulate_raft.py` runs thousands more."""
+"""Random schedules of one to seven members; `scripts/soak/simulate_raft.py` runs thousands more."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.cli.ctl.terminal import Terminal
 from trioetcd.cli.completion.scripts import SHELLS, script
-from trioetcd.cli.ctl.catalog import all_commands
+from trioetcd.cli.ctl.command import all_commands
 from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.wire.net.memory_network import MemoryNetwork
 

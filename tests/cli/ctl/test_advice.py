@@ -20,13 +20,13 @@ from tests.cli.ctl.test_diagnosis import NOW, SICK, cluster, down, member
 from tests.client.conftest import open_server
 from tests.interop.processes import Server, clean_environment, running
 from trioetcd import Client, open_client, open_node
-from trioetcd.cli.ctl.advice import Shell, program_name, shell_of
-from trioetcd.cli.ctl.catalog import find
-from trioetcd.cli.ctl.cluster_facts import ClusterFacts
-from trioetcd.cli.ctl.diagnosis import diagnose
+from trioetcd.cli.ctl.command import find
+from trioetcd.cli.ctl.doctor.advice import Shell, program_name, shell_of
+from trioetcd.cli.ctl.doctor.diagnosis import diagnose
 from trioetcd.cli.ctl.flags import GLOBAL, with_environment
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts
 from trioetcd.cli.pflag import parse_flags
-from trioetcd.cli.util import catalog as offline
+from trioetcd.cli.util import command as offline
 from trioetcd.cli.util.certificates import authority, issue, new_key
 from trioetcd.cli.util.main import GLOBAL as OFFLINE_GLOBAL
 from trioetcd.wire.pb import etcdserverpb as pb

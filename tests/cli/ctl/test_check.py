@@ -11,7 +11,7 @@ import trio
 
 from tests.cli.ctl.terminal import open_terminal
 from trioetcd.cli.ctl.commands import check
-from trioetcd.cli.ctl.load_generator import LoadGenerator, Open, Write, scattered_number
+from trioetcd.cli.ctl.commands.check import LoadGenerator, Open, Write, scattered_number
 from trioetcd.wire.errors import EtcdError, NoSpace
 
 PASSED = re.compile(

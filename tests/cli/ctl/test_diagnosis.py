@@ -11,10 +11,9 @@ import pytest
 from tests.architecture.source import ROOT, sources
 from tests.cli.ctl.terminal import Terminal
 from trioetcd import TLSSettings, open_node
-from trioetcd.cli.ctl.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.cli.ctl.diagnosis import Certificate, diagnose
-from trioetcd.cli.ctl.long_steps import KINDS
-from trioetcd.cli.ctl.prometheus import Samples, parse, quantile
+from trioetcd.cli.ctl.doctor.diagnosis import KINDS, Certificate, diagnose
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.prometheus import Samples, parse, quantile
 from trioetcd.cli.util.certificates import authority, issue, new_key
 from trioetcd.wire.pb import etcdserverpb as pb
 

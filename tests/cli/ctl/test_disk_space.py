@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from tests.cli.ctl.test_diagnosis import GOOD, cluster, member
-from trioetcd.cli.ctl import disk_space
-from trioetcd.cli.ctl.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.doctor import disk_space
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.wire.pb import etcdserverpb as pb
 
 MIB = 1 << 20

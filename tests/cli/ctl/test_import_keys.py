@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.cli.ctl.terminal import Terminal, open_terminal
-from trioetcd.cli.ctl.commands.import_keys import MARK
-from trioetcd.cli.ctl.json_lines import FileHeader, Item, tail
+from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
+from trioetcd.cli.ctl.commands.export_import import MARK
 
 
 @pytest.fixture

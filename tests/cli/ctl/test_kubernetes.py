@@ -7,7 +7,7 @@ import struct
 import pytest
 import yaml
 
-from trioetcd.cli.ctl.kubernetes import Undecodable, is_kubernetes, kind_of, to_yaml
+from trioetcd.cli.ctl.ui.kubernetes import Undecodable, is_kubernetes, kind_of, to_yaml
 from trioetcd.cli.ctl.ui.value_views import readable, views_of
 from trioetcd.wire.pb.varint import encode
 

@@ -10,8 +10,8 @@ import pytest
 from tests.cli.ctl.terminal import Terminal, open_terminal
 from tests.cli.ctl.test_diagnosis import GOOD, cluster, member
 from tests.interop.processes import running
-from trioetcd.cli.ctl.findings import Severity
-from trioetcd.cli.ctl.migration import has_v2_keys, hindrances, order
+from trioetcd.cli.ctl.doctor.findings import Severity
+from trioetcd.cli.ctl.doctor.migrate import has_v2_keys, hindrances, order
 from trioetcd.cli.util.certificates import authority, issue, new_key
 
 GO = 'etcd_server_go_version{server_go_version="go1.16"} 1\n' + GOOD

@@ -10,7 +10,7 @@ import trio
 
 from tests.cli.ctl.terminal import Terminal
 from trioetcd import Client, NodeSettings, open_client, open_node
-from trioetcd.cli.ctl.mirror import Mirror, Plan
+from trioetcd.cli.ctl.commands.mirror import Mirror, Plan
 from trioetcd.client.txn import delete, put
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork

@@ -10,8 +10,8 @@ import trio
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal
 from tests.client.conftest import open_server
 from trioetcd import open_node
-from trioetcd.cli.ctl.commands.top import COLUMNS, fitting
-from trioetcd.cli.ctl.json_lines import FileHeader, InvalidLine, Item, read, tail
+from trioetcd.cli.ctl.commands.export_format import FileHeader, InvalidLine, Item, read, tail
+from trioetcd.cli.ctl.monitor.top import COLUMNS, fitting
 from trioetcd.client import put
 from trioetcd.client.watch import Watch
 from trioetcd.testing.nodes import open_cluster

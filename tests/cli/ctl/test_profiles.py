@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal
-from trioetcd.cli.ctl.advice import shell_of
-from trioetcd.cli.ctl.flags import GLOBAL
-from trioetcd.cli.ctl.profiles import with_profile
+from trioetcd.cli.ctl.doctor.advice import shell_of
+from trioetcd.cli.ctl.flags import GLOBAL, with_profile
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import parse_flags
 

@@ -14,8 +14,8 @@ from tests.cli.ctl.terminal import Terminal
 from tests.client.conftest import SERVERS
 from tests.interop.etcd_process import etcd_process
 from trioetcd import Client, NodeSettings, open_client, open_node
-from trioetcd.cli.ctl import prefixes
-from trioetcd.cli.ctl.catalog import find
+from trioetcd.cli.ctl.command import find
+from trioetcd.cli.ctl.doctor import reclaim as prefixes
 from trioetcd.cli.ctl.session import Session
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import NoSpace

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from tests.cli.ctl.terminal import open_terminal
 from trioetcd.cli.ctl.commands.txn import parse_compare, split_words
-from trioetcd.cli.ctl.error_text import error_text
+from trioetcd.cli.ctl.session import error_text
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.client.errors import fate_of_write
 from trioetcd.wire.errors import (

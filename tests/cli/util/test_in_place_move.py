@@ -21,9 +21,8 @@ from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.cluster.membership import VERSION_KEY
 from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.cli.util.etcd_member import CannotMove
+from trioetcd.cli.util.conversion import CannotMove, target_version, unreadable
 from trioetcd.cli.util.in_place_move import Move, move
-from trioetcd.cli.util.to_etcd import target_version, unreadable
 from trioetcd.server.node.recovery import StartError, has_log
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import membershippb

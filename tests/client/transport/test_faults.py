@@ -1,4 +1,4 @@
-"""The client on a way that is cut at random bytes: the short form of scripts/client_faults.py."""
+"""The client on connections cut at random bytes; long form: scripts/soak/client_faults.py."""
 
 from __future__ import annotations
 

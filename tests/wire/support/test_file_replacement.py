@@ -12,7 +12,7 @@ import pytest
 from trioetcd import open_node
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, lock_of
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.cli.rotating_file import RotatingFile
+from trioetcd.cli.log_output import RotatingFile
 from trioetcd.cli.util.main import util
 from trioetcd.server.audit.audit import AuditFile
 from trioetcd.server.config.log import Rotation

@@ -9,11 +9,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from trioetcd.cli.completion.templates import BASH, FISH, POWERSHELL, ZSH
-from trioetcd.cli.ctl.catalog import CATALOG as CTL
+from trioetcd.cli.ctl.command import CATALOG as CTL
 from trioetcd.cli.ctl.flags import GLOBAL
 from trioetcd.cli.formatting import FORMATS
 from trioetcd.cli.pflag import Flag
-from trioetcd.cli.util.catalog import CATALOG as UTIL
+from trioetcd.cli.util.command import CATALOG as UTIL
 from trioetcd.cli.util.main import GLOBAL as UTIL_GLOBAL
 from trioetcd.server.config.flags import FLAGS as SERVE_FLAGS
 

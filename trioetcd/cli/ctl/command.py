@@ -1,4 +1,4 @@
-"""What a command of `trioetcd ctl` is called with."""
+"""The catalog of `trioetcd ctl`, and what its commands are called with."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from trioetcd.cli import command
+from trioetcd.cli.command import Catalog
 
 if TYPE_CHECKING:
     from trioetcd.cli.ctl.session import Session
@@ -21,3 +22,49 @@ class Invocation(command.TypedCommand):
 
 Run = Callable[[Invocation], Awaitable[None]]
 Command = command.Command[Run]
+
+
+_ADDITIONS = frozenset(
+    ("actors", "diff", "doctor", "export", "history", "import", "migrate", "reclaim", "top", "ui")
+)
+CATALOG = Catalog[Run](
+    "trioetcd.cli.ctl",
+    {
+        "put": "commands.keys",
+        "get": "commands.keys",
+        "del": "commands.keys",
+        "compaction": "commands.keys",
+        "txn": "commands.txn",
+        "watch": "commands.watch",
+        "lease": "commands.lease",
+        "lock": "commands.lock",
+        "elect": "commands.lock",
+        "member": "commands.member",
+        "endpoint": "commands.endpoint",
+        "alarm": "commands.maintenance",
+        "check": "commands.check",
+        "completion": "..completion.commands:CTL_COMMANDS",
+        "defrag": "commands.maintenance",
+        "make-mirror": "commands.mirror",
+        "move-leader": "commands.maintenance",
+        "downgrade": "commands.maintenance",
+        "auth": "commands.auth",
+        "user": "commands.auth",
+        "role": "commands.auth",
+        "snapshot": "commands.snapshot",
+        "actors": "monitor.actors",
+        "diff": "commands.history",
+        "doctor": "doctor.examination",
+        "export": "commands.export_import",
+        "history": "commands.history",
+        "import": "commands.export_import",
+        "migrate": "doctor.migrate",
+        "reclaim": "doctor.reclaim",
+        "top": "monitor.top",
+        "ui": "ui.command",
+        "options": "commands.help",
+        "version": "commands.help",
+    },
+    additions=_ADDITIONS,
+)
+all_commands, find = CATALOG.all_commands, CATALOG.find

@@ -7,16 +7,13 @@ from contextlib import AsyncExitStack
 
 import trio
 
-from trioetcd.cli.command_words import CommandWords
+from trioetcd.cli.command import CommandWords
 from trioetcd.cli.console import Console
-from trioetcd.cli.ctl.catalog import CATALOG, all_commands, find
-from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.command import CATALOG, Command, Invocation, all_commands, find
+from trioetcd.cli.ctl.commands.help import PROGRAM, command_help, group_help, root_help
 from trioetcd.cli.ctl.endpoints import endpoints_of
-from trioetcd.cli.ctl.error_text import error_text
-from trioetcd.cli.ctl.flags import GLOBAL, variable, with_environment
-from trioetcd.cli.ctl.help import PROGRAM, command_help, group_help, root_help
-from trioetcd.cli.ctl.profiles import with_profile
-from trioetcd.cli.ctl.session import TIMED_OUT, UNCONNECTED, Session, check_style
+from trioetcd.cli.ctl.flags import GLOBAL, variable, with_environment, with_profile
+from trioetcd.cli.ctl.session import TIMED_OUT, UNCONNECTED, Session, check_style, error_text
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, Parsed, parse_flags
 from trioetcd.client.transport.urls import without_password
@@ -101,7 +98,7 @@ async def _run(command: Command, parsed: Parsed, console: Console, network: Netw
         except (CommandFailed, EtcdError, UnicodeEncodeError) as failure:
             status = _complain(failure, console)
             if session.silent or any(word in str(failure) for word in (TIMED_OUT, UNCONNECTED)):
-                from trioetcd.cli.ctl.member_pages import explain_unreachable
+                from trioetcd.cli.ctl.member_http import explain_unreachable
 
                 await explain_unreachable(session, str(failure))  # etcdctl logs it as JSON
             return status

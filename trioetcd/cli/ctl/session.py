@@ -1,11 +1,11 @@
-"""Session: a command's connection to the cluster, and calls with a time limit.
+"""Session: a command's connection to the cluster, its calls, and the texts of their errors.
 
 Source: etcd etcdctl/ctlv3/command/global.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
@@ -20,13 +20,13 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from trioetcd.cli.console import Console
-from trioetcd.cli.ctl.error_text import error_text
 from trioetcd.cli.ctl.output.answer import Answer, Style
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import FORMATS
 from trioetcd.cli.pflag import Parsed
 from trioetcd.client import Client, Retry, open_client
-from trioetcd.client.transport.endpoints import Kind
+from trioetcd.client.errors import MaybeApplied, NotApplied
+from trioetcd.client.message_decoding import Kind
 from trioetcd.client.transport.urls import url_of, without_password
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.channel import ChannelOptions
@@ -327,3 +327,76 @@ def _options(parsed: Parsed) -> ChannelOptions:
         receive_bytes=most,
         connect_seconds=limit if limit > 0 else ChannelOptions.connect_seconds,
     )
+
+
+# Parallel calls
+
+
+async def run_parallel(
+    limit: int, items: Iterable[T], work: Callable[[T], Awaitable[None]]
+) -> None:
+    """Call `work` for each item, with at most `limit` calls under way, in the order of the items.
+
+    Raises:
+        EtcdError, CommandFailed: a call was refused, or ran out of time; the others are cancelled.
+    """
+    rest = iter(items)  # shared by the tasks
+    failures: list[EtcdError | CommandFailed] = []
+    async with trio.open_nursery() as nursery:
+
+        async def work_on() -> None:
+            try:
+                for item in rest:
+                    await work(item)
+            except (EtcdError, CommandFailed) as error:
+                failures.append(error)
+                nursery.cancel_scope.cancel()
+
+        for _ in range(limit):
+            nursery.start_soon(work_on)
+    if failures:
+        raise failures[0]
+
+
+# Error texts, as etcdctl prints them
+
+# grpc-go's names of status codes.
+_NAMES = {
+    Status.CANCELLED: "Canceled",
+    Status.UNKNOWN: "Unknown",
+    Status.INVALID_ARGUMENT: "InvalidArgument",
+    Status.DEADLINE_EXCEEDED: "DeadlineExceeded",
+    Status.NOT_FOUND: "NotFound",
+    Status.ALREADY_EXISTS: "AlreadyExists",
+    Status.PERMISSION_DENIED: "PermissionDenied",
+    Status.RESOURCE_EXHAUSTED: "ResourceExhausted",
+    Status.FAILED_PRECONDITION: "FailedPrecondition",
+    Status.ABORTED: "Aborted",
+    Status.OUT_OF_RANGE: "OutOfRange",
+    Status.UNIMPLEMENTED: "Unimplemented",
+    Status.INTERNAL: "Internal",
+    Status.UNAVAILABLE: "Unavailable",
+    Status.DATA_LOSS: "DataLoss",
+    Status.UNAUTHENTICATED: "Unauthenticated",
+}
+
+
+def error_text(error: EtcdError) -> str:
+    """The text of etcd's own errors; other errors have code and text, as grpc-go writes them.
+
+    For a write whose connection broke, the text says that it may have been applied.
+    """
+    cause = error.__cause__
+    if isinstance(error, NotApplied | MaybeApplied) and isinstance(cause, EtcdError):
+        is_unknown = isinstance(error, MaybeApplied) and hasattr(cause, "maybe_sent")
+        return error_text(cause) + (" (maybe applied)" if is_unknown else "")
+    if not isinstance(error, Refused):
+        return str(error)
+    if error.text.startswith("context "):
+        return error.text
+    return grpc_error_text(error)
+
+
+def grpc_error_text(error: EtcdError) -> str:
+    """An error's code and text, as grpc-go writes them."""
+    return f"rpc error: code = {_NAMES.get(error.status, error.status)} desc = {error.text}"

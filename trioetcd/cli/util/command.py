@@ -1,4 +1,4 @@
-"""What a command of `trioetcd util` is called with."""
+"""The catalog of `trioetcd util`, and what its commands are called with."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.cli import command
+from trioetcd.cli.command import Catalog
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.standard_streams import say
 
@@ -34,3 +35,21 @@ class Invocation(command.TypedCommand):
 
 Run = Callable[[Invocation], None]
 Command = command.Command[Run]
+
+
+CATALOG = Catalog[Run](
+    "trioetcd.cli.util.commands",
+    {
+        "snapshot": "snapshot",
+        "defrag": "database",
+        "hashkv": "database",
+        "migrate": "migrate",
+        "verify": "verify",
+        "wal": "wal",
+        "certs": "certs",
+        "completion": "...completion.commands:UTIL_COMMANDS",
+        "version": "version",
+    },
+    additions=frozenset({"certs", "verify", "wal"}),
+)
+all_commands, find = CATALOG.all_commands, CATALOG.find

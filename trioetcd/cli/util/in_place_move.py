@@ -24,11 +24,15 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.segment_scan import LogCorrupt
 from trioetcd.actors.wal.segments import SegmentsBroken
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.util.conversion import (
+    CannotMove,
+    hand_back,
+    read_member,
+    take_over,
+    target_version,
+)
 from trioetcd.cli.util.data_dir import is_go, listed, locked, opened, places
 from trioetcd.cli.util.directory_swap import Exchange
-from trioetcd.cli.util.etcd_member import CannotMove, read_member
-from trioetcd.cli.util.to_etcd import hand_back, target_version
-from trioetcd.cli.util.to_trioetcd import take_over
 from trioetcd.server.node.recovery import MOVING
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.pb import etcdserverpb

@@ -10,13 +10,12 @@ import sys
 from collections.abc import Sequence
 
 from trioetcd.actors.wal.disk import RealDisk
-from trioetcd.cli.command_words import CommandWords
+from trioetcd.cli.command import CommandWords
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import FORMATS
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, parse_flags, usage
 from trioetcd.cli.standard_streams import say
-from trioetcd.cli.util.catalog import all_commands, find
-from trioetcd.cli.util.command import Command, Invocation
+from trioetcd.cli.util.command import Command, Invocation, all_commands, find
 from trioetcd.wire.net.network import reason
 
 GLOBAL = {

@@ -1,25 +1,376 @@
 """Verifies that a member's database agrees with its log, without any other member.
 
+The replay starts from a base, the state before the log's first entry:
+
+- If the log has its first entry, the base is empty, and every bucket is compared.
+- After a restoration that is not so: the restored rows are older than the first entry.
+- Otherwise the base is the database at the newest snapshot: the rows of keys up to that revision,
+  with the present users, members and leases.  Replaying finds that revision: each entry makes one
+  revision or none, so the first guess is too low or too high, and the next one is right.  Rows of
+  keys since the snapshot are compared; older ones are only checked for their form, and for
+  contradictions with each other.
+
 Pure but for the disk that callers pass, which is only read.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 
-from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
-from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.raft.types import ConfState, EntryType, Snapshot, conf_change_of
+from google.protobuf.message import DecodeError
+
+from trioetcd.actors.auth.token_settings import NoTokens
+from trioetcd.actors.backend.backend import Backend
+from trioetcd.actors.backend.buckets import (
+    ALL,
+    AUTH,
+    AUTH_ROLES,
+    AUTH_USERS,
+    CLUSTER,
+    CONF_STATE,
+    CONSISTENT_INDEX,
+    FINISHED_COMPACTION,
+    KEY,
+    LEASE,
+    MEMBERS,
+    MEMBERS_REMOVED,
+    META,
+    SCHEDULED_COMPACTION,
+    STORAGE_VERSION,
+    TERM,
+)
+from trioetcd.actors.backend.engine import Engine, MemoryEngine, Row
+from trioetcd.actors.backend.name_keys import BUCKETS, name_of
+from trioetcd.actors.cluster.member import conf_state_json
+from trioetcd.actors.mvcc.compaction import Compaction, is_due
+from trioetcd.actors.mvcc.revision import FIRST_REVISION, is_tombstone, parse_row_key
+from trioetcd.actors.raft.configuration import Configuration
+from trioetcd.actors.raft.types import ConfState, Entry, EntryType, Snapshot, conf_change_of
 from trioetcd.actors.snapshot import files
+from trioetcd.actors.snapshot.rows import store_rows
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segment_scan import LogCorrupt
 from trioetcd.actors.wal.segments import SegmentsBroken
-from trioetcd.cli.util.replay import Replay
-from trioetcd.cli.util.row_checks import Verdict, check_rows
 from trioetcd.server.node.restore import FIRST_TERM
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.server.node.state import ReplicatedState
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.pb import etcdserverpb, leasepb, mvccpb
+
+# Rows
+
+PAGE_ROWS = 2000
+MOST_FAULTS = 20  # faults that are described; the rest is counted
+USERS = (AUTH, AUTH_USERS, AUTH_ROLES)
+_POSITIONS = (CONSISTENT_INDEX, TERM, FINISHED_COMPACTION, STORAGE_VERSION)
+
+
+@dataclass
+class Verdict:
+    """Counts of what was checked, and the faults."""
+
+    notes: list[str] = field(default_factory=list)
+    faults: list[str] = field(default_factory=list)
+    fault_count: int = 0
+
+    def fault(self, text: str) -> None:
+        self.fault_count += 1
+        if len(self.faults) < MOST_FAULTS:
+            self.faults.append(text)
+
+
+def check_rows(engine: Engine, verdict: Verdict) -> None:
+    """Check that each row fits its bucket and key, and that a key's versions follow each other."""
+    compacted = revision_of(engine.get(META, SCHEDULED_COMPACTION))
+    leases = {int.from_bytes(key, "big") for key, _ in rows_of(engine, LEASE)}
+    newest: dict[bytes, mvccpb.KeyValue | None] = {}  # newest row of each key; None: deleted
+    count = 0
+    for row, value in rows_of(engine, KEY):
+        count += 1
+        try:
+            kv = mvccpb.KeyValue.FromString(value)
+            main = parse_row_key(row)[0]
+        except (DecodeError, ValueError) as error:
+            verdict.fault(f"row {row.hex()}: {error}")
+            continue
+        wrong = _contradiction(row, main, kv, newest.get(kv.key), compacted, kv.key in newest)
+        if wrong:
+            verdict.fault(f"key {_shown(kv.key)} at revision {main}: {wrong}")
+        newest[kv.key] = None if is_tombstone(row) else kv
+    for key, found in newest.items():
+        if found is not None and found.lease and found.lease not in leases:
+            verdict.fault(f"key {_shown(key)} hangs on lease {found.lease:x}, which is not there")
+    alive = sum(found is not None for found in newest.values())
+    verdict.notes.append(f"rows: {count} of {len(newest)} keys, {alive} of them alive")
+
+
+def _contradiction(
+    row: bytes,
+    main: int,
+    kv: mvccpb.KeyValue,
+    before: mvccpb.KeyValue | None,
+    compacted: int,
+    was_seen: bool,
+) -> str:
+    if is_tombstone(row):
+        is_known = before is not None or main <= compacted or (not was_seen and compacted > 0)
+        return "" if is_known else "it is deleted, and was not there"
+    if kv.mod_revision != main:
+        return f"its row says revision {kv.mod_revision}"
+    if before is None:
+        if kv.create_revision == main and kv.version == 1:
+            return ""
+        is_cut = not was_seen and compacted > 0 and kv.create_revision < main and kv.version > 1
+        return (
+            "" if is_cut else f"version {kv.version}, created at {kv.create_revision}, is not new"
+        )
+    if kv.create_revision != before.create_revision:
+        return f"it was created at {before.create_revision}, not {kv.create_revision}"
+    if kv.version != before.version + 1:
+        # Versions in between may have been compacted, if they were below the compaction's revision.
+        is_cut = kv.version > before.version + 1 and main <= compacted
+        return "" if is_cut else f"version {kv.version} follows {before.version}"
+    return ""
+
+
+def compare(bucket: str, found: Engine, expected: Engine, since: int, verdict: Verdict) -> int:
+    """Compare the rows of a bucket (of keys, those after a revision) and return their number."""
+    pending = _pending_compaction(found) if bucket == KEY else -1
+    left, right = _kept(found, bucket, since), _kept(expected, bucket, since)
+    ours, theirs = next(left, None), next(right, None)
+    count = 0
+    while ours is not None or theirs is not None:
+        count += 1
+        if theirs is None or (ours is not None and ours[0] < theirs[0]):
+            assert ours is not None
+            if bucket != KEY or parse_row_key(ours[0])[0] > pending:
+                verdict.fault(f"{bucket}: {_row(bucket, ours)} is not what the log says")
+            ours = next(left, None)
+        elif ours is None or theirs[0] < ours[0]:
+            verdict.fault(f"{bucket}: {_row(bucket, theirs)} is missing")
+            theirs = next(right, None)
+        else:
+            if ours[1] != theirs[1]:
+                verdict.fault(f"{bucket}: {_difference(_row(bucket, ours), _row(bucket, theirs))}")
+            ours, theirs = next(left, None), next(right, None)
+    return count
+
+
+def _kept(engine: Engine, bucket: str, since: int) -> Iterator[Row]:
+    for key, value in rows_of(engine, bucket):
+        if bucket == META and key in _POSITIONS:
+            continue
+        if bucket == KEY and parse_row_key(key)[0] <= since:
+            continue
+        yield key, value
+
+
+def _pending_compaction(engine: Engine) -> int:
+    """The revision of a compaction that was not finished: rows up to it may still be there."""
+    scheduled, finished = (
+        revision_of(engine.get(META, name)) for name in (SCHEDULED_COMPACTION, FINISHED_COMPACTION)
+    )
+    return scheduled if scheduled > finished else -1
+
+
+def revision_of(row: bytes | None) -> int:
+    return parse_row_key(row)[0] if row else -1
+
+
+def rows_of(engine: Engine, bucket: str) -> Iterator[Row]:
+    start = b""
+    while page := engine.scan(bucket, start, None, PAGE_ROWS):
+        yield from page
+        start = page[-1][0] + b"\0"
+
+
+def _difference(found: str, expected: str) -> str:
+    """The difference of two rows with one key; long values are shortened."""
+    if found == expected:
+        return f"the content of {found} is not what the log says"
+    return f"{found} should be {expected}"
+
+
+def _row(bucket: str, row: Row) -> str:
+    """A row as text; of users only the name, since the row has the password's hash."""
+    key, value = row
+    if bucket != KEY:
+        if bucket in USERS:
+            return _shown(name_of(row) if bucket in BUCKETS else key)
+        return f"{_shown(key)}={value[:80]!r}"
+    try:
+        kv = mvccpb.KeyValue.FromString(value)
+    except DecodeError:
+        return f"row {key.hex()}"
+    kind = "deletion" if is_tombstone(key) else f"version {kv.version}, {len(kv.value)} bytes"
+    return f"{_shown(kv.key)} at revision {parse_row_key(key)[0]} ({kind})"
+
+
+def _shown(key: bytes) -> str:
+    return repr(key[:100].decode("utf-8", "backslashreplace"))
+
+
+# Replay of the log
+
+STEP_ENTRIES = 10_000  # entries between two commits of the replica
+GUESSES = 8  # guesses of the revision at a snapshot
+# Buckets whose present rows are in the base.
+_STANDING = (*USERS, CLUSTER, MEMBERS, MEMBERS_REMOVED)
+_AUTH_REQUEST = "auth_"
+
+
+class Replay:
+    def __init__(
+        self, engine: Engine, cluster_id: int, election_timeout: float, heartbeat_interval: float
+    ) -> None:
+        self._engine = engine
+        self._cluster_id = cluster_id
+        self._election_timeout = election_timeout
+        self._heartbeat_interval = heartbeat_interval
+
+    def compare_all(self, entries: list[Entry], verdict: Verdict) -> None:
+        replica = self._replayed(MemoryEngine(), ConfState(), entries)
+        compared = 0
+        for bucket in ALL:
+            compared += compare(bucket, self._engine, replica.engine, FIRST_REVISION, verdict)
+        verdict.notes.append(f"replayed from the first entry: {compared} rows compared")
+
+    def compare_since(self, entries: list[Entry], conf_state: ConfState, verdict: Verdict) -> None:
+        requests = {name for entry in entries for name in _requests(entry)}
+        if any(name.startswith(_AUTH_REQUEST) for name in requests - {"authenticate"}):
+            verdict.notes.append(
+                "not replayed: users have changed since the snapshot, and the old ones are gone"
+            )
+            return
+        now = _newest(self._engine)
+        guess = max(FIRST_REVISION, now - len(entries))
+        for _ in range(GUESSES):
+            base = _base(self._engine, guess, entries)
+            replica = self._replayed(base, conf_state, entries)
+            reached = _newest(replica.engine)
+            if reached == now:
+                break
+            guess += now - reached
+            if not FIRST_REVISION <= guess <= now:
+                break
+        else:
+            reached = -1
+        if reached != now:
+            verdict.fault("the log since the snapshot does not lead to the database's revision")
+            return
+        compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
+        if compacted > guess:
+            verdict.notes.append("not replayed: history is compacted beyond the snapshot")
+            return
+        compared = compare(KEY, self._engine, replica.engine, guess, verdict)
+        verdict.notes.append(
+            f"replayed from the snapshot on: {compared} rows since revision {guess} compared"
+        )
+
+    def _replayed(self, engine: Engine, conf_state: ConfState, entries: list[Entry]) -> Backend:
+        rows = Backend(engine)
+        state = ReplicatedState(
+            rows,
+            self._cluster_id,
+            NoTokens(),
+            election_timeout=self._election_timeout,
+            heartbeat_interval=self._heartbeat_interval,
+        )
+        configuration = Configuration.of(conf_state)
+        for number, entry in enumerate(entries, 1):
+            if entry.type:
+                outcome = state.membership.apply_change(conf_change_of(entry), entry.index)
+                if not isinstance(outcome, EtcdError):
+                    configuration = configuration.after(outcome)
+                    shown = conf_state_json(configuration.conf_state())
+                    rows.put(META, CONF_STATE, shown)
+            elif entry.data:
+                state.applier.apply(entry.data, entry.index)
+            rows.applied_index, rows.applied_term = entry.index, entry.term
+            state.applier.leases.take_changes()
+            if number % STEP_ENTRIES == 0:
+                _commit(rows)
+        while is_due(state.store):
+            compaction = Compaction(state.store)
+            while compaction.step(PAGE_ROWS):
+                pass
+        _commit(rows)
+        return rows
+
+
+def _base(engine: Engine, revision: int, entries: Sequence[Entry]) -> Engine:
+    """The base: the store as it was at a revision, and other buckets as they are."""
+    base = MemoryEngine()
+    rows: dict[str, list[Row]] = {bucket: list(rows_of(engine, bucket)) for bucket in _STANDING}
+    compaction = engine.get(META, SCHEDULED_COMPACTION)
+    if compaction is not None and revision_of(compaction) <= revision:
+        rows[META] = [(SCHEDULED_COMPACTION, compaction), (FINISHED_COMPACTION, compaction)]
+    leases = dict(rows_of(engine, LEASE))
+    rows[KEY] = []
+    for row, value in rows_of(engine, KEY):
+        if parse_row_key(row)[0] > revision:
+            break
+        rows[KEY].append((row, value))
+        lease = mvccpb.KeyValue.FromString(value).lease
+        if lease:
+            _know(leases, lease)
+    granted = {lease for entry in entries for lease in _leases_of(entry, "lease_grant")}
+    revoked = {lease for entry in entries for lease in _leases_of(entry, "lease_revoke")}
+    for lease in granted:
+        leases.pop(_lease_key(lease), None)
+    for lease in sorted(revoked - granted):
+        _know(leases, lease)
+    rows[LEASE] = sorted(leases.items())
+    store_rows(base, rows)
+    return base
+
+
+def _know(leases: dict[bytes, bytes], lease: int) -> None:
+    leases.setdefault(_lease_key(lease), leasepb.Lease(ID=lease, TTL=1).SerializeToString())
+
+
+def _lease_key(lease: int) -> bytes:
+    return (lease & (1 << 64) - 1).to_bytes(8, "big")
+
+
+def _requests(entry: Entry) -> list[str]:
+    if entry.type or not entry.data:
+        return []
+    try:
+        request = etcdserverpb.InternalRaftRequest.FromString(entry.data)
+    except DecodeError:
+        return []
+    return [name.name for name, _ in request.ListFields()]
+
+
+def _leases_of(entry: Entry, kind: str) -> list[int]:
+    if kind not in _requests(entry):
+        return []
+    request = etcdserverpb.InternalRaftRequest.FromString(entry.data)
+    return [getattr(request, kind).ID]
+
+
+def _newest(engine: Engine) -> int:
+    newest = FIRST_REVISION
+    for row, _ in rows_of(engine, KEY):
+        newest = max(newest, parse_row_key(row)[0])
+    return max(newest, revision_of(engine.get(META, SCHEDULED_COMPACTION)))
+
+
+def _commit(rows: Backend) -> None:
+    layer = rows.begin_commit()
+    if layer is None:
+        return
+    rows.engine.begin()
+    for bucket, changes in layer.buckets.items():
+        rows.engine.write(bucket, changes.items())
+    rows.engine.commit()
+    rows.finish_commit()
+
+
+# Verification
 
 
 def verify(

@@ -6,9 +6,15 @@ import pytest
 import trio
 
 from tests.cli.ctl.ui.pages import Asked, Browser, open_pages
-from trioetcd.cli.ctl.ui import tree
-from trioetcd.cli.ctl.ui.text_diff import compare
-from trioetcd.cli.ctl.ui.value_views import HEX_BYTES, TEXT_BYTES, indented, piece, views_of
+from trioetcd.cli.ctl.ui import keys as tree
+from trioetcd.cli.ctl.ui.value_views import (
+    HEX_BYTES,
+    TEXT_BYTES,
+    compare,
+    indented,
+    piece,
+    views_of,
+)
 from trioetcd.client import put
 
 

@@ -1,18 +1,40 @@
-"""auth enable, disable, status.
+"""auth, user, role: manage authentication, users and roles.
 
-Source: etcd etcdctl/ctlv3/command/auth_command.go.
+Source: etcd etcdctl/ctlv3/command/{auth,user,role}_command.go.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
+from trioetcd.cli.ctl.output.fields import header, lines, permission_rows
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.errors import Misused
+from trioetcd.cli.pflag import Flag, Parsed
+from trioetcd.client.message_decoding import Kind
+from trioetcd.client.values import ALL, prefix_end
 from trioetcd.wire.errors import EtcdError, RootRoleNotGranted
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.go import go_quote
+from trioetcd.wire.pb import authpb, etcdserverpb
+
+if TYPE_CHECKING:
+    from google.protobuf.message import Message
 
 AUTH = "/etcdserverpb.Auth"
+
+
+async def change(
+    session: Session, path: str, request: Message, kind: Kind[Message], text: str
+) -> None:
+    """Make a write whose answer is only a header, and print `text` for it."""
+    answer = await session.call(path, request, kind, is_write=True)
+    session.show(Answer(answer, text + "\n"))
 
 
 def _takes_nothing(invocation: Invocation, name: str) -> None:
@@ -64,9 +86,341 @@ async def status(invocation: Invocation) -> None:
     invocation.session.show(Answer(answer, text, has_fields=False))
 
 
-COMMANDS = [
+_AUTH_COMMANDS = [
     Command(("auth",), "Enable or disable authentication", usage="<enable or disable>"),
     Command(("auth", "disable"), "Disables authentication", disable),
     Command(("auth", "enable"), "Enables authentication", enable),
     Command(("auth", "status"), "Returns authentication status", status),
 ]
+
+
+# user
+
+
+async def user_add(invocation: Invocation) -> None:
+    word = invocation.only_argument("user add command requires user name as its argument")
+    name, password = word, ""
+    if invocation.parsed.is_on("no-password"):
+        pass
+    elif invocation.parsed.text("new-user-password"):
+        password = invocation.parsed.text("new-user-password")
+    elif ":" in word:
+        name, _, password = word.partition(":")
+        if not name:
+            raise Misused("empty user name is not allowed")
+    else:
+        password = _ask_password(invocation, name)
+    request = etcdserverpb.AuthUserAddRequest(name=name, password=password)
+    request.options.no_password = invocation.parsed.is_on("no-password")
+    await change(
+        invocation.session,
+        f"{AUTH}/UserAdd",
+        request,
+        etcdserverpb.AuthUserAddResponse,
+        f"User {name} created",
+    )
+
+
+def _ask_password(invocation: Invocation, name: str) -> str:
+    """Ask for a password twice.  Raises CommandFailed if the two differ."""
+    console = invocation.session.console
+    if not invocation.parsed.is_on("interactive"):
+        words = console.line().split()
+        return words[0] if words else ""
+    first = console.ask(f"Password of {name}: ")
+    if not first:
+        raise Misused("empty password")
+    if first != console.ask(f"Type password of {name} again for confirmation: "):
+        raise Misused("given passwords are different")
+    return first
+
+
+async def user_delete(invocation: Invocation) -> None:
+    name = invocation.only_argument("user delete command requires user name as its argument")
+    await change(
+        invocation.session,
+        f"{AUTH}/UserDelete",
+        etcdserverpb.AuthUserDeleteRequest(name=name),
+        etcdserverpb.AuthUserDeleteResponse,
+        f"User {name} deleted",
+    )
+
+
+async def user_get(invocation: Invocation) -> None:
+    name = invocation.only_argument("user get command requires user name as its argument")
+    answer = await invocation.session.call(
+        f"{AUTH}/UserGet",
+        etcdserverpb.AuthUserGetRequest(name=name),
+        etcdserverpb.AuthUserGetResponse,
+    )
+    if not invocation.parsed.is_on("detail"):
+        text = f"User: {name}\nRoles:{''.join(f' {role}' for role in answer.roles)}\n"
+        invocation.session.show(Answer(answer, text, has_fields=False))
+        return
+    invocation.session.console.print(f"User: {name}\n")
+    for role in answer.roles:
+        invocation.session.console.print("\n")
+        invocation.session.show(role_answer(role, await get_role(invocation.session, role)))
+
+
+async def list_users(invocation: Invocation) -> None:
+    invocation.no_arguments("user list command requires no arguments")
+    answer = await invocation.session.call(
+        f"{AUTH}/UserList",
+        etcdserverpb.AuthUserListRequest(),
+        etcdserverpb.AuthUserListResponse,
+    )
+    text = "".join(f"{name}\n" for name in answer.users)
+    invocation.session.show(Answer(answer, text, has_fields=False))
+
+
+async def passwd(invocation: Invocation) -> None:
+    name = invocation.only_argument("user passwd command requires user name as its argument")
+    await change(
+        invocation.session,
+        f"{AUTH}/UserChangePassword",
+        etcdserverpb.AuthUserChangePasswordRequest(
+            name=name, password=_ask_password(invocation, name)
+        ),
+        etcdserverpb.AuthUserChangePasswordResponse,
+        "Password updated",
+    )
+
+
+async def user_grant(invocation: Invocation) -> None:
+    if len(invocation.arguments) != 2:
+        raise Misused("user grant command requires user name and role name as its argument")
+    name, role = invocation.arguments
+    await change(
+        invocation.session,
+        f"{AUTH}/UserGrantRole",
+        etcdserverpb.AuthUserGrantRoleRequest(user=name, role=role),
+        etcdserverpb.AuthUserGrantRoleResponse,
+        f"Role {role} is granted to user {name}",
+    )
+
+
+async def user_revoke(invocation: Invocation) -> None:
+    if len(invocation.arguments) != 2:
+        raise Misused("user revoke-role requires user name and role name as its argument")
+    name, role = invocation.arguments
+    await change(
+        invocation.session,
+        f"{AUTH}/UserRevokeRole",
+        etcdserverpb.AuthUserRevokeRoleRequest(name=name, role=role),
+        etcdserverpb.AuthUserRevokeRoleResponse,
+        f"Role {role} is revoked from user {name}",
+    )
+
+
+_INTERACTIVE = Flag(True, "Read the password from the terminal; if false, from stdin")
+_USER_COMMANDS = [
+    Command(("user",), "User related commands"),
+    Command(
+        ("user", "add"),
+        "Adds a new user",
+        user_add,
+        "<user name or user:password> [options]",
+        "",
+        {
+            "interactive": _INTERACTIVE,
+            "new-user-password": Flag("", "Supply password from the command line flag"),
+            "no-password": Flag(False, "Create a user without password (CN based auth only)"),
+        },
+    ),
+    Command(("user", "delete"), "Deletes a user", user_delete, "<user name>"),
+    Command(
+        ("user", "get"),
+        "Gets detailed information of a user",
+        user_get,
+        "<user name> [options]",
+        "",
+        {"detail": Flag(False, "Show permissions of roles granted to the user")},
+    ),
+    Command(
+        ("user", "grant-role"), "Grants a role to a user", user_grant, "<user name> <role name>"
+    ),
+    Command(("user", "list"), "Lists all users", list_users),
+    Command(
+        ("user", "passwd"),
+        "Changes password of user",
+        passwd,
+        "<user name> [options]",
+        "",
+        {"interactive": _INTERACTIVE},
+    ),
+    Command(
+        ("user", "revoke-role"),
+        "Revokes a role from a user",
+        user_revoke,
+        "<user name> <role name>",
+    ),
+]
+
+
+# role
+
+TYPES = {"READ": 0, "WRITE": 1, "READWRITE": 2}
+
+
+def _one_name(invocation: Invocation, command: str) -> str:
+    return invocation.only_argument(f"role {command} command requires role name as its argument")
+
+
+async def role_add(invocation: Invocation) -> None:
+    name = _one_name(invocation, "add")
+    await change(
+        invocation.session,
+        f"{AUTH}/RoleAdd",
+        etcdserverpb.AuthRoleAddRequest(name=name),
+        etcdserverpb.AuthRoleAddResponse,
+        f"Role {name} created",
+    )
+
+
+async def role_delete(invocation: Invocation) -> None:
+    name = _one_name(invocation, "delete")
+    await change(
+        invocation.session,
+        f"{AUTH}/RoleDelete",
+        etcdserverpb.AuthRoleDeleteRequest(role=name),
+        etcdserverpb.AuthRoleDeleteResponse,
+        f"Role {name} deleted",
+    )
+
+
+async def role_get(invocation: Invocation) -> None:
+    name = _one_name(invocation, "get")
+    invocation.session.show(role_answer(name, await get_role(invocation.session, name)))
+
+
+async def get_role(session: Session, name: str) -> etcdserverpb.AuthRoleGetResponse:
+    return await session.call(
+        f"{AUTH}/RoleGet",
+        etcdserverpb.AuthRoleGetRequest(role=name),
+        etcdserverpb.AuthRoleGetResponse,
+    )
+
+
+def role_answer(name: str, answer: etcdserverpb.AuthRoleGetResponse) -> Answer:
+    return Answer(
+        answer,
+        simple.role_lines(name, answer.perm),
+        fields=lambda: lines(permission_rows(answer)),
+    )
+
+
+async def list_roles(invocation: Invocation) -> None:
+    invocation.no_arguments("role list command requires no arguments")
+    answer = await invocation.session.call(
+        f"{AUTH}/RoleList",
+        etcdserverpb.AuthRoleListRequest(),
+        etcdserverpb.AuthRoleListResponse,
+    )
+    quoted = "".join(f" {go_quote(role)}" for role in answer.roles)
+    invocation.session.show(
+        Answer(
+            answer,
+            "".join(f"{role}\n" for role in answer.roles),
+            fields=lambda: lines(header(answer)) + f'"Roles" :{quoted}\n',
+        )
+    )
+
+
+async def role_grant(invocation: Invocation) -> None:
+    if len(invocation.arguments) < 3:
+        raise Misused(
+            "role grant command requires role name, permission type, and key [endkey] as its "
+            "argument"
+        )
+    name, kind, *keys = invocation.arguments
+    if kind.upper() not in TYPES:
+        raise Misused(f"invalid permission type: {kind}")
+    key, end = key_range(invocation.parsed, keys)
+    permission = authpb.Permission(
+        permType=TYPES[kind.upper()],  # type: ignore[arg-type]
+        key=key,
+        range_end=end,
+    )
+    await change(
+        invocation.session,
+        f"{AUTH}/RoleGrantPermission",
+        etcdserverpb.AuthRoleGrantPermissionRequest(name=name, perm=permission),
+        etcdserverpb.AuthRoleGrantPermissionResponse,
+        f"Role {name} updated",
+    )
+
+
+async def role_revoke(invocation: Invocation) -> None:
+    if len(invocation.arguments) < 2:
+        raise Misused(
+            "role revoke-permission command requires role name and key [endkey] as its argument"
+        )
+    name, *keys = invocation.arguments
+    key, end = key_range(invocation.parsed, keys)
+    given = encoded(keys[0])  # an empty key is shown as empty
+    shown = simple.key_range(given, end).decode(errors="surrogateescape").split(" (prefix")[0]
+    what = f"range {shown}" if end else f"key {shown}"
+    await change(
+        invocation.session,
+        f"{AUTH}/RoleRevokePermission",
+        etcdserverpb.AuthRoleRevokePermissionRequest(role=name, key=key, range_end=end),
+        etcdserverpb.AuthRoleRevokePermissionResponse,
+        f"Permission of {what} is revoked from role {name}",
+    )
+
+
+def key_range(parsed: Parsed, keys: Sequence[str]) -> tuple[bytes, bytes]:
+    """Raises CommandFailed."""
+    is_prefix, is_from_key = parsed.is_on("prefix"), parsed.is_on("from-key")
+    if is_prefix and is_from_key:
+        raise Misused("--from-key and --prefix flags are mutually exclusive")
+    key = encoded(keys[0])
+    if not key:  # a range end is ignored then
+        return b"\0", ALL if is_prefix or is_from_key else b""
+    if len(keys) > 1:
+        if is_prefix:
+            raise Misused("unexpected endkey argument with --prefix flag")
+        if is_from_key:
+            raise Misused("unexpected endkey argument with --from-key flag")
+        return key, encoded(keys[1])
+    if is_prefix:
+        return key, prefix_end(key)
+    return key, ALL if is_from_key else b""
+
+
+def _range_flags(what: str) -> dict[str, Flag]:
+    return {
+        "prefix": Flag(False, f"{what} a prefix permission"),
+        "from-key": Flag(
+            False,
+            f"{what} a permission of keys that are greater than or equal to the given key using "
+            "byte compare",
+        ),
+    }
+
+
+_ROLE_COMMANDS = [
+    Command(("role",), "Role related commands"),
+    Command(("role", "add"), "Adds a new role", role_add, "<role name>"),
+    Command(("role", "delete"), "Deletes a role", role_delete, "<role name>"),
+    Command(("role", "get"), "Gets detailed information of a role", role_get, "<role name>"),
+    Command(
+        ("role", "grant-permission"),
+        "Grants a key to a role",
+        role_grant,
+        "[options] <role name> <permission type> <key> [endkey]",
+        "",
+        _range_flags("grant"),
+    ),
+    Command(("role", "list"), "Lists all roles", list_roles),
+    Command(
+        ("role", "revoke-permission"),
+        "Revokes a key from a role",
+        role_revoke,
+        "<role name> <key> [endkey]",
+        "",
+        _range_flags("revoke"),
+    ),
+]
+COMMANDS = [*_AUTH_COMMANDS, *_USER_COMMANDS, *_ROLE_COMMANDS]

@@ -12,7 +12,7 @@ from typing import Any
 import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.members import ask_each, chosen_endpoints, reason_of, status_of
+from trioetcd.cli.ctl.endpoints import ask_each, chosen_endpoints, reason_of, status_of
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import Bare, header, lines
 from trioetcd.cli.ctl.output.go_json import go_json

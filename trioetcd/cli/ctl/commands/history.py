@@ -8,10 +8,9 @@ from typing import Any
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
-from trioetcd.cli.ctl.key_versions import Version, versions
 from trioetcd.cli.ctl.output.answer import Answer, json_line
-from trioetcd.cli.ctl.output.key_values import kv_json, printable
-from trioetcd.cli.ctl.revision_at import revision_at
+from trioetcd.cli.ctl.output.go_json import kv_json, printable
+from trioetcd.cli.ctl.revisions import Version, revision_at, versions
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import Flag

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from trioetcd.cli.console import Console
+from trioetcd.cli.ctl.arguments import BadNumber, parse_hex, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.number_parser import BadNumber, parse_hex, parse_signed
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import delete_rows, lines, put_rows, range_rows
@@ -155,7 +155,7 @@ async def get(invocation: Invocation) -> None:
     if parsed.text("at"):
         if request.revision:
             raise Misused("`--at` and `--rev` cannot be set at the same time, choose one")
-        from trioetcd.cli.ctl.revision_at import revision_at  # for --at only
+        from trioetcd.cli.ctl.revisions import revision_at  # for --at only
 
         request.revision = await revision_at(session, parsed.text("at"))
     value_only = parsed.is_on("print-value-only")

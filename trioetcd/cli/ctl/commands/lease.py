@@ -10,15 +10,13 @@ from typing import Any
 
 import trio
 
+from trioetcd.cli.ctl.arguments import BadNumber, lease_id, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.commands.shared import lease_id
-from trioetcd.cli.ctl.error_text import error_text
-from trioetcd.cli.ctl.members import reason_of
-from trioetcd.cli.ctl.number_parser import BadNumber, parse_signed
+from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import header, lines
 from trioetcd.cli.ctl.output.go_json import flat_header
-from trioetcd.cli.ctl.session import TIMED_OUT
+from trioetcd.cli.ctl.session import TIMED_OUT, error_text
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import Flag
 from trioetcd.client.lease import KEEP_ALIVES

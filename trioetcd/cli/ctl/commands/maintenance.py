@@ -5,9 +5,9 @@ Source: etcd etcdctl/ctlv3/command/{alarm,defrag,move_leader,downgrade}_command.
 
 from __future__ import annotations
 
+from trioetcd.cli.ctl.arguments import BadNumber, parse_unsigned_hex
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.members import chosen_endpoints, reason_of, status_of
-from trioetcd.cli.ctl.number_parser import BadNumber, parse_unsigned_hex
+from trioetcd.cli.ctl.endpoints import chosen_endpoints, reason_of, status_of
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import Bare, header, lines
 from trioetcd.cli.errors import CommandFailed, Exit, Misused

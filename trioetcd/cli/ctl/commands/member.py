@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from trioetcd.actors.cluster.urls import BadURL, check_urls
+from trioetcd.cli.ctl.arguments import member_id
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.commands.shared import member_id
-from trioetcd.cli.ctl.mixed_cluster import remark
+from trioetcd.cli.ctl.doctor.mixed_cluster import remark
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import header, lines
 from trioetcd.cli.errors import CommandFailed, Exit, Misused

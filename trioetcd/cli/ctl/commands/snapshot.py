@@ -10,14 +10,13 @@ import trio
 from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of
 from trioetcd.actors.wal.disk import RealDisk
+from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.error_text import error_text
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import lines
-from trioetcd.cli.ctl.session import TIMED_OUT, check_style
+from trioetcd.cli.ctl.session import TIMED_OUT, check_style, error_text
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import Table
-from trioetcd.cli.progress_bar import ProgressBar
 from trioetcd.cli.util.command import Invocation as OfflineInvocation
 from trioetcd.cli.util.commands.snapshot import RESTORE, restore_snapshot
 from trioetcd.wire.errors import EtcdError

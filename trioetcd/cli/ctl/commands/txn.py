@@ -12,6 +12,7 @@ from io import BytesIO
 from typing import BinaryIO, TypeVar
 
 from trioetcd.cli.console import Console
+from trioetcd.cli.ctl.arguments import BadNumber, parse_hex, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import (
     DEL_FLAGS,
@@ -21,7 +22,6 @@ from trioetcd.cli.ctl.commands.keys import (
     put_request,
     range_request,
 )
-from trioetcd.cli.ctl.number_parser import BadNumber, parse_hex, parse_signed
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.ctl.output.fields import lines, txn_rows

@@ -9,8 +9,7 @@ from dataclasses import dataclass, field, replace
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.command import Invocation
 from trioetcd.cli.ctl.endpoints import endpoints_of
-from trioetcd.cli.ctl.flags import GLOBAL, REACHING, with_environment
-from trioetcd.cli.ctl.profiles import with_profile
+from trioetcd.cli.ctl.flags import GLOBAL, REACHING, with_environment, with_profile
 from trioetcd.cli.ctl.session import TIMED_OUT, Session
 from trioetcd.cli.ctl.ui.overview import Monitor
 from trioetcd.cli.errors import CommandFailed

@@ -1,21 +1,29 @@
-"""Reads keys for the page: levels of the tree, pieces of values, history, differences, search."""
+"""Reads and writes keys for the page: the tree, values, history, search and edits.
+
+One read after its last possible key skips a folder, however many keys it has.  Their number follows
+from the counts in the answers.
+"""
 
 from __future__ import annotations
 
+import re
+from dataclasses import dataclass
 from http import HTTPStatus
 
 import trio
 
-from trioetcd.cli.ctl.key_versions import versions
-from trioetcd.cli.ctl.kubernetes import kind_of
-from trioetcd.cli.ctl.output.key_values import printable
+from trioetcd.cli.ctl.output.go_json import printable
+from trioetcd.cli.ctl.revisions import versions
 from trioetcd.cli.ctl.ui.cluster import Cluster
-from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, Tell, text_of
-from trioetcd.cli.ctl.ui.text_diff import compare
-from trioetcd.cli.ctl.ui.tree import level
-from trioetcd.cli.ctl.ui.value_views import piece, readable, views_of
-from trioetcd.client import KeyValue
-from trioetcd.client.values import prefix_range
+from trioetcd.cli.ctl.ui.kubernetes import kind_of
+from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, Tell, key_of, text_of
+from trioetcd.cli.ctl.ui.value_views import compare, piece, readable, views_of
+from trioetcd.client import Client, KeyValue, Listing
+from trioetcd.client import key as condition_on
+from trioetcd.client.errors import MaybeApplied
+from trioetcd.client.txn import Operation, delete, get
+from trioetcd.client.values import prefix_end, prefix_range
+from trioetcd.wire.pb import etcdserverpb
 
 SEARCH_KEYS = 1_000  # keys in one read
 MOST_FOUND = 1_000  # the search ends after so many
@@ -174,3 +182,137 @@ async def search(cluster: Cluster, query: Query, tell: Tell) -> None:
             return
         start = page.items[-1].key + b"\0"
         await trio.sleep(trio.current_time() - began)
+
+
+# The tree
+
+PAGE_ENTRIES = 100
+# Keys in one read; the number adapts to how many of them are shown.  Without folders, one read is
+# a page.
+FIRST_KEYS, LEAST_KEYS, MOST_KEYS = PAGE_ENTRIES, 4, 200
+# Slow reads make a page shorter; the first page has the smaller budget, since it shows first.
+BUDGET_SECONDS, LATER_BUDGET_SECONDS = 0.1, 0.5
+_FOLDER = re.compile(rb"/*[^/]+/")  # slashes at the beginning of a key make no level
+
+
+@dataclass
+class Entry:
+    path: bytes  # the whole key or prefix
+    is_folder: bool
+    keys: int = 1  # number of keys in a folder
+
+
+@dataclass(frozen=True)
+class Level:
+    entries: list[Entry]
+    rest: bytes  # start of the next page; empty at the end
+    revision: int
+
+
+async def level(client: Client, prefix: bytes, start: bytes = b"", revision: int = 0) -> Level:
+    """A page of the entries under a prefix from `start` on, at `revision`.  Raises EtcdError."""
+    entries: list[Entry] = []
+    first, end = prefix_range(prefix)
+    at, keys = start or first, FIRST_KEYS
+    ends = trio.current_time() + (LATER_BUDGET_SECONDS if start else BUDGET_SECONDS)
+    open_folder: tuple[Entry, int] | None = None  # and how many keys there were from its first on
+    while True:
+        found = await client.range(at, end, limit=keys, revision=revision, keys_only=True)
+        revision = revision or found.revision
+        if open_folder is not None:
+            folder, count = open_folder
+            folder.keys, open_folder = count - found.count, None
+        taken = _take(found, prefix, entries)
+        if not found.more:
+            return Level(entries, b"", revision)
+        last = entries[-1]
+        if last.is_folder:  # it may go on
+            open_folder = last, found.count - taken
+            at = prefix_end(last.path)
+        else:
+            at = last.path + b"\0"
+        if len(entries) >= PAGE_ENTRIES or trio.current_time() > ends:
+            if open_folder is not None:
+                rest = await client.range(at, end, limit=1, revision=revision, keys_only=True)
+                last.keys = found.count - taken - rest.count
+                at = at if rest.items else b""
+            return Level(entries, at, revision)
+        few = last.is_folder and taken == 0  # all of them were in one folder
+        keys = max(keys // 4, LEAST_KEYS) if few else min(keys * 2, MOST_KEYS)
+
+
+def _take(found: Listing, prefix: bytes, entries: list[Entry]) -> int:
+    """Add the entries of some keys; returns how many keys came before the last entry's first."""
+    taken = 0
+    for number, kv in enumerate(found.items):
+        folder = _FOLDER.match(kv.key, len(prefix))
+        path = kv.key[: folder.end()] if folder else kv.key
+        if folder and entries and entries[-1].path == path:
+            entries[-1].keys += 1
+            continue
+        entries.append(Entry(path, folder is not None))
+        taken = number
+    return taken
+
+
+# Edits: each succeeds only if the key is still as it was shown
+
+UNKNOWN = "The connection broke: the change may have been made. Look at the key again."
+
+
+async def put(cluster: Cluster, body: JSONObject) -> JSONObject:
+    """Write a key, which keeps its lease.  Revision 0: the key must not exist."""
+    name, revision = _key(body), _revision(body)
+    request = etcdserverpb.PutRequest(
+        key=name, value=key_of(_text(body, "value")), ignore_lease=revision > 0
+    )
+    return await _change(cluster, name, revision, etcdserverpb.RequestOp(request_put=request))
+
+
+async def remove(cluster: Cluster, body: JSONObject) -> JSONObject:
+    name, revision = _key(body), _revision(body)
+    if not revision:
+        raise Refusal(HTTPStatus.BAD_REQUEST, "Say which revision is to be deleted.")
+    return await _change(cluster, name, revision, delete(name))
+
+
+async def _change(cluster: Cluster, name: bytes, revision: int, change: Operation) -> JSONObject:
+    """Change a key.  Raises Refusal if it is not as it was shown."""
+    try:
+        with cluster.session.limit():
+            done = await cluster.client.txn(
+                when=[condition_on(name).mod_revision == revision],
+                then=[change],
+                otherwise=[get(name)],
+            )
+    except MaybeApplied as error:
+        raise Refusal(HTTPStatus.BAD_GATEWAY, UNKNOWN) from error
+    if done.succeeded:
+        return {"revision": done.revision}
+    found = done.results[0]
+    assert isinstance(found, Listing)
+    if found.items:
+        text = f"Somebody has changed this key: it is at revision {found.items[0].mod_revision}."
+        raise Refusal(HTTPStatus.CONFLICT, text, {"conflict": facts_of(found.items[0])})
+    raise Refusal(HTTPStatus.CONFLICT, "Somebody has deleted this key.", {"conflict": None})
+
+
+def _key(body: JSONObject) -> bytes:
+    name = key_of(_text(body, "key"))
+    if not name:
+        raise Refusal(HTTPStatus.BAD_REQUEST, "A key has at least one character.")
+    return name
+
+
+def _text(body: JSONObject, name: str) -> str:
+    found = body.get(name)
+    if not isinstance(found, str):
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is no text")
+    return found
+
+
+def _revision(body: JSONObject) -> int:
+    found = body.get("revision")
+    if not isinstance(found, int) or isinstance(found, bool) or not 0 <= found < 1 << 63:
+        raise Refusal(HTTPStatus.BAD_REQUEST, "`revision` is missing, or is no revision")
+    return found

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.cli.ctl.cluster_facts import ClusterFacts, MemberFacts, gather_facts
-from trioetcd.cli.ctl.disk_space import quota_of
-from trioetcd.cli.ctl.examination import examine
-from trioetcd.cli.ctl.findings import Finding, Severity, answering_members, finding_json
-from trioetcd.cli.ctl.member_pages import fetch_page
-from trioetcd.cli.ctl.member_stats import MemberStats, stats_of
+from trioetcd.cli.ctl.doctor.disk_space import quota_of
+from trioetcd.cli.ctl.doctor.examination import examine
+from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, finding_json
+from trioetcd.cli.ctl.member_http import fetch_page
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts, gather_facts
+from trioetcd.cli.ctl.monitor.member_stats import MemberStats, stats_of
 from trioetcd.cli.ctl.ui.protocol import JSONObject
 from trioetcd.cli.errors import CommandFailed
 

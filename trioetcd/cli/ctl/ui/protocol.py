@@ -15,8 +15,7 @@ from http import HTTPStatus
 from typing import Any
 from urllib.parse import parse_qsl
 
-from trioetcd.cli.ctl.error_text import error_text
-from trioetcd.cli.ctl.session import TIMED_OUT
+from trioetcd.cli.ctl.session import TIMED_OUT, error_text
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse

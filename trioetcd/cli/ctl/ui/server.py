@@ -10,15 +10,7 @@ from urllib.parse import quote, urlencode
 
 import trio
 
-from trioetcd.cli.ctl.ui import (
-    edits,
-    keys,
-    leases,
-    members,
-    revision_times,
-    static_files,
-    watch_stream,
-)
+from trioetcd.cli.ctl.ui import keys, leases, members, static_files, watch_stream
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import (
     JSONObject,
@@ -55,7 +47,7 @@ READS: Mapping[str, Callable[[Cluster, Query], Awaitable[JSONObject]]] = {
     "leases": leases.leases,
     "actors": members.actors,
     "access": members.access,
-    "times": revision_times.times,
+    "times": members.times,
 }
 STREAMS: Mapping[str, Callable[[Cluster, Query, Tell], Awaitable[None]]] = {
     "history": keys.history,
@@ -64,8 +56,8 @@ STREAMS: Mapping[str, Callable[[Cluster, Query, Tell], Awaitable[None]]] = {
     "save": watch_stream.save,
 }
 CHANGES: Mapping[str, Callable[[Cluster, JSONObject], Awaitable[JSONObject]]] = {
-    "put": edits.put,
-    "delete": edits.remove,
+    "put": keys.put,
+    "delete": keys.remove,
 }
 _ATTACHMENT = (b"content-disposition", b'attachment; filename="changes.jsonl"')
 

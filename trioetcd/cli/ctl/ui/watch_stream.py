@@ -7,7 +7,7 @@ from http import HTTPStatus
 
 import trio
 
-from trioetcd.cli.ctl.output.key_values import kv_json
+from trioetcd.cli.ctl.output.go_json import kv_json
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.keys import excerpt
 from trioetcd.cli.ctl.ui.protocol import (

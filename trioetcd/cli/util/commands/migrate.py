@@ -27,9 +27,9 @@ from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.snapshot import RESTORE
+from trioetcd.cli.util.commands.wal import commit_index
 from trioetcd.cli.util.data_dir import DataDir, is_go, locked, opened, places
 from trioetcd.cli.util.in_place_move import Move, move
-from trioetcd.cli.util.log_text import commit_index
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
 from trioetcd.server.node.restore import Restoration, restore

@@ -1,26 +1,30 @@
 """snapshot status, snapshot restore.
 
 Source: etcd etcdutl/etcdutl/snapshot_command.go.
+
+Source: etcd etcdutl/etcdutl/printer.go.
 """
 
 from __future__ import annotations
 
+import json
 import shutil
 import sys
 
 from trioetcd.actors.backend.new_database import NewDatabase
 from trioetcd.actors.bolt.reader import BoltCorrupt
-from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, status_of
+from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.formatting import Table
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.cli.util.status_output import UnsupportedFormat, show_status
 from trioetcd.server.node.restore import Restoration, restore
+from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 
 RESTORE = {
@@ -123,3 +127,46 @@ COMMANDS = [
         flags=RESTORE,
     ),
 ]
+
+
+# Output of `status`
+
+_COLUMNS = ("hash", "revision", "total keys", "total size", "version")
+
+
+class UnsupportedFormat(Exception):
+    """The status cannot be shown in this format."""
+
+
+def show_status(status: Status, style: str) -> str:
+    """Raises UnsupportedFormat."""
+    match style:
+        case "json":
+            shown = {
+                "hash": status.hash,
+                "revision": status.revision,
+                "totalKey": status.keys,
+                "totalSize": status.size,
+                "version": status.version,
+            }
+            return json.dumps(shown, separators=(",", ":")) + "\n"
+        case "fields":
+            return (
+                f'"Hash" : {status.hash}\n"Revision" : {status.revision}\n'
+                f'"Keys" : {status.keys}\n"Size" : {status.size}\n"Version" : {status.version}\n'
+            )
+        case "table":
+            return Table(_COLUMNS, [_row(status)]).draw()
+        case "simple":
+            return ", ".join(_row(status)) + "\n"
+    raise UnsupportedFormat(f"{style} not supported as output format")
+
+
+def _row(status: Status) -> tuple[str, ...]:
+    return (
+        f"{status.hash:x}",
+        str(status.revision),
+        str(status.keys),
+        show_size(status.size),
+        status.version,
+    )

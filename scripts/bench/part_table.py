@@ -1,0 +1,95 @@
+"""For scripts/bench/parts.py: which part of a call each function of a member belongs to.
+
+Keys are folders, files, and beginnings of functions' names; the longest key that fits decides.  So
+a new file has the part of its folder.
+"""
+
+from __future__ import annotations
+
+CALLER = "the caller's"  # helpers of many parts: the time counts for the function that called them
+REST = "the rest"
+
+PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets them
+    "Trio: waiting, task switches, inboxes": (
+        "trio/_core/",
+        "actors/kernel/",
+        "wire/input_callbacks.py",
+    ),
+    "sockets read and written": (
+        "wire/port/listener.py",
+        "wire/port/reader.py",
+        "wire/port/listener.py",
+        "wire/net/network.py",
+        "wire/net/streams.py",
+    ),
+    "TLS": ("wire/certificates/", "wire/tls/"),
+    "requests: HTTP/2 and gRPC": ("wire/grpc/", "wire/http1/", "wire/http2/"),
+    "requests checked, made log entries": ("server/api/",),
+    "raft": ("actors/raft/",),
+    "log: records encoded": ("actors/wal/",),
+    "log: file written and synced": ("actors/wal/disk.py",),
+    "entries applied": ("actors/apply/", "actors/auth/", "actors/cluster/", "actors/lease/"),
+    "keys, revisions and ranges": ("actors/mvcc/",),
+    "rows for the database, and from it": ("actors/backend/", "actors/bolt/"),
+    "answers: headers, HTTP/2 and gRPC": (
+        "server/api/header.py",
+        "server/api/pending_proposals.py:PendingProposals._applied",
+        "wire/grpc/server/connection.py:Connection._count_responses",
+        "wire/grpc/server/connection.py:Connection._flush",
+        "wire/grpc/server/connection.py:Connection._is_over",
+        "wire/grpc/server/connection.py:Connection._write",
+        "wire/grpc/server/responses.py",
+        "wire/grpc/server/service.py:UnaryCall.reply",
+        "wire/http2/send_queue.py",
+    ),
+    "messages between members": (
+        "actors/raft/codec.py",
+        "server/peer/",
+        "wire/grpc/client/",
+        "wire/grpc/server/connection.py:Connection._take_lone_message",
+        "wire/grpc/server/h2_calls.py",
+        "wire/grpc/server/stream_output.py",
+        "wire/grpc/server/streaming_call.py",
+        "wire/http2/client_connection.py",
+        "wire/http2/client_output.py",
+        "wire/http2/client_stream.py",
+        "wire/http2/request_encoder.py",
+        "wire/http2/response_pattern.py",
+    ),
+    "notices, counts and times": (
+        "actors/apply/apply_times.py",
+        "actors/snapshot/",
+        "actors/watch/",
+        "server/api/handling_times.py",
+        "server/api/pending_proposals.py:PendingProposals._judge",
+        "server/api/slow_requests.py",
+        "server/metrics/",
+        "server/node/",
+        "wire/support/histogram.py",
+        "wire/support/long_steps.py",
+    ),
+    REST: ("cli/", "server/audit/", "server/config/", "server/discovery/"),
+    CALLER: (
+        "actors/backend/file_sync.py",
+        "wire/",
+        "wire/pb/",
+        "wire/grpc/framing.py",
+        "wire/http2/frames.py",
+    ),
+}
+_PART_OF_KEY = {key: part for part, keys in PARTS.items() for key in keys}
+
+
+def place_of(path: str, function: str) -> str:
+    """A function's place in the table, as `folder/file.py:function`, wherever it is installed."""
+    for package, kept in (("/trio/_core/", "trio/_core/"), ("/trioetcd/", "")):
+        _, found, rest = path.rpartition(package)
+        if found:
+            return f"{kept}{rest}:{function}"
+    return f"{path}:{function}"
+
+
+def part_of(place: str) -> str | None:
+    """The part that a place belongs to; None for other libraries, which count for their caller."""
+    key = max((key for key in _PART_OF_KEY if place.startswith(key)), key=len, default=None)
+    return None if key is None else _PART_OF_KEY[key]

@@ -1,0 +1,223 @@
+"""Write the types of the blocking client from the Trio client's classes.
+
+Run it after changing a public method in trioetcd/client: `python scripts/generate/blocking.py`.
+Type checkers and editors read what it writes, trioetcd/blocking/interface.pyi; no program does.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from math import inf
+from pathlib import Path
+from types import FunctionType
+from typing import Any, Generic, get_args, get_overloads
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT))
+
+import trioetcd.client  # noqa: E402
+from trioetcd.blocking.client import (  # noqa: E402  # noqa: E402  # noqa: E402
+    Client,
+    Leased,
+    Proxy,
+    blocking_doc,
+    blocking_signature,
+    open_client,
+    proxy_of,
+)
+from trioetcd.client.watch import WatchResponses  # noqa: E402
+
+CLIENT = ROOT / "trioetcd" / "client"
+TARGET = ROOT / "trioetcd" / "blocking" / "interface.pyi"
+HEAD = '''"""The blocking client's types.  Made by scripts/generate/blocking.py; do not edit."""
+
+import random
+{imports}
+T = TypeVar("T")
+A = TypeVar("A", bound=Message)
+'''
+ATTRIBUTES = {  # set by `__init__`, where no dataclass tells them
+    "Cache": {"prefix": "bytes", "revision": "int"},
+    "Lease": {"id": "int", "ttl": "float", "key": "bytes", "lost_because": "str"},
+    "Presence": {"key": "bytes", "value": "bytes", "ttl": "int", "error": "EtcdError | None"},
+    "SnapshotChunks": {"received_bytes": "int", "total_bytes": "int", "version": "str"},
+    "Watch": {"next_revision": "int"},
+    "WatchResponses": {"next_revision": "int", "farewell": "etcdserverpb.WatchResponse | None"},
+}
+ELSEWHERE = {  # names that no class tells the module of
+    "Message": "google.protobuf.message",
+    "TracebackType": "types",
+    **dict.fromkeys(("Any", "Literal", "Self", "TypeVar", "overload"), "typing"),
+    **dict.fromkeys(("AbstractContextManager",), "contextlib"),
+    **dict.fromkeys(("Callable", "Iterator", "Sequence", "Mapping", "Iterable"), "collections.abc"),
+    "PathLike": "os",
+    "etcdserverpb": "trioetcd.wire.pb",
+    "ChannelOptions": "trioetcd.wire.grpc.client.channel",
+    "EtcdError": "trioetcd.errors",
+    "Kind": "trioetcd.client.transport.endpoints",
+    "Network": "trioetcd.wire.net.network",
+    "TLSSettings": "trioetcd.wire.tls.factory",
+}
+SPECIAL = {
+    "__aenter__": "__enter__",
+    "__aexit__": "__exit__",
+    "__aiter__": "__iter__",
+    "__anext__": "__next__",
+    **{name: name for name in ("__iter__", "__len__", "__getitem__", "__contains__")},
+}
+EXIT = (
+    "(self, kind: type[BaseException] | None, error: BaseException | None, "
+    "trace: TracebackType | None) -> None"
+)
+
+
+def interface() -> str:
+    """The text of the file."""
+    kinds = [*kinds_with_proxies(), WatchResponses]
+    classes = "".join(f"\n{text_of(kind)}" for kind in kinds)
+    opened = f"\n{function_text('open_client', open_client)}"
+    body = classes + opened
+    own = {kind.__name__ for kind in kinds}
+    return formatted(HEAD.format(imports=imports(body, own)) + body)
+
+
+def formatted(text: str) -> str:
+    command = [sys.executable, "-m", "ruff", "format", "--stdin-filename", TARGET.name, "-"]
+    done = subprocess.run(command, input=text, capture_output=True, text=True, cwd=ROOT)
+    done.check_returncode()
+    return done.stdout
+
+
+def kinds_with_proxies() -> list[type]:
+    found = (getattr(trioetcd.client, name) for name in sorted(trioetcd.client.__all__))
+    return [kind for kind in found if isinstance(kind, type) and proxied(kind)]
+
+
+def proxied(kind: type) -> bool:
+    proxy = proxy_of(kind)
+    return isinstance(proxy, type) and issubclass(proxy, Proxy)
+
+
+def text_of(kind: type) -> str:
+    lines = [f"class {kind.__name__}:", *doc_lines(kind.__doc__), *attribute_lines(kind)]
+    generic = {str(name): word for name, word in type_arguments(kind)}
+    for name in dir(kind):
+        member = inspect.getattr_static(kind, name)
+        if name in SPECIAL and inspect.isfunction(member):
+            lines.append(special_line(SPECIAL[name], member))
+        elif name.startswith("_"):
+            continue
+        elif isinstance(member, FunctionType):
+            lines += method_lines(name, member)
+        elif isinstance(member, property) or hasattr(member, "attrname"):
+            read = member.fget if isinstance(member, property) else member.func
+            lines += ["    @property", *method_lines(name, read)]
+    if kind is trioetcd.client.Client:
+        lines += ["    def __enter__(self) -> Self: ...", f"    def __exit__{EXIT}: ..."]
+        lines += method_lines("close", Client.close)
+    if issubclass(proxy_of(kind), Leased):  # type: ignore[arg-type]
+        lines += ["    @property", *method_lines("is_lost", Leased.is_lost.fget)]  # type: ignore[arg-type]
+    text = "\n".join(lines) + "\n"
+    for name, word in generic.items():
+        text = re.sub(rf"(?<=-> ){name}\b", word, text)
+    return text
+
+
+def type_arguments(kind: type) -> Iterator[tuple[Any, str]]:
+    """What stands for the type variables of its generic base."""
+    for base in getattr(kind, "__orig_bases__", ()):
+        origin = getattr(base, "__origin__", None)
+        for variable, given in zip(
+            getattr(origin, "__parameters__", ()), get_args(base), strict=origin is not Generic
+        ):
+            yield variable.__name__, getattr(given, "__forward_arg__", None) or given.__name__
+
+
+def attribute_lines(kind: type) -> list[str]:
+    found = dict(ATTRIBUTES.get(kind.__name__, {}))
+    if dataclasses.is_dataclass(kind):
+        fields = (field for field in dataclasses.fields(kind) if not field.name.startswith("_"))
+        found |= {field.name: str(field.type) for field in fields}
+    return [f"    {name}: {word}" for name, word in found.items()]
+
+
+def method_lines(name: str, function: Callable[..., Any]) -> list[str]:
+    forms = get_overloads(function)
+    lines = [
+        line
+        for form in forms
+        for line in ("    @overload", f"    def {name}{signature(form)}: ...")
+    ]
+    if forms:
+        return lines
+    doc = doc_lines(function.__doc__, "        ")
+    return [f"    def {name}{signature(function)}:{'' if doc else ' ...'}", *doc]
+
+
+def special_line(name: str, function: Callable[..., Any]) -> str:
+    shown = {"__exit__": EXIT, "__enter__": "(self) -> Self"}.get(name) or signature(function)
+    return f"    def {name}{shown}: ..."
+
+
+def function_text(name: str, function: Callable[..., Any]) -> str:
+    lines = (line.removeprefix("    ") for line in method_lines(name, function))
+    return "\n".join(lines) + "\n"
+
+
+def doc_lines(text: str | None, indent: str = "    ") -> list[str]:
+    if not text:
+        return []
+    first, *rest = (blocking_doc(inspect.cleandoc(text)) or "").split("\n")
+    lines = [f'{indent}"""{first}', *(f"{indent}{line}".rstrip() for line in rest)]
+    return [*lines, f'{indent}"""'] if rest else [f'{lines[0]}"""']
+
+
+def signature(function: Callable[..., Any]) -> str:
+    found = blocking_signature(function)
+    shown: list[str] = []
+    is_named = False
+    for one in found.parameters.values():
+        if one.kind is one.KEYWORD_ONLY and not is_named:
+            shown.append("*")
+        is_named = is_named or one.kind in (one.KEYWORD_ONLY, one.VAR_POSITIONAL)
+        stars = {one.VAR_POSITIONAL: "*", one.VAR_KEYWORD: "**"}.get(one.kind, "")
+        kind = "" if one.annotation is one.empty else f": {one.annotation}"
+        default = "" if one.default is one.empty else f" = {plain(one.default)}"
+        shown.append(f"{stars}{one.name}{kind}{default}")
+    return f"({', '.join(shown)}) -> {found.return_annotation}"
+
+
+def plain(value: object) -> str:
+    if value == inf:
+        return "..."
+    return repr(value) if isinstance(value, int | float | str | bytes | tuple | None) else "..."
+
+
+def imports(text: str, own: set[str]) -> str:
+    """For every name that the code has; docstrings have none."""
+    code = re.sub(r'""".*?"""', "", text, flags=re.DOTALL) + " TypeVar Message"
+    code = re.sub(r"'[^']*'|\"[^\"]*\"", "", code)
+    homes: dict[str, set[str]] = {}
+    for name in set(re.findall(r"(?<![\w.])[A-Za-z_]\w*", code)) - own - {"A", "T"}:
+        home = ELSEWHERE.get(name) or home_of(name)
+        if home is not None:
+            homes.setdefault(home, set()).add(name)
+    return "".join(
+        f"from {home} import {', '.join(sorted(names))}\n" for home, names in sorted(homes.items())
+    )
+
+
+def home_of(name: str) -> str | None:
+    """The client's module that defines a class or an alias of types."""
+    defined = re.compile(rf"^(class {name}\b|{name}(: TypeAlias)? = )", re.MULTILINE)
+    homes = (path for path in sorted(CLIENT.rglob("*.py")) if defined.search(path.read_text()))
+    return next((".".join(home.relative_to(ROOT).with_suffix("").parts) for home in homes), None)
+
+
+if __name__ == "__main__":
+    TARGET.write_text(interface())

@@ -1,0 +1,219 @@
+#!/usr/bin/env python3
+"""Write the reference pages of the command line from the code: docs/reference/.
+
+    .venv/bin/python scripts/generate/flags.py
+
+Run it after a change of a flag or a command; tests/docs/test_reference.py compares.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+import yaml
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT))
+
+from trioetcd.cli import pflag  # noqa: E402
+from trioetcd.cli.ctl import command as ctl  # noqa: E402
+from trioetcd.cli.ctl.flags import GLOBAL  # noqa: E402
+from trioetcd.cli.util import command as util  # noqa: E402
+from trioetcd.server.config import feature_gates  # noqa: E402
+from trioetcd.server.config.file import NO_KEYS, SECTIONS  # noqa: E402
+from trioetcd.server.config.flag import Flag, variable  # noqa: E402
+from trioetcd.server.config.flags import ANCIENT, BY_NAME, FLAGS  # noqa: E402
+from trioetcd.server.config.unsupported_flags import NO_EFFECT, REFUSED  # noqa: E402
+from trioetcd.server.config.values import show_value  # noqa: E402
+from trioetcd.wire.go import parse_duration  # noqa: E402
+
+FOLDER = ROOT / "docs" / "reference"
+MADE = "<!-- Made by scripts/generate/flags.py: change the code, not this page. -->\n"
+
+SERVE = f"""{MADE}
+# Flags of `trioetcd serve`
+
+They are etcd's, with the same names and defaults. [etcd.yaml](etcd.yaml) has the same settings as a
+configuration file, with every key.
+
+## What wins
+
+1. `--config-file` or `ETCD_CONFIG_FILE`: the file alone counts. The log names the flags and
+   variables that it makes void.
+2. Without a file, flags and variables count together. A setting that both give is refused:
+   `conflicting environment variable "ETCD_NAME" is shadowed by corresponding command-line flag`.
+3. What is not given has its default.
+
+The log warns of unknown keys of a file and names the nearest one. Numbers may be written `8e9`.
+
+A flag given twice has its last value. An older name beside the present one is refused.
+
+Durations are written `300ms`, `5m` or `2h45m`, lists with commas. A switch may stand alone:
+`--auto-tls` is `--auto-tls=true`.
+"""
+
+COMMANDS = f"""{MADE}
+# Commands of `trioetcd ctl` and `trioetcd util`
+
+`--help` behind a command says more. The flags that every command of `ctl` takes have variables,
+too: `--command-timeout` is `ETCDCTL_COMMAND_TIMEOUT`.
+"""
+
+FILE = """\
+# Configuration of a member, with every key and its default.  To set one, take away its `#`.
+#
+#     trioetcd serve --config-file etcd.yaml
+#
+# With a file, flags and ETCD_* variables count for nothing.  Times are whole nanoseconds
+# (1000000000 is a second), except where milliseconds are named.  Made by scripts/generate/flags.py.
+"""
+
+GATES = {
+    "InitialCorruptCheck": "compares the member's data with the others' before it serves",
+    "CompactHashCheck": "compares members after compactions, every `--compact-hash-check-time`",
+    "LeaseCheckpoint": "leases keep what is left of their time when the leader changes",
+    "LeaseCheckpointPersist": "nothing more; needs `LeaseCheckpoint`",
+}
+
+
+def table(head: Sequence[str], rows: Iterator[Sequence[str]]) -> str:
+    lines = [head, ["---"] * len(head), *rows]
+    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+
+
+def code(text: str) -> str:
+    return f"`{text}`" if text else ""
+
+
+def cell(text: str) -> str:
+    """Without what ends a column."""
+    return text.replace("|", "\\|").replace("\n", " ")
+
+
+def has_effect(flag: Flag) -> bool:
+    gate = feature_gates.FLAGS.get(flag.name)
+    is_vain = flag.ignored or flag.name in (*NO_EFFECT, *REFUSED, "enable-v2")
+    return not is_vain and (gate is None or gate in GATES)
+
+
+def default(flag: Flag) -> str:
+    if flag.name == "data-dir":
+        return "${name}.etcd"
+    return "" if flag.default == {} else show_value(flag.default)
+
+
+def meaning(flag: Flag) -> str:
+    older = ", ".join(f"`--{alias}`" for alias in flag.aliases)
+    return cell(flag.meaning) + (f" Older name: {older}." if older else "")
+
+
+def serve_page() -> str:
+    parts = [SERVE]
+    for section in dict.fromkeys(flag.section for flag in FLAGS):
+        rows = [
+            (f"`--{flag.name}`", f"`{variable(flag.name)}`", code(default(flag)), meaning(flag))
+            for flag in FLAGS
+            if flag.section == section and has_effect(flag) and flag.name != "version"
+        ]
+        if rows:
+            head = ("flag", "variable", "default", "what it does")
+            parts.append(f"\n## {section}\n\n{table(head, iter(rows))}")
+    parts.append("\n## Feature gates\n\n`--feature-gates=Name=true,Name=false`\n\n")
+    shown = ((f"`{name}`", show_value(on), GATES.get(name, "")) for name, on in gate_rows())
+    parts.append(table(("gate", "default", "what it does"), shown))
+    others = ", ".join(f"`{name}`" for name in feature_gates.DEFAULTS if name not in GATES)
+    parts.append(f"\nAccepted without effect, or for groups: {others}.\n")
+    parts.append("\n## Accepted without effect\n\n")
+    vain = (flag for flag in FLAGS if not has_effect(flag) and flag.name not in REFUSED)
+    rows = [(f"`--{flag.name}`", cell(flag.meaning)) for flag in vain if flag not in ANCIENT]
+    parts.append(table(("flag", "why"), iter(rows)))
+    parts.append(f"\nAlso, from etcd 2: {', '.join(f'`--{flag.name}`' for flag in ANCIENT)}.\n")
+    parts.append("\n## Refused\n\n")
+    refused = ((f"`--{name}`", cell(BY_NAME[name].meaning)) for name in REFUSED)
+    parts.append(table(("flag", "why"), refused))
+    return "".join(parts)
+
+
+def gate_rows() -> Iterator[tuple[str, bool]]:
+    return ((name, on) for name, on in feature_gates.DEFAULTS.items() if name in GATES)
+
+
+def in_file(flag: Flag) -> str:
+    """A default as YAML has it."""
+    value = flag.default
+    if flag.parse is parse_duration:
+        return str(round(value * 1e9))
+    if isinstance(value, bool | int):
+        return show_value(value)
+    text = show_value(value) if value != {} else ""
+    is_plain = text[:1].isalnum() and yaml.safe_load(text) == text
+    return text if is_plain else f"'{text}'"
+
+
+def file_lines(keys: Mapping[str, str], indent: str) -> Iterator[str]:
+    """`keys` maps a key to its flag."""
+    for key, name in keys.items():
+        flag = BY_NAME[name]
+        if has_effect(flag):
+            yield f"{indent}#{key}: {in_file(flag)}  # {flag.meaning}"
+
+
+def file_page() -> str:
+    lines = [FILE.rstrip()]
+    for section in dict.fromkeys(flag.section for flag in FLAGS):
+        flags = [flag for flag in FLAGS if flag.section == section and flag.name not in NO_KEYS]
+        found = list(file_lines({flag.name: flag.name for flag in flags}, ""))
+        lines += ["", f"# {section}", *found] if found else []
+    for path, keys in SECTIONS.items():
+        outer = "  " * (len(path) - 1)
+        lines += [""] if len(path) == 1 else []
+        lines += [f"{outer}{path[-1]}:", *file_lines(keys, outer + "  ")]
+    return "\n".join(lines) + "\n"
+
+
+def flag_rows(flags: Mapping[str, pflag.Flag]) -> Iterator[tuple[str, str, str]]:
+    for name, flag in flags.items():
+        short = f", `-{flag.short}`" if flag.short else ""
+        yield f"`--{name}`{short}", code(flag.shown_default.strip('"')), cell(flag.help)
+
+
+def commands_page() -> str:
+    parts = [COMMANDS, "\n## `trioetcd ctl`\n\n"]
+    rows = [
+        (f"`{command.name} {cell(command.usage)}".rstrip() + "`", cell(command.short), own(command))
+        for command in ctl.all_commands()
+    ]
+    head = ("command", "what it does", "flags")
+    parts.append(table(head, iter(rows)))
+    parts.append("\n### Flags of every command\n\n")
+    parts.append(table(("flag", "default", "what it does"), flag_rows(GLOBAL)))
+    parts.append("\n## `trioetcd util`\n\n")
+    rows = [
+        (f"`{' '.join(command.path)}`", cell(command.short), own(command))
+        for command in util.all_commands()
+    ]
+    parts.append(table(head, iter(rows)))
+    return "".join(parts)
+
+
+def own(command: object) -> str:
+    flags = {**getattr(command, "inherited", {}), **getattr(command, "flags", {})}
+    return " ".join(f"`--{name}`" for name in flags)
+
+
+def pages() -> dict[Path, str]:
+    """Every page, by its path."""
+    return {
+        FOLDER / "serve.md": serve_page(),
+        FOLDER / "commands.md": commands_page(),
+        FOLDER / "etcd.yaml": file_page(),
+    }
+
+
+if __name__ == "__main__":
+    FOLDER.mkdir(exist_ok=True)
+    for path, text in pages().items():
+        path.write_text(text, encoding="utf-8")
+        print(path.relative_to(ROOT))

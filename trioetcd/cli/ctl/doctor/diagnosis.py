@@ -1,0 +1,431 @@
+"""Diagnoses a cluster from its facts, and names the commands that repair it.
+
+Pure: facts in, findings out.  Limits are those of etcd's alert rules where it has them.
+"""
+
+from __future__ import annotations
+
+import datetime
+import shlex
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from trioetcd.cli.ctl.doctor import disk_space
+from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
+from trioetcd.cli.ctl.doctor.mixed_cluster import mixed
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.prometheus import quantile
+from trioetcd.wire.errors import AuthFailed, InvalidAuthToken, PermissionDenied, UserEmpty
+from trioetcd.wire.pb import etcdserverpb
+
+# 99th percentiles that etcd's documentation calls good.
+FSYNC_SECONDS, COMMIT_SECONDS = 0.010, 0.025
+RTT_SECONDS = 0.150
+SAMPLES = 100  # with fewer samples the 99th percentile is only the largest
+BEHIND_ENTRIES = 5_000  # entries that a leader keeps for followers that lag
+LEADER_CHANGES = 4
+CERTIFICATE_DAYS = 30
+READY_SHARE = 0.9  # share of the leader's log that a learner needs for promotion; etcd's value
+CLOCK_SECONDS = 3.0  # members report their time in whole seconds
+_WHO_IS_WRONG = (
+    "# who is wrong?  On each member, stopped: trioetcd util verify DATA_DIR",
+    "# remove that one, and add it again without its data",
+)
+_STOP = "# stop it, and keep a copy of its data; then:"
+_THEN_DISARM = "# then: trioetcd ctl alarm disarm"
+_LOOPBACK = ("127.", "localhost", "[::1]", "/", "unix", "node:")
+
+
+@dataclass(frozen=True)
+class Certificate:
+    """A certificate's owner, its end, and the command that renews it."""
+
+    whose: str
+    ends: datetime.datetime
+    renew: str  # a line of `Finding.mend`
+
+
+def diagnose(
+    facts: ClusterFacts, certificates: list[Certificate], now: datetime.datetime
+) -> list[Finding]:
+    """All findings, the most severe first."""
+    found = [
+        *(finding for check in CHECKS for finding in check(facts)),
+        *_certificates(certificates, now),
+    ]
+    return sorted(found, key=lambda finding: -finding.severity)
+
+
+_STRANGERS = {error.text for error in (UserEmpty, AuthFailed, PermissionDenied, InvalidAuthToken)}
+
+
+def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
+    lost = [one for one in facts.members if one.error]
+    absent = len([one for one in lost if not one.is_learner]) + len(_unstarted_voters(facts))
+    is_majority_absent = absent * 2 >= _voters(facts) > 0
+    # Without a majority the leader steps down.  So if there is a leader, silent members of the
+    # majority run, and only this client cannot reach them.
+    is_quorum_lost = is_majority_absent and not facts.has_leader
+    leaders = {status.leader for _, status in answering_members(facts)}
+    for one in lost:
+        if (is_majority_absent and facts.has_leader) or one.member_id in leaders - {0}:
+            yield Finding(
+                Severity.WARNING,
+                f"{name_of(one)} cannot be reached from here, while the cluster has a leader",
+                f"{one.endpoint}: {one.error}",
+                ("# ask where its URL leads to it, or name all members with --endpoints",),
+            )
+            continue
+        severity = Severity.CRITICAL if is_quorum_lost else Severity.WARNING
+        mend: tuple[str, ...] = (f"# look at the log of {name_of(one)}, and start it again",)
+        if "certificate has expired" in one.error:
+            mend = (
+                "# renew it where the key of its CA is, as by: trioetcd util certs renew NAME",
+                "# and see whether this machine's clock is right",
+            )
+        elif "tls: " in one.error:
+            mend = ("# it runs, but not for us: look at --cacert, --cert and --key",)
+        elif one.error in _STRANGERS:
+            mend = ("# it runs, but not for us: look at --user and --password",)
+        elif one.member_id and not is_quorum_lost:
+            mend += ("# if its data are lost:", *_anew(one.member_id, one))
+        yield Finding(severity, f"{name_of(one)} does not answer", one.error, mend)
+    if facts.list_error and not lost:
+        yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error)
+
+
+def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
+    for one, status in answering_members(facts):
+        if not status.leader:
+            yield Finding(
+                Severity.CRITICAL,
+                f"{name_of(one)} knows of no leader",
+                f"term {status.raftTerm}",
+                (
+                    "# start members until more than half of them run, and reach each other",
+                    "# if most are lost for good: start one that has its data with "
+                    "--force-new-cluster, once, and add the others anew",
+                    "# a configuration file makes flags void: there it is `force-new-cluster: "
+                    "true`, to be taken out after that start",
+                ),
+            )
+    leaders = {status.leader for _, status in answering_members(facts) if status.leader}
+    if len(leaders) > 1:
+        shown = ", ".join(f"{leader:x}" for leader in sorted(leaders))
+        yield Finding(Severity.WARNING, "members disagree about who leads", shown)
+
+
+def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
+    for member, kind in facts.alarms:
+        if kind == "NOSPACE":
+            continue  # a check of disk space reports it
+        if member:
+            sick = next((one for one in facts.members if one.member_id == member), None)
+            yield Finding(
+                Severity.CRITICAL,
+                f"the data of {name_of(sick) if sick else 'a member'} are not those of the others",
+                f"alarm {kind} of member {member:x}",
+                (_STOP, *_anew(member, sick), _THEN_DISARM),
+            )
+        else:  # without a majority for one hash, etcd cannot tell which member is corrupt
+            yield Finding(
+                Severity.CRITICAL,
+                "members hold different data, and none of them a majority's",
+                f"alarm {kind} of no member",
+                (*_WHO_IS_WRONG, _THEN_DISARM),
+            )
+
+
+def _slow_disk(facts: ClusterFacts) -> Iterator[Finding]:
+    for name, most, what in (
+        ("etcd_disk_wal_fsync_duration_seconds", FSYNC_SECONDS, "log"),
+        ("etcd_disk_backend_commit_duration_seconds", COMMIT_SECONDS, "database"),
+    ):
+        found = {name_of(one): _p99(one, name) or 0.0 for one, _ in answering_members(facts)}
+        slow = [f"{one}: {p99 * 1000:.1f} ms" for one, p99 in found.items() if p99 > most]
+        if slow:
+            yield Finding(
+                Severity.WARNING,
+                f"the disk is slow to write the {what}",
+                f"99th percentile of {', '.join(slow)}; good is {most * 1000:.0f} ms",
+                ("# give members a faster disk, or one of their own (--wal-dir for the log)",),
+            )
+
+
+def _slow_peers(facts: ClusterFacts) -> Iterator[Finding]:
+    for one, _ in answering_members(facts):
+        slow = _p99(one, "etcd_network_peer_round_trip_time_seconds")
+        if slow is not None and slow > RTT_SECONDS:
+            yield Finding(
+                Severity.WARNING,
+                f"{name_of(one)} is far from other members",
+                f"99th percentile of a round trip {slow * 1000:.0f} ms",
+                ("# raise --heartbeat-interval and --election-timeout on all members",),
+            )
+
+
+def _behind(facts: ClusterFacts) -> Iterator[Finding]:
+    most = max((status.raftAppliedIndex for _, status in answering_members(facts)), default=0)
+    for one, status in answering_members(facts):
+        behind = most - status.raftAppliedIndex
+        if behind > BEHIND_ENTRIES:
+            yield Finding(
+                Severity.WARNING,
+                f"{name_of(one)} is behind the others",
+                f"{behind} entries",
+                ("# wait for it; if it gets no better, look at its disk and its network",),
+            )
+
+
+def _differences(facts: ClusterFacts) -> Iterator[Finding]:
+    alive = answering_members(facts)
+    versions = {status.version for _, status in alive}
+    if len(versions) > 1:
+        yield Finding(
+            Severity.ADVICE,
+            "members run different versions",
+            ", ".join(f"{name_of(one)}: {status.version}" for one, status in alive),
+            ("# upgrade one member after the other, until all are the same",),
+        )
+    terms = {status.raftTerm for _, status in alive}
+    if len(terms) > 1:
+        shown = ", ".join(f"{name_of(one)}: {status.raftTerm}" for one, status in alive)
+        yield Finding(Severity.WARNING, "members are in different terms", shown)
+
+
+def _clocks(facts: ClusterFacts) -> Iterator[Finding]:
+    clocks = {name_of(one): one.clock for one in facts.members if one.clock is not None}
+    first = min(clocks.values(), default=0.0)
+    if any(clock - first > CLOCK_SECONDS for clock in clocks.values()):
+        shown = ", ".join(f"{name}: {clock - first:+.0f} s" for name, clock in clocks.items())
+        yield Finding(
+            Severity.WARNING,
+            "the clocks of members differ",
+            shown,
+            ("# let a service set them, on each machine: timedatectl set-ntp true",),
+        )
+
+
+def _hashes(facts: ClusterFacts) -> Iterator[Finding]:
+    """Compare hashes of members that were compacted at the same revision; learners send none."""
+    errors = {one.hash_error for one in facts.members if one.hash_error and not one.is_learner}
+    if errors and len(facts.members) > 1:
+        yield Finding(
+            Severity.ADVICE,
+            "whether members hold the same data was not looked at",
+            ", ".join(sorted(errors)),
+            ("# a user with the role root may: --user",) if facts.auth_enabled else (),
+        )
+    groups: dict[tuple[int, int], Counter[int]] = {}
+    for one in facts.members:
+        if one.hash is not None:
+            value, revision, compacted = one.hash
+            groups.setdefault((revision, compacted), Counter())[value] += 1
+    for (revision, _), values in groups.items():
+        if len(values) > 1:
+            shown = ", ".join(
+                f"{name_of(one)}: {one.hash[0]:x}" for one in facts.members if one.hash is not None
+            )
+            value, agreeing = values.most_common(1)[0]
+            wrong = [one for one in facts.members if one.hash and one.hash[0] != value]
+            if agreeing * 2 <= len(facts.members) or len(wrong) > 1:
+                what = f"members hold different data at revision {revision}"
+                yield Finding(Severity.CRITICAL, what, shown, _WHO_IS_WRONG)
+            else:
+                what = f"the data of {name_of(wrong[0])} are not those of the others"
+                mend = (_STOP, *_anew(wrong[0].member_id, wrong[0]))
+                yield Finding(Severity.CRITICAL, what, shown, mend)
+
+
+def _membership(facts: ClusterFacts) -> Iterator[Finding]:
+    for added in facts.unstarted:
+        kind, counts = ("learner", "does not count") if added.isLearner else ("member", "counts")
+        # Without a leader no member can be removed.
+        back = ("# or take it away again:", f"#   {_remove(added.ID)}") if facts.has_leader else ()
+        yield Finding(
+            Severity.ADVICE if added.isLearner else Severity.WARNING,
+            f"a {kind} at {', '.join(added.peerURLs)} was added and has never started",
+            f"it {counts} for the majority",
+            ("# start it with --initial-cluster-state existing", *back),
+        )
+    for one in facts.members:
+        if one.is_learner:
+            yield Finding(
+                Severity.ADVICE,
+                f"{name_of(one)} is a learner",
+                "it does not vote",
+                (_promote(one, facts),),
+            )
+    voters = _voters(facts)
+    if voters > 1 and voters % 2 == 0:
+        yield Finding(
+            Severity.ADVICE,
+            f"the cluster has {voters} voters, an even number",
+            f"it survives the loss of no more members than one of {voters - 1}",
+            ("# add a member, or remove one",),
+        )
+
+
+def _leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report members that have seen many changes of leader since they started."""
+    for one, _ in answering_members(facts):
+        if one.metrics is None:
+            continue
+        count = one.metrics.number("etcd_server_leader_changes_seen_total")
+        if count >= LEADER_CHANGES:
+            yield Finding(
+                Severity.ADVICE,
+                f"{name_of(one)} has seen the leader change often",
+                f"{count:.0f} times since it started",
+                ("# look at the disks and the network; --election-timeout may be too short",),
+            )
+
+
+def _access(facts: ClusterFacts) -> Iterator[Finding]:
+    if facts.auth_enabled is not False:
+        return
+    is_open = [
+        one.endpoint
+        for one, _ in answering_members(facts)
+        if one.certificate is None and not one.endpoint.rpartition("://")[2].startswith(_LOOPBACK)
+    ]
+    if is_open:
+        yield Finding(
+            Severity.ADVICE,
+            f"whoever reaches {', '.join(is_open)} may do everything",
+            "no certificates, no users",
+            (
+                "# ask for certificates: trioetcd util certs init, and --client-cert-auth; or",
+                "# for passwords: trioetcd ctl user add root && trioetcd ctl auth enable",
+            ),
+        )
+
+
+def _certificates(certificates: list[Certificate], now: datetime.datetime) -> Iterator[Finding]:
+    for one in certificates:
+        left = (one.ends - now).days
+        if left < CERTIFICATE_DAYS:
+            severity = Severity.CRITICAL if left < 0 else Severity.WARNING
+            words = f"ends in {left} day{'s' * (left != 1)}" if left >= 0 else "has ended"
+            yield Finding(
+                severity,
+                f"the certificate of {one.whose} {words}",
+                f"valid until {one.ends:%Y-%m-%d %H:%M} UTC",
+                (one.renew,),
+            )
+
+
+def _unstarted_voters(facts: ClusterFacts) -> list[etcdserverpb.Member]:
+    return [one for one in facts.unstarted if not one.isLearner]
+
+
+def _voters(facts: ClusterFacts) -> int:
+    started = [one for one in facts.members if not one.is_learner]
+    return len(started) + len(_unstarted_voters(facts))
+
+
+def _remove(member_id: int) -> str:
+    return f"trioetcd ctl member remove {member_id:x}"
+
+
+def _promote(one: MemberFacts, facts: ClusterFacts) -> str:
+    """The command that promotes a learner; it is refused before the learner has caught up."""
+    command = f"trioetcd ctl member promote {one.member_id:x}"
+    newest = max((status.raftIndex for _, status in answering_members(facts)), default=0)
+    is_ready = one.status is not None and one.status.raftAppliedIndex >= READY_SHARE * newest
+    return command if is_ready else f"# once it has caught up: {command}"
+
+
+def _add(one: MemberFacts | None) -> str:
+    """The command that adds the member again, under a new id."""
+    if one is None or not one.peer_urls:
+        return "trioetcd ctl member add NAME --peer-urls=URL"
+    learner = " --learner" if one.is_learner else ""
+    urls = shlex.quote(",".join(one.peer_urls))
+    return f"trioetcd ctl member add {shlex.quote(one.name)} --peer-urls={urls}{learner}"
+
+
+def _anew(member_id: int, one: MemberFacts | None) -> tuple[str, ...]:
+    """Steps by which a member gets all data from the others.
+
+    They are comments, because a user who pastes all lines must not run them.
+    """
+    return (
+        f"#   {_remove(member_id)} && {_add(one)}",
+        "#   and start it without data, with --initial-cluster-state existing",
+    )
+
+
+def _p99(one: MemberFacts, name: str) -> float | None:
+    buckets = one.metrics.buckets(name) if one.metrics is not None else {}
+    return quantile(0.99, buckets) if max(buckets.values(), default=0) >= SAMPLES else None
+
+
+# Long steps of the event loop
+
+COUNT, LONGEST = "trioetcd_long_steps_total", "trioetcd_longest_step_seconds"
+MANY = 10  # steps since the member started; a busy machine may cause a few
+
+KINDS = {
+    "calls": (
+        "clients' requests",
+        "# send less at once: fewer operations in a transaction, smaller values",
+    ),
+    "reads": ("long lists", "# ask for pages of them, with a limit"),
+    "entries": (
+        "applying changes",
+        "# change less at once: fewer operations in a transaction, smaller values",
+    ),
+    "log": ("its disk", "# give the log a disk of its own with --wal-dir, or a faster one"),
+    "commits": ("writing to the database", "# write smaller values, or fewer of them a second"),
+    "watches": (
+        "telling watches",
+        "# watch less: one watch for many readers, or prefixes that change less",
+    ),
+    "compaction": (
+        "removing old revisions",
+        "# compact more often: --auto-compaction-mode and --auto-compaction-retention",
+    ),
+    "collector": (
+        "Python's garbage collector",
+        "# keep fewer connections, watches and leases at one member",
+    ),
+}
+
+
+def long_steps(facts: ClusterFacts) -> Iterator[Finding]:
+    for one, _ in answering_members(facts):
+        if one.metrics is None:
+            continue
+        for kind, (doing, mend) in KINDS.items():
+            count = one.metrics.number(COUNT, kind=kind)
+            if count >= MANY:
+                longest = one.metrics.number(LONGEST, kind=kind)
+                yield Finding(
+                    Severity.ADVICE,
+                    f"all clients of {name_of(one)} had to wait for {doing}",
+                    f"{count:.0f} times since it started, up to {longest * 1000:.0f} ms",
+                    (mend, "# if nothing long was asked for: give the member a processor"),
+                )
+
+
+CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
+    _unreachable,
+    _no_leader,
+    disk_space.full,
+    _corrupt,
+    disk_space.nearly_full,
+    disk_space.fragmented,
+    _slow_disk,
+    _slow_peers,
+    _behind,
+    _differences,
+    _clocks,
+    _hashes,
+    _membership,
+    _leader_changes,
+    long_steps,
+    mixed,
+    _access,
+)

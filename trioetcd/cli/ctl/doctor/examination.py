@@ -1,0 +1,150 @@
+"""doctor: examines a cluster, and shows what is wrong and which commands repair it."""
+
+from __future__ import annotations
+
+import datetime
+import shlex
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from trioetcd.actors.wal.disk import RealDisk, read_file
+from trioetcd.cli.console import Colours
+from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.doctor.advice import NAME, Shell, program_name, shell_of
+from trioetcd.cli.ctl.doctor.diagnosis import Certificate, diagnose
+from trioetcd.cli.ctl.doctor.findings import Finding, Severity, finding_json, name_of
+from trioetcd.cli.ctl.endpoints import reason_of
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
+from trioetcd.cli.ctl.output.answer import Answer
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.pb import etcdserverpb
+
+if TYPE_CHECKING:
+    from cryptography.x509 import Name
+
+
+async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Finding], Shell]:
+    """Findings whose commands can be pasted into the user's shell, and that shell."""
+    if facts.has_leader:
+        facts.auth_enabled = await _auth_enabled(invocation)
+    found = diagnose(facts, _certificates(invocation, facts), datetime.datetime.now(datetime.UTC))
+    console = invocation.session.console
+    program = program_name() if console.is_process else NAME
+    shell = shell_of(invocation.parsed, console.environ, program)
+    return [
+        replace(finding, mend=tuple(map(shell.runnable, finding.mend))) for finding in found
+    ], shell
+
+
+async def _auth_enabled(invocation: Invocation) -> bool | None:
+    try:
+        answer = await invocation.session.call(
+            "/etcdserverpb.Auth/AuthStatus",
+            etcdserverpb.AuthStatusRequest(),
+            etcdserverpb.AuthStatusResponse,
+        )
+    except EtcdError as error:
+        return True if "user name is empty" in reason_of(error) else None
+    except CommandFailed:
+        return None
+    return answer.enabled
+
+
+def _certificates(invocation: Invocation, facts: ClusterFacts) -> list[Certificate]:
+    """The certificates of the members, of this client, and of the CA that it trusts."""
+    tls = invocation.session.access.tls
+    if not tls.client_cert_file and not any(one.certificate for one in facts.members):
+        return []
+    from cryptography import x509  # a slow import that only TLS needs
+
+    found = []
+    for one in facts.members:
+        if one.certificate is not None:
+            certificate = x509.load_der_x509_certificate(one.certificate)
+            ends, renew = certificate.not_valid_after_utc, _elsewhere(certificate.subject)
+            found.append(Certificate(name_of(one), ends, renew))
+    if tls.client_cert_file:
+        pem = read_file(RealDisk(), tls.client_cert_file)
+        ends = x509.load_pem_x509_certificate(pem).not_valid_after_utc
+        found.append(Certificate("this client", ends, _here(tls.client_cert_file)))
+    if tls.trusted_ca_file:
+        for ca in x509.load_pem_x509_certificates(read_file(RealDisk(), tls.trusted_ca_file)):
+            whose, renew = f"the CA in {tls.trusted_ca_file}", "# make a new CA, and trust both"
+            found.append(Certificate(whose, ca.not_valid_after_utc, renew))
+    return found
+
+
+def _elsewhere(subject: Name) -> str:
+    names = [str(one.value) for one in subject if one.rfc4514_attribute_name == "CN"]
+    name = shlex.quote(names[0]) if names else "NAME"
+    return f"# where the key of its CA is, or as it was made: trioetcd util certs renew {name}"
+
+
+def _here(path: str) -> str:
+    """How to renew a local certificate: a command, if `util certs` made it and has its CA."""
+    folder, _, file = path.rpartition("/")
+    folder, name = folder or ".", file.removesuffix(".pem")
+    needed = {f"{name}.pem", f"{name}-key.pem", "ca.pem", "ca-key.pem"}
+    if not needed <= set(RealDisk().list(folder)) or not _is_of(path, f"{folder}/ca.pem"):
+        return "# as it was made"
+    return f"trioetcd util certs renew {shlex.quote(name)} --dir {shlex.quote(folder)}"
+
+
+def _is_of(path: str, ca: str) -> bool:
+    """Whether that CA signed the certificate; members refuse one that another CA renews."""
+    from trioetcd.cli.util.certificates import UnusableCertificate, is_issued_by
+
+    try:
+        return is_issued_by(read_file(RealDisk(), path), read_file(RealDisk(), ca))
+    except UnusableCertificate:
+        return False
+
+
+# The command
+
+_COLOUR = {Severity.CRITICAL: "red", Severity.WARNING: "yellow", Severity.ADVICE: "cyan"}
+
+
+async def doctor(invocation: Invocation) -> None:
+    """Print all findings; the exit status is 2 if one is critical, 1 for a warning, else 0."""
+    invocation.no_arguments("doctor takes no arguments")
+    session = invocation.session
+    facts = await gather_facts(session, hashes=True)
+    found, shell = await examine(invocation, facts)
+    colours = Colours(session.console)
+    session.show(
+        Answer(
+            None,
+            _in_words(facts, found, shell, colours),
+            has_fields=False,
+            json=lambda: [finding_json(finding) for finding in found],
+            is_message=False,
+        )
+    )
+    worst = max((finding.severity for finding in found), default=Severity.ADVICE)
+    if worst > Severity.ADVICE:
+        raise CommandFailed("", int(worst))
+
+
+def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: Colours) -> str:
+    answering = sum(one.status is not None for one in facts.members)
+    lines = [f"{answering} of {len(facts.members)} members answer\n"]
+    if shell.hint and any(" ctl " in step for finding in found for step in finding.mend):
+        lines.append(f"{shell.hint}\n")
+    for finding in found:
+        word = colours.paint(finding.severity.name.lower(), _COLOUR[finding.severity])
+        lines.append(f"{word}: {finding.what} ({finding.evidence})\n")
+        lines += [f"    {step}\n" for step in finding.mend]
+    if not found:
+        lines.append(colours.paint("nothing is wrong", "green") + "\n")
+    return "".join(lines)
+
+
+COMMANDS = [
+    Command(
+        ("doctor",),
+        "Says what is wrong with the cluster, and which command mends it",
+        doctor,
+    )
+]

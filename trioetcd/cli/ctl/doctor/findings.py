@@ -1,0 +1,55 @@
+"""Finding, and helpers for the text of findings."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import IntEnum
+
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.wire.pb import etcdserverpb
+
+
+class Severity(IntEnum):
+    """The severity of a finding, which is also the exit status of `doctor`."""
+
+    ADVICE = 0
+    WARNING = 1
+    CRITICAL = 2
+
+
+@dataclass(frozen=True)
+class Finding:
+    """A fault of the cluster, its evidence, and the commands that repair it.
+
+    Users paste `mend` into a shell: its lines are commands that can be run as they are, or comments
+    that begin with `#`.  A command that loses data is always a comment.
+    """
+
+    severity: Severity
+    what: str
+    evidence: str
+    mend: tuple[str, ...] = ()
+
+
+def answering_members(facts: ClusterFacts) -> list[tuple[MemberFacts, etcdserverpb.StatusResponse]]:
+    """Members that answer, with their status."""
+    return [(one, one.status) for one in facts.members if one.status is not None]
+
+
+def name_of(one: MemberFacts) -> str:
+    return one.name or one.endpoint
+
+
+def format_mib(size: float) -> str:
+    """A size in MiB; small ones with one decimal."""
+    found = size / (1 << 20)
+    return f"{found:.1f} MiB" if 0.1 <= found < 10 else f"{found:.0f} MiB"
+
+
+def finding_json(finding: Finding) -> dict[str, object]:
+    return {
+        "severity": finding.severity.name.lower(),
+        "what": finding.what,
+        "evidence": finding.evidence,
+        "mend": list(finding.mend),
+    }

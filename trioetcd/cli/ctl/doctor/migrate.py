@@ -1,0 +1,296 @@
+"""migrate check: whether a cluster can move to trioetcd, and what has to be done first.
+
+The findings of `doctor` have to be fixed first; this adds those that only matter for a migration.
+Pure: callers pass the facts.
+
+It changes nothing.  It reads the members' state, their HTTP pages, and the flags that it is given.
+"""
+
+from __future__ import annotations
+
+import datetime
+import json
+import shlex
+from collections.abc import Iterable, Iterator
+from functools import partial
+
+from trioetcd.actors.cluster.versions import Version, parse_version
+from trioetcd.actors.wal.disk import RealDisk, read_file
+from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.doctor.examination import examine
+from trioetcd.cli.ctl.doctor.findings import (
+    Finding,
+    Severity,
+    answering_members,
+    finding_json,
+    format_mib,
+    name_of,
+)
+from trioetcd.cli.ctl.doctor.mixed_cluster import is_go
+from trioetcd.cli.ctl.member_http import fetch_page
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
+from trioetcd.cli.ctl.output.answer import Answer
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.server.config.load import load
+from trioetcd.server.config.server import ServerConfig
+from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
+from trioetcd.server.node.certificate_check import warn_of_certificates
+from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.tls.factory import TLSError
+
+SHOWN = ((3, 4), (3, 5))  # releases from which the tests move clusters
+INCONSISTENT = ((3, 5, 0), (3, 5, 2))  # a member killed under load may lose changes
+QUOTA = "etcd_server_quota_backend_bytes"
+LOG_BYTES = 64_000_000  # size of a new, empty log
+
+
+def hindrances(facts: ClusterFacts, v2_keys: Iterable[str]) -> list[Finding]:
+    """Findings, the worst first.  `v2_keys`: names of members that have keys of the v2 API."""
+    found = [
+        *_releases(facts),
+        *_v2(list(v2_keys)),
+        *_learners(facts),
+        *_quotas(facts),
+        *_sizes(facts),
+        *_majority(facts),
+    ]
+    return sorted(found, key=lambda finding: -finding.severity)
+
+
+def has_v2_keys(page: bytes) -> bool:
+    """Whether etcd's page /v2/keys lists any keys."""
+    try:
+        shown = json.loads(page)
+        return bool(shown["node"].get("nodes"))
+    except (ValueError, KeyError, TypeError, AttributeError):
+        return False
+
+
+def order(facts: ClusterFacts) -> list[str]:
+    """The members that run etcd, in the order in which to move them: the leader last."""
+    found = [
+        (status.leader == one.member_id, name_of(one))
+        for one, status in answering_members(facts)
+        if is_go(one)
+    ]
+    return [name for _, name in sorted(found)]
+
+
+def _releases(facts: ClusterFacts) -> Iterator[Finding]:
+    releases: dict[Version, list[str]] = {}  # members by the release they run
+    minors = set()
+    for one, status in answering_members(facts):
+        try:
+            version = parse_version(status.version)
+        except ValueError:
+            continue
+        minors.add(version[:2])
+        if is_go(one):
+            releases.setdefault(version, []).append(name_of(one))
+    for version, members in sorted(releases.items()):
+        shown = f"etcd {'.'.join(map(str, version))}: {', '.join(sorted(members))}"
+        if version[:2] < SHOWN[0]:
+            yield Finding(
+                Severity.CRITICAL,
+                "members are too old to be moved",
+                shown,
+                ("# upgrade the cluster to 3.5 first, one minor release after the other",),
+            )
+        elif version[:2] > SHOWN[-1]:
+            yield Finding(
+                Severity.WARNING,
+                "members run a release whose migration is not tested",
+                shown,
+                ("# try it with a copy of the cluster first",),
+            )
+        elif INCONSISTENT[0] <= version <= INCONSISTENT[1]:
+            yield Finding(
+                Severity.ADVICE,
+                "members run a release that can lose changes when it is killed",
+                f"{shown}; mended in 3.5.3",
+                ("# stop them with SIGTERM, and compare: trioetcd ctl endpoint hashkv --cluster",),
+            )
+    if len(minors) > 1:
+        yield Finding(
+            Severity.WARNING,
+            "the cluster is in the middle of an upgrade",
+            ", ".join(f"{major}.{minor}" for major, minor in sorted(minors)),
+            ("# unless this is the migration itself, end the upgrade first",),
+        )
+
+
+def _v2(members: list[str]) -> Iterator[Finding]:
+    if members:
+        yield Finding(
+            Severity.CRITICAL,
+            "the cluster holds keys of the v2 API, which trioetcd cannot keep",
+            f"shown by {', '.join(members)}",
+            (
+                "# look at them: ETCDCTL_API=2 etcdctl ls --recursive --sort",
+                "# write those that are needed with the v3 API, then remove them all",
+            ),
+        )
+
+
+def _learners(facts: ClusterFacts) -> Iterator[Finding]:
+    learners = [name_of(one) for one in facts.members if one.is_learner]
+    learners += [", ".join(one.peerURLs) for one in facts.unstarted if one.isLearner]
+    if learners:
+        yield Finding(
+            Severity.WARNING,
+            "the cluster has a learner",
+            ", ".join(learners),
+            ("# promote or remove it first: etcd up to 3.5 allows one at a time",),
+        )
+
+
+def _quotas(facts: ClusterFacts) -> Iterator[Finding]:
+    quotas = {
+        name_of(one): one.metrics.number(QUOTA)
+        for one, _ in answering_members(facts)
+        if one.metrics is not None and one.metrics.get(QUOTA) is not None
+    }
+    if len(set(quotas.values())) > 1:
+        yield Finding(
+            Severity.WARNING,
+            "members have different flags",
+            "--quota-backend-bytes: "
+            + ", ".join(f"{name}: {quota:.0f}" for name, quota in quotas.items()),
+            ("# start all members with the same quota",),
+        )
+
+
+def _sizes(facts: ClusterFacts) -> Iterator[Finding]:
+    """Findings about disk space: the old data stay beside the new data."""
+    needed = [
+        f"{name_of(one)}: {format_mib(2 * status.dbSize + LOG_BYTES)}"
+        for one, status in answering_members(facts)
+        if is_go(one)
+    ]
+    if needed:
+        yield Finding(
+            Severity.ADVICE,
+            "moving takes free space in the data directory",
+            ", ".join(needed),
+            ("# look: df -h DATA_DIR",),
+        )
+
+
+def _majority(facts: ClusterFacts) -> Iterator[Finding]:
+    voters = sum(not one.is_learner for one in facts.members)
+    if 0 < voters < 3:
+        yield Finding(
+            Severity.ADVICE,
+            "writes wait while a member is moved",
+            f"{voters} voter{'s' * (voters > 1)}; of three, one can be stopped",
+        )
+
+
+# The command
+
+V2_KEYS = "/v2/keys/"  # of members that serve the v2 API
+_NEXT = (
+    "this cluster can be moved, one member after the other: {}\n"
+    "    # stop etcd, then on its machine: trioetcd util migrate --in-place DATA_DIR\n"
+    "    # start `trioetcd serve` with the flags of that member, and wait until it is healthy\n"
+)
+
+
+async def check(invocation: Invocation) -> None:
+    """The exit status is 2 if the cluster cannot be moved, 1 if something is to be done before."""
+    session = invocation.session
+    facts = await gather_facts(session, hashes=True)
+    ill, _ = await examine(invocation, facts)
+    found = [one for one in ill if one.severity > Severity.ADVICE]
+    found += hindrances(facts, await _v2_keys(invocation, facts))
+    found += _flags(invocation.arguments)
+    worst = max((finding.severity for finding in found), default=Severity.ADVICE)
+    if not any(is_go(one) for one, _ in answering_members(facts)) and answering_members(facts):
+        outcome = "all members run trioetcd already\n"
+    elif worst is Severity.CRITICAL:
+        outcome = "this cluster cannot be moved yet\n"
+    else:
+        outcome = _NEXT.format(", ".join(order(facts)))
+    session.show(
+        Answer(
+            None,
+            "".join(map(_in_words, found)) + outcome,
+            has_fields=False,
+            json=lambda: [finding_json(finding) for finding in found],
+            is_message=False,
+        )
+    )
+    if worst > Severity.ADVICE:
+        raise CommandFailed("", int(worst))
+
+
+async def _v2_keys(invocation: Invocation, facts: ClusterFacts) -> list[str]:
+    found = []
+    for one, _ in answering_members(facts):
+        try:
+            shown = await fetch_page(invocation.session, one.endpoint, V2_KEYS)
+        except CommandFailed:
+            continue  # the member answers gRPC, but does not have this page
+        if shown.status == 200 and has_v2_keys(shown.body):
+            found.append(name_of(one))
+    return found
+
+
+def _flags(words: list[str]) -> list[Finding]:
+    """Findings about a member's flags, from the checks of `trioetcd serve`."""
+    if not words:
+        return []
+    shown = shlex.join(words)
+    try:
+        config = load(words, {}, partial(read_file, RealDisk()))
+    except (ConfigError, UsageError) as error:
+        mend = ("# start trioetcd without it, or with another value: trioetcd serve --help",)
+        return [Finding(Severity.CRITICAL, "trioetcd does not take these flags", str(error), mend)]
+    except (HelpAsked, VersionAsked):
+        return []
+    remarks = [
+        Finding(Severity.ADVICE, one.message, ", ".join(map(str, one.fields.values())) or shown)
+        for one in config.remarks
+    ]
+    return [*_certificates(config), *remarks] or [
+        Finding(Severity.ADVICE, "trioetcd takes these flags as they are", shown)
+    ]
+
+
+def _certificates(config: ServerConfig) -> list[Finding]:
+    """Findings about a member's certificates, from the checks that it makes at its start."""
+    heard = _Heard()
+    try:
+        warn_of_certificates(config, datetime.datetime.now(datetime.UTC), heard)
+    except (TLSError, OSError) as error:
+        return [Finding(Severity.CRITICAL, "a certificate cannot be read", str(error))]
+    return heard.found
+
+
+class _Heard(NullLog):
+    """Turns warnings into findings."""
+
+    def __init__(self) -> None:
+        self.found: list[Finding] = []
+
+    def warning(self, message: str, **fields: object) -> None:
+        remedy = str(fields.pop("remedy", ""))
+        evidence = ", ".join(map(str, fields.values()))
+        mend = (f"# {remedy}",) if remedy else ()
+        self.found.append(Finding(Severity.WARNING, message, evidence, mend))
+
+
+def _in_words(finding: Finding) -> str:
+    lines = [f"{finding.severity.name.lower()}: {finding.what} ({finding.evidence})"]
+    return "".join(f"{line}\n" for line in (*lines, *(f"    {step}" for step in finding.mend)))
+
+
+COMMANDS = [
+    Command(("migrate",), "Migration related commands"),
+    Command(
+        ("migrate", "check"),
+        "Says whether this cluster of etcd can be moved to trioetcd; changes nothing",
+        check,
+        "[-- <flags of a member>]",
+    ),
+]

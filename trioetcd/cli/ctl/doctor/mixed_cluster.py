@@ -1,0 +1,80 @@
+"""Mixed operation: tells which members etcd runs and which trioetcd, while a cluster moves.
+
+etcd's API has no field for it, and etcdctl's output is read by scripts.  So `doctor` has a finding,
+and `member list` a remark on standard error, if that is a terminal.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import trio
+
+from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
+from trioetcd.cli.ctl.member_http import fetch_page
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.wire.pb import etcdserverpb
+
+GO = "etcd_server_go_version"  # a metric that only etcd has
+PAGE_SECONDS = 2.0  # for the metrics of one member; who is slower is left out
+
+
+def is_go(one: MemberFacts) -> bool:
+    """Whether etcd runs the member; also true if it cannot be told."""
+    return one.metrics is None or GO in one.metrics.values
+
+
+def programs(pages: Iterable[tuple[str, Samples]]) -> str:
+    """Which program runs which member, given names and metrics; empty if one runs them all."""
+    names: dict[str, list[str]] = {}
+    for name, metrics in pages:
+        names.setdefault("etcd" if GO in metrics.values else "trioetcd", []).append(name)
+    if len(names) < 2:
+        return ""
+    return "; ".join(
+        f"{program} runs {', '.join(sorted(names[program]))}" for program in sorted(names)
+    )
+
+
+def mixed(facts: ClusterFacts) -> Iterator[Finding]:
+    """A check of `doctor`."""
+    pages = [
+        (name_of(one), one.metrics)
+        for one, _ in answering_members(facts)
+        if one.metrics is not None
+    ]
+    if shown := programs(pages):
+        yield Finding(
+            Severity.ADVICE,
+            "the cluster is moving between etcd and trioetcd",
+            shown,
+            ("# go on with the next member; which one: trioetcd ctl migrate check",),
+        )
+
+
+async def remark(session: Session, members: Iterable[etcdserverpb.Member]) -> None:
+    """Tell a person at a terminal of mixed operation.  Members that do not answer are left out."""
+    console = session.console
+    if not console.stderr.isatty():
+        return
+    pages: list[tuple[str, Samples]] = []
+
+    async def ask(member: etcdserverpb.Member) -> None:
+        try:
+            found = await fetch_page(
+                session, member.clientURLs[0], "/metrics", seconds=PAGE_SECONDS
+            )
+        except CommandFailed:
+            return
+        if found.status == 200:
+            pages.append((member.name, parse(found.text)))
+
+    async with trio.open_nursery() as nursery:
+        for member in members:
+            if member.clientURLs:
+                nursery.start_soon(ask, member)
+    if shown := programs(sorted(pages, key=lambda named: named[0])):
+        console.complain(f"the cluster is moving between etcd and trioetcd: {shown}")

@@ -1,0 +1,80 @@
+"""actors: shows the tree of a member's running actors."""
+
+from __future__ import annotations
+
+import json
+
+import trio
+
+from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.member_http import Page, fetch_page
+from trioetcd.cli.ctl.output.answer import Answer
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.pflag import Flag
+
+WATCH_SECONDS = 1.0
+
+
+async def actors(invocation: Invocation) -> None:
+    invocation.no_arguments("actors takes no arguments")
+    console = invocation.session.console
+    endpoints, is_watching = invocation.session.endpoints, invocation.parsed.is_on("watch")
+    while True:
+        found = {endpoint: await _tree(invocation, endpoint) for endpoint in endpoints}
+        trees = {at: tree for at, tree in found.items() if isinstance(tree, Page)}
+        text = _text(trees, is_one=len(endpoints) == 1)
+        if is_watching and invocation.session.style.format == "simple":
+            console.redraw(text)
+        else:
+            invocation.session.show(_answer(trees, text))
+        for tree in found.values():
+            if isinstance(tree, CommandFailed):
+                console.complain(f"Error: {tree.text}")
+        if not is_watching:
+            break
+        await trio.sleep(WATCH_SECONDS)
+    if any(isinstance(tree, CommandFailed) for tree in found.values()):
+        raise CommandFailed("")
+
+
+def _text(trees: dict[str, Page], *, is_one: bool) -> str:
+    """The trees as text; with several members, each has its endpoint as title."""
+    return "\n".join(tree.text if is_one else f"{at}\n\n{tree.text}" for at, tree in trees.items())
+
+
+def _answer(trees: dict[str, Page], text: str) -> Answer:
+    """The trees by endpoint, in the JSON form of `endpoint status`."""
+    return Answer(
+        None,
+        text,
+        has_fields=False,
+        json=lambda: [
+            {"Endpoint": at, "Actors": json.loads(tree.body)} for at, tree in trees.items()
+        ],
+        is_message=False,
+    )
+
+
+async def _tree(invocation: Invocation, endpoint: str) -> Page | CommandFailed:
+    """The tree of one member, or the error; other members are shown in any case."""
+    as_json = invocation.session.style.format == "json"
+    accept = "application/json" if as_json else "text/plain"
+    try:
+        found = await fetch_page(invocation.session, endpoint, "/debug/actors", accept)
+    except CommandFailed as failure:
+        return failure
+    if found.status == 404:
+        return CommandFailed(f"{endpoint} has no actors to show: it is not trioetcd")
+    if found.status != 200:
+        return CommandFailed(f"{endpoint}/debug/actors: HTTP {found.status}")
+    return found
+
+
+COMMANDS = [
+    Command(
+        ("actors",),
+        "Shows the live tree of a member's actors",
+        actors,
+        flags={"watch": Flag(False, "show it again every second")},
+    )
+]

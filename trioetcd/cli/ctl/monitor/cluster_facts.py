@@ -1,0 +1,191 @@
+"""Collects facts about a cluster: asks every member over gRPC and over HTTP."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+import trio
+
+from trioetcd.cli.ctl.endpoints import members, reason_of, status_of
+from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
+from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.wire.errors import Compacted, EtcdError
+from trioetcd.wire.pb import etcdserverpb
+
+PROBE_KEY = b"\0trioetcd ctl: nobody's key"
+ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
+
+
+@dataclass
+class MemberFacts:
+    """Answers of one member, reached by one of its client URLs, or of a silent endpoint."""
+
+    endpoint: str
+    member_id: int = 0  # 0: unknown
+    name: str = ""
+    is_learner: bool = False
+    peer_urls: tuple[str, ...] = ()
+    error: str = ""  # why it does not answer
+    status: etcdserverpb.StatusResponse | None = None
+    metrics: Samples | None = None  # None: the member serves none
+    probe_seconds: float | None = None  # duration of a read at this member
+    # Hash of keys, its revision, the compaction's revision.
+    hash: tuple[int, int, int] | None = None
+    hash_error: str = ""  # why the hash is missing, if it was asked for
+    clock: float | None = None  # seconds that the member's clock is ahead of ours, rounded
+    certificate: bytes | None = None  # DER
+
+
+@dataclass
+class ClusterFacts:
+    members: list[MemberFacts] = field(default_factory=list)
+    # Members that were added and have not started: they have no name.
+    unstarted: list[etcdserverpb.Member] = field(default_factory=list)
+    list_error: str = ""  # why the members could not be listed
+    alarms: list[tuple[int, str]] = field(default_factory=list)
+    auth_enabled: bool | None = None  # None: unknown
+    silent: dict[str, str] = field(default_factory=dict)  # URLs that do not answer, and why
+
+    @property
+    def has_leader(self) -> bool:
+        """Whether any member knows a leader; without one, calls that need a quorum fail."""
+        return any(one.status is not None and one.status.leader for one in self.members)
+
+
+async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFacts:
+    """Ask all members; those that do not answer are facts, too.
+
+    Raises:
+        CommandFailed: the flags are wrong, so that no member can be asked.
+    """
+    session.check_access()
+    facts = ClusterFacts()
+    places = await _places(session, facts)
+    async with trio.open_nursery() as nursery:
+        for one in places:
+            nursery.start_soon(_ask, session, one, facts)
+    facts.members = places
+    if hashes:
+        await _hash(session, places)
+    session.silent.clear()  # the facts say why endpoints are silent
+    return facts
+
+
+async def _places(session: Session, facts: ClusterFacts) -> list[MemberFacts]:
+    """The members as one of them lists them; without a list, the endpoints of the flags."""
+    try:
+        listed = await members(session, agreed=False)
+    except (EtcdError, CommandFailed) as error:
+        facts.list_error = reason_of(error)
+        return [MemberFacts(endpoint) for endpoint in session.endpoints]
+    named = await _named(session, facts)
+    places = []
+    for member in listed:
+        if not member.clientURLs:
+            facts.unstarted.append(member)
+            continue
+        endpoint = named.get(member.ID, member.clientURLs[0])
+        place = MemberFacts(endpoint, member.ID, member.name, member.isLearner)
+        place.peer_urls = tuple(member.peerURLs)
+        places.append(place)
+    return places
+
+
+async def _named(session: Session, facts: ClusterFacts) -> dict[int, str]:
+    """Which member answers at each endpoint of the flags, whatever URLs it advertises."""
+    found: dict[int, str] = {}
+
+    async def ask(endpoint: str) -> None:
+        if await _why_silent(session, endpoint, facts):
+            return
+        with suppress(EtcdError, CommandFailed):
+            status = await status_of(session, endpoint)
+            found.setdefault(status.header.member_id, endpoint)
+
+    async with trio.open_nursery() as nursery:
+        for endpoint in session.endpoints:
+            nursery.start_soon(ask, endpoint)
+    return found
+
+
+async def _why_silent(session: Session, endpoint: str, facts: ClusterFacts) -> str:
+    """The result of `unreachable_reason`, which is called once for each URL."""
+    url = session.access.url(endpoint)
+    if url not in facts.silent:
+        facts.silent[url] = await unreachable_reason(session, endpoint)
+    return facts.silent[url]
+
+
+async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
+    one.error = await _why_silent(session, one.endpoint, facts)
+    if one.error:
+        return
+    try:
+        one.status = await status_of(session, one.endpoint)
+        one.member_id = one.member_id or one.status.header.member_id
+        began = trio.current_time()
+        await session.call_at(
+            one.endpoint,
+            "/etcdserverpb.KV/Range",
+            etcdserverpb.RangeRequest(key=PROBE_KEY, serializable=True),
+            etcdserverpb.RangeResponse,
+        )
+        one.probe_seconds = trio.current_time() - began
+    except (EtcdError, CommandFailed) as error:
+        if one.status is None:
+            one.error = reason_of(error)
+            return
+    if one.status.leader:  # without a leader reads are not answered
+        await _ask_alarms(session, one, facts)
+    with suppress(CommandFailed):  # gRPC answers, so the member runs
+        found = await fetch_page(session, one.endpoint, "/metrics")
+        one.certificate, one.clock = found.certificate, found.clock
+        if found.status == 200:
+            one.metrics = parse(found.text)
+
+
+async def _ask_alarms(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
+    try:
+        answer = await session.call_at(
+            one.endpoint,
+            "/etcdserverpb.Maintenance/Alarm",
+            etcdserverpb.AlarmRequest(),
+            etcdserverpb.AlarmResponse,
+        )
+    except (EtcdError, CommandFailed):
+        return
+    for alarm in answer.alarms:
+        found = (alarm.memberID, ALARMS.get(alarm.alarm, str(alarm.alarm)))
+        if found not in facts.alarms:
+            facts.alarms.append(found)
+
+
+async def _hash(session: Session, places: list[MemberFacts]) -> None:
+    """Ask all members for their hash at one revision, which all have applied."""
+    revisions = [one.status.header.revision for one in places if one.status is not None]
+    for one in places:
+        if one.status is None:
+            continue
+        try:
+            try:
+                one.hash = await _hash_at(session, one.endpoint, min(revisions))
+            # Up to 3.5 also the answer for the latest revision, if it is compacted.
+            except Compacted:
+                one.hash = await _hash_at(session, one.endpoint, 0)
+        except (EtcdError, CommandFailed) as error:
+            one.hash_error = reason_of(error)
+
+
+async def _hash_at(session: Session, endpoint: str, revision: int) -> tuple[int, int, int]:
+    """See `MemberFacts.hash`.  Raises EtcdError or CommandFailed."""
+    answer = await session.call_at(
+        endpoint,
+        "/etcdserverpb.Maintenance/HashKV",
+        etcdserverpb.HashKVRequest(revision=revision),
+        etcdserverpb.HashKVResponse,
+    )
+    at = revision or answer.hash_revision or answer.header.revision
+    return answer.hash, at, answer.compact_revision

@@ -1,0 +1,80 @@
+"""Statistics of each member, from its status and its metrics, for `top` and the web page."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.prometheus import Samples, quantile
+
+_HISTOGRAMS = {
+    "fsync": "etcd_disk_wal_fsync_duration_seconds",
+    "commit": "etcd_disk_backend_commit_duration_seconds",
+    "rtt": "etcd_network_peer_round_trip_time_seconds",
+}
+
+
+@dataclass(frozen=True)
+class MemberStats:
+    """Statistics of one member; unknown values are None, zero or empty."""
+
+    name: str
+    role: str  # "leader", "follower", "learner", "silent", "not started"
+    term: int = 0
+    index: int = 0  # index of the last applied entry
+    behind: int = 0  # entries behind the most advanced member
+    db_bytes: int = 0
+    used_bytes: int = 0
+    puts: float | None = None  # per second, since the last scrape
+    reads: float | None = None
+    p50: dict[str, float | None] | None = None  # seconds, by histogram
+    p99: dict[str, float | None] | None = None
+    probe: float | None = None  # duration of one read, in seconds
+    watchers: float = 0
+    leases: float = 0
+    version: str = ""
+    error: str = ""
+
+
+def stats_of(facts: ClusterFacts, before: dict[str, Samples], seconds: float) -> list[MemberStats]:
+    """Statistics of all members, the leader first.
+
+    `before` has the last scrapes by endpoint, `seconds` ago; rates are computed from them.
+    """
+    furthest = max((one.status.raftAppliedIndex for one in facts.members if one.status), default=0)
+    rows = [_row(one, before.get(one.endpoint), seconds, furthest) for one in facts.members]
+    rows += [MemberStats(", ".join(one.peerURLs), "not started") for one in facts.unstarted]
+    return sorted(rows, key=lambda row: (row.role != "leader", row.name))
+
+
+def _row(one: MemberFacts, before: Samples | None, seconds: float, furthest: int) -> MemberStats:
+    name, status = one.name or one.endpoint, one.status
+    if status is None:
+        return MemberStats(name, "silent", error=one.error)
+    leads = status.leader == status.header.member_id
+    role = "leader" if leads else "learner" if status.isLearner else "follower"
+    metrics = one.metrics or Samples()
+    older = before or Samples()
+    has_rates = before is not None and seconds > 0
+    puts = metrics.number("etcd_mvcc_put_total") - older.number("etcd_mvcc_put_total")
+    reads = metrics.number("etcd_mvcc_range_total") - older.number("etcd_mvcc_range_total")
+    buckets = {key: metrics.buckets(name_) for key, name_ in _HISTOGRAMS.items()}
+    past = {key: older.buckets(name_) for key, name_ in _HISTOGRAMS.items()}
+    return MemberStats(
+        name,
+        role,
+        status.raftTerm,
+        status.raftAppliedIndex,
+        furthest - status.raftAppliedIndex,
+        status.dbSize,
+        status.dbSizeInUse,
+        puts / seconds if has_rates else None,
+        reads / seconds if has_rates else None,
+        {key: quantile(0.50, buckets[key], past[key]) for key in buckets},
+        {key: quantile(0.99, buckets[key], past[key]) for key in buckets},
+        one.probe_seconds,
+        metrics.number("etcd_debugging_mvcc_watcher_total"),
+        metrics.number("etcd_debugging_lease_granted_total")
+        - metrics.number("etcd_debugging_lease_revoked_total"),
+        status.version,
+    )

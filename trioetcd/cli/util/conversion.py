@@ -1,0 +1,415 @@
+"""Converts a stopped member's data between etcd and trioetcd, with the same ids and log.
+
+Its database holds a part of its log: what follows is applied by trioetcd when it starts.  So the
+membership is needed as of the last entry in the database, and there it is in no file: it is that
+of the newest snapshot, and what the log has changed since.
+Source: etcd server/etcdserver/server.go (NewServer, restartNode, recoverSnapshotBackend).
+
+Source: see `etcd_member.py`.
+
+etcd gets a snapshot of all that is applied and, behind it, what the log still holds.  Entries that
+its release would not apply as we do must lie before the snapshot.
+Source: etcd server/etcdserver/server.go (restartNode), apply.go; api/membership/store.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from google.protobuf.message import DecodeError
+
+from trioetcd.actors.apply.applier import DOWNGRADE_VERSION_TEST
+from trioetcd.actors.apply.operation import FIELDS, NAMES, Malformed, unwrap
+from trioetcd.actors.apply.v2_request import apply_v2, v2_of
+from trioetcd.actors.backend.buckets import (
+    CLUSTER,
+    CONF_STATE,
+    CONSISTENT_INDEX,
+    MEMBERS,
+    MEMBERS_REMOVED,
+    META,
+)
+from trioetcd.actors.backend.engine import Engine
+from trioetcd.actors.bolt.member_rows import buckets_for_etcd, rows_of_member
+from trioetcd.actors.bolt.reader import BoltCorrupt
+from trioetcd.actors.bolt.snapshot_file import open_database
+from trioetcd.actors.bolt.writer import BoltWriter
+from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membership
+from trioetcd.actors.cluster.v2_store import V2Store, read_v2_store, write_v2_store
+from trioetcd.actors.cluster.versions import Version, parse_version
+from trioetcd.actors.raft.configuration import Configuration
+from trioetcd.actors.raft.types import (
+    ConfState,
+    Entry,
+    EntryType,
+    HardState,
+    Snapshot,
+    SnapshotMetadata,
+    conf_change_of,
+)
+from trioetcd.actors.snapshot import files
+from trioetcd.actors.snapshot.recovery import Recovered, recover
+from trioetcd.actors.snapshot.rows import metadata_of, store_all
+from trioetcd.actors.wal.disk import Disk
+from trioetcd.actors.wal.records import SnapshotRecord
+from trioetcd.actors.wal.writer import LogWriter
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.pb import etcdserverpb, membershippb
+
+# Reading the data directory of etcd
+
+_VERSION, _ATTRIBUTES = FIELDS["cluster_version_set"], FIELDS["cluster_member_attr_set"]
+_KNOWN = frozenset({*FIELDS.values(), DOWNGRADE_VERSION_TEST}) - {FIELDS["ID"], FIELDS["v2"]}
+
+
+_V2_IN_LOG = (
+    "the log holds requests for keys of the v2 API ({}), which trioetcd cannot keep: start etcd, "
+    "and `ETCDCTL_API=2 etcdctl ls --recursive --sort` shows the keys that are left; once there "
+    "are none, start it with --snapshot-count=1, put two keys and stop it: then the log begins anew"
+)
+
+
+class CannotMove(Exception):
+    """A member that cannot be moved; the message says why, and what to do."""
+
+
+@dataclass(frozen=True)
+class StoppedMember:
+    metadata: bytes  # an etcdserverpb.Metadata: the ids of member and cluster
+    hard_state: HardState
+    log_start: SnapshotMetadata  # the log's entries follow it
+    entries: list[Entry]
+    database: str  # path
+    applied: SnapshotMetadata  # what the database includes
+    members: V2Store  # there
+    downgrade: bytes  # the row about one that goes on
+    cluster_version: str  # at the end of the log; empty before the first decision
+
+
+def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
+    """Read the directories of a Go member.
+
+    Raises:
+        CannotMove: it has what trioetcd cannot keep, or files that do not fit together.
+        BoltCorrupt, LogCorrupt, SegmentsBroken, HasV2Keys, OSError
+    """
+    recovered = recover(disk, wal, snap, tidy=False)
+    start = SnapshotMetadata() if recovered.snapshot is None else recovered.snapshot.metadata
+    database, index = _database(disk, snap, start.index)
+    last = start.index + len(recovered.entries)
+    if index > last:
+        raise CannotMove(
+            f"{database} includes log entry {index}, but {wal} ends at {last}: a part of the log "
+            "is lost; add this member to its cluster again, with an empty data directory"
+        )
+    state = recovered.hard_state
+    applied = recovered.entries[: index - start.index]
+    try:
+        members, conf_state = _membership(recovered, applied)
+        later = Membership(_Unstored(), 0)
+        later.version = members.version
+        for entry in recovered.entries[len(applied) :]:
+            _check(entry, later)
+    except (DecodeError, Malformed) as error:
+        raise CannotMove(f"{wal} has an entry that trioetcd cannot apply: {error}") from error
+    return StoppedMember(
+        recovered.metadata,
+        # etcd stores its commit index later than it applies entries.
+        state._replace(commit=max(state.commit, index)),
+        start,
+        recovered.entries,
+        database,
+        SnapshotMetadata(index, applied[-1].term if applied else start.term, conf_state),
+        members,
+        _row(disk, database, CLUSTER, DOWNGRADE_KEY),
+        later.version,
+    )
+
+
+def _database(disk: Disk, snap: str, start: int) -> tuple[str, int]:
+    """Return the path of the database that belongs to the log, and the last entry in it.
+
+    One that a leader has sent lies beside the old one until the member has taken it over.
+    """
+    found = 0
+    for name in ("db", f"{start:016x}.snap.db"):
+        if name not in disk.list(snap):
+            continue
+        path = f"{snap}/{name}"
+        found = int.from_bytes(_row(disk, path, META, CONSISTENT_INDEX), "big")
+        if found >= start:
+            return path, found
+    raise CannotMove(
+        f"{snap}/db includes log entry {found}, but the log begins after {start}: a file is "
+        "missing or was replaced; add this member to its cluster again, with an empty data "
+        "directory"
+    )
+
+
+def _row(disk: Disk, database: str, bucket: str, key: bytes) -> bytes:
+    """Return the value of a key in a bbolt file; empty if there is none."""
+    source = disk.open(database)
+    try:
+        reader = open_database(source)
+        name = bucket.encode()
+        return dict(reader.rows(name)).get(key, b"") if name in reader.buckets else b""
+    except BoltCorrupt as error:
+        raise BoltCorrupt(f"{database}: {error}") from error
+    finally:
+        source.close()
+
+
+def _membership(recovered: Recovered, applied: Sequence[Entry]) -> tuple[V2Store, ConfState]:
+    """Compute the membership after the entries `applied`, which follow the snapshot."""
+    membership, configuration = Membership(_Unstored(), 0), Configuration()
+    if recovered.snapshot is not None:
+        stored = read_v2_store(recovered.snapshot.data)
+        membership.members = {member.id: member for member in stored.members}
+        membership.removed = set(stored.removed)
+        membership.version = stored.version
+        configuration = Configuration.of(recovered.snapshot.metadata.conf_state)
+    for entry in applied:
+        if entry.type:
+            outcome = membership.apply_change(conf_change_of(entry), entry.index)
+            if not isinstance(outcome, EtcdError):
+                configuration = configuration.after(outcome)
+        elif entry.data:
+            _apply(entry.data, membership)
+    removed = tuple(sorted(membership.removed))
+    members = V2Store(tuple(membership.all), removed, membership.version)
+    return members, configuration.conf_state()
+
+
+def _apply(data: bytes, membership: Membership) -> None:
+    """Apply a request's change of the membership; its other changes are in the database."""
+    old = v2_of(data)
+    if old is not None:
+        _apply_v2(old, membership)
+        return
+    number, payload = unwrap(data)
+    if number == _VERSION:
+        membership.set_version(membershippb.ClusterVersionSetRequest.FromString(payload).ver)
+    elif number == _ATTRIBUTES:
+        said = membershippb.ClusterMemberAttrSetRequest.FromString(payload)
+        attributes = said.member_attributes
+        membership.update_attributes(said.member_ID, attributes.name, attributes.client_urls)
+
+
+def _apply_v2(request: etcdserverpb.Request, membership: Membership) -> None:
+    """Raises CannotMove."""
+    try:
+        apply_v2(request, membership)
+    except ValueError as error:
+        raise CannotMove(_V2_IN_LOG.format(f"{request.Method} {request.Path}")) from error
+
+
+def _check(entry: Entry, membership: Membership) -> None:
+    """Check that trioetcd can apply an entry, and apply its change of the cluster's version.
+
+    Raises CannotMove, Malformed or DecodeError.
+    """
+    if entry.type or not entry.data:
+        return
+    if v2_of(entry.data) is None and (number := unwrap(entry.data)[0]) not in _KNOWN:
+        raise Malformed(f"entry {entry.index} is a request of an unknown kind, {number}")
+    _apply(entry.data, membership)
+
+
+class _Unstored:
+    """Discards rows: the membership is only computed."""
+
+    def put(self, bucket: str, key: bytes, value: bytes) -> None:
+        pass
+
+    def delete(self, bucket: str, key: bytes) -> None:
+        pass
+
+
+# To trioetcd
+
+
+def take_over(
+    member: StoppedMember, disk: Disk, snap: str, wal: str, open_engine: Callable[[Path], Engine]
+) -> None:
+    """Write a member's data into two empty places; durable when this returns.
+
+    Raises:
+        BoltCorrupt, OSError
+    """
+    disk.mkdir(snap)
+    engine = open_engine(Path(snap))
+    source = disk.open(member.database)
+    try:
+        reader = open_database(source)
+        rows = rows_of_member(reader, member.applied, member.members, member.downgrade)
+        store_all(engine, rows)
+    finally:
+        source.close()
+        engine.close()
+    write_log(
+        disk,
+        snap,
+        wal,
+        member.metadata,
+        Snapshot(member.log_start),
+        member.entries,
+        member.hard_state,
+    )
+
+
+def write_log(
+    disk: Disk,
+    snap: str,
+    wal: str,
+    metadata: bytes,
+    start: Snapshot,
+    entries: list[Entry],
+    state: HardState,
+) -> None:
+    """Write a log that begins with a snapshot, and the snapshot's file.  Both are durable then."""
+    if start.metadata == SnapshotMetadata():
+        LogWriter.create(disk, wal, metadata, entries=entries, state=state).close()
+        return
+    files.save(disk, snap, start)
+    writer = LogWriter.create(disk, wal, metadata)
+    try:
+        writer.replace(metadata, SnapshotRecord(*start.metadata), entries, state)
+        writer.release(start.metadata.index, keep=1)  # the segment of a log without a snapshot
+    finally:
+        writer.close()
+
+
+# To etcd
+
+OLDEST, NEWEST = (3, 4, 0), (3, 6, 0)
+# Requests that a release does not know, or reads otherwise: 3.4 would store empty passwords.
+_SINCE_3_5 = frozenset(
+    FIELDS[name]
+    for name in (
+        "auth_status",
+        "auth_user_add",
+        "auth_user_change_password",
+        "cluster_version_set",
+        "cluster_member_attr_set",
+        "downgrade_info_set",
+    )
+)
+_APPLY_FIRST = (
+    "start the member once more with trioetcd, wait until it has caught up, stop it with "
+    "SIGTERM, and repeat this command"
+)
+
+
+def target_version(asked: str, engine: Engine, *, force: bool) -> str:
+    """Return the cluster version for the new directory.
+
+    It is never above the one in use.  One that is lower is for a cluster that is moved as a whole.
+
+    Raises:
+        CannotMove: other members may run with a higher one.
+    """
+    cluster = (engine.get(CLUSTER, VERSION_KEY) or b"").decode()
+    try:
+        current = parse_version(cluster) if cluster else OLDEST
+        wanted = parse_version(asked if asked.count(".") > 1 else f"{asked}.0") if asked else None
+    except ValueError as error:
+        raise CannotMove(f"--target-version: {error}; say 3.4, 3.5 or 3.6") from error
+    if wanted is None:
+        wanted = current
+    elif not OLDEST <= wanted < (NEWEST[0], NEWEST[1] + 1, 0):
+        raise CannotMove(f"--target-version {asked}: directories are made for 3.4, 3.5 and 3.6")
+    major, minor, _ = wanted
+    if wanted[:2] < current[:2] and not force and len(engine.scan(MEMBERS, b"", None, 2)) > 1:
+        raise CannotMove(
+            f"the cluster's version is {cluster}, and etcd {major}.{minor} does not join such a "
+            f"cluster: while it runs, use `trioetcd ctl downgrade enable {major}.{minor}`, then "
+            f"start each of its members with --reported-version={major}.{minor}.0; or, if all "
+            "members are stopped and moved back now, repeat this command with --force"
+        )
+    return _shown(min((major, minor, 0), current))
+
+
+def _shown(version: Version) -> str:
+    return ".".join(map(str, version))
+
+
+def hand_back(
+    recovered: Recovered, engine: Engine, disk: Disk, snap: str, wal: str, version: str
+) -> Snapshot:
+    """Write a member's data into two empty places; durable when this returns.
+
+    Returns the snapshot with which the log begins.  `version` is the cluster's.
+
+    Raises:
+        CannotMove: the member must apply more of its log first.
+        OSError
+    """
+    if engine.get(META, CONF_STATE) is None:
+        raise CannotMove(f"the database is empty: {_APPLY_FIRST}")
+    snapshot = engine.snapshot()
+    try:
+        applied = metadata_of(snapshot)
+        members = [Member.from_json(value) for _, value in snapshot.rows(MEMBERS)]
+        removed = [int(key, 16) for key, _ in snapshot.rows(MEMBERS_REMOVED)]
+        rest = _rest(recovered, applied, parse_version(version))
+        disk.mkdir(snap)
+        writer = BoltWriter(lambda: buckets_for_etcd(snapshot, version))
+        for _ in writer.layout():
+            pass
+        file = disk.create(f"{snap}/db", 0)
+        try:
+            for page in writer.pages():
+                file.write(page)
+            file.datasync()
+        finally:
+            file.close()
+        disk.sync_directory(snap)
+    finally:
+        snapshot.close()
+    state = recovered.hard_state
+    start = Snapshot(applied, write_v2_store(members, removed, version))
+    state = state._replace(commit=max(state.commit, applied.index))
+    write_log(disk, snap, wal, recovered.metadata, start, rest, state)
+    return start
+
+
+def _rest(recovered: Recovered, applied: SnapshotMetadata, version: Version) -> list[Entry]:
+    """Return the log entries behind the database.  Raises CannotMove."""
+    start = 0 if recovered.snapshot is None else recovered.snapshot.metadata.index
+    if not max(start, 1) <= applied.index <= start + len(recovered.entries):
+        raise CannotMove(f"the database is at log entry {applied.index}: {_APPLY_FIRST}")
+    if applied.conf_state.voters_outgoing:
+        raise CannotMove(f"the members are being changed at this moment: {_APPLY_FIRST}")
+    rest = recovered.entries[applied.index - start :]
+    first = next(unreadable(rest, version), None)
+    if first is not None:
+        raise CannotMove(
+            f"log entry {first[0]} ({first[1]}) is not applied yet, and etcd "
+            f"{version[0]}.{version[1]} cannot do it: {_APPLY_FIRST}"
+        )
+    return rest
+
+
+def unreadable(entries: Iterable[Entry], version: Version) -> Iterator[tuple[int, str]]:
+    """Yield index and kind of the entries that an etcd release would apply differently."""
+    for entry in entries:
+        if entry.type == EntryType.CONF_CHANGE_V2:
+            yield entry.index, "a change of several members"
+        if entry.type or not entry.data:
+            continue
+        try:
+            kind, payload = unwrap(entry.data)
+        except (Malformed, DecodeError) as error:
+            yield entry.index, str(error)
+            continue
+        if kind not in NAMES or (version < (3, 5, 0) and kind in _SINCE_3_5):
+            yield entry.index, NAMES.get(kind, f"request {kind}")
+        elif kind == _VERSION and parse_version(_version_in(payload)) > version:
+            yield entry.index, f"cluster version {_version_in(payload)}"
+
+
+def _version_in(payload: bytes) -> str:
+    return membershippb.ClusterVersionSetRequest.FromString(payload).ver
