@@ -29,7 +29,7 @@ from trioetcd.actors.backend.lmdb_environment import OpenDatabase, open_environm
 from trioetcd.actors.backend.lmdb_format import UnusableDatabase as UnusableDatabase
 from trioetcd.actors.backend.lmdb_format import check_database
 from trioetcd.actors.backend.lmdb_snapshot import Closeable, LMDBSnapshot, SnapshotCopy
-from trioetcd.wire.support.file_replacement import replace_file
+from trioetcd.wire.support.durable_files import replace_file
 from trioetcd.wire.support.invariant import invariant
 
 FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be taken for this one

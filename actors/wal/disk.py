@@ -17,7 +17,7 @@ from typing import Protocol
 from trioetcd.actors.wal.device_load import DeviceLoad
 from trioetcd.actors.wal.file_lock import RealLock
 from trioetcd.actors.wal.kernel_sync import KernelSync, begin_sync, end_sync
-from trioetcd.wire.support.file_replacement import copy_access, replace_file
+from trioetcd.wire.support.durable_files import copy_access, replace_file
 
 # A sync takes a third longer if what was written lies in blocks that were never written before: the
 # file system must note that they have contents now. So zeros are written ahead of the data. Short

@@ -22,7 +22,7 @@ from pathlib import Path, PurePath
 from typing import Protocol
 
 from trioetcd.server.config.log import LogSettings, Rotation
-from trioetcd.wire.support.file_replacement import copy_access, create_file
+from trioetcd.wire.support.durable_files import copy_access, create_file
 
 LEVELS = {
     "debug": 10,

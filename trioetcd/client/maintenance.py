@@ -25,7 +25,7 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
-from trioetcd.wire.support.file_replacement import create_file, replace_file
+from trioetcd.wire.support.durable_files import create_file, replace_file
 
 _MAINTENANCE = "/etcdserverpb.Maintenance"
 

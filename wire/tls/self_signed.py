@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from trioetcd.wire.support.file_replacement import create_file, replace_file
+from trioetcd.wire.support.durable_files import create_file, replace_file
 
 CURVE = ec.SECP256R1()  # etcd takes P-521, whose handshakes cost several times as much
 DAYS_IN_YEAR = 365

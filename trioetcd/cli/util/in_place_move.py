@@ -36,7 +36,7 @@ from trioetcd.cli.util.directory_swap import Exchange
 from trioetcd.server.node.recovery import MOVING
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.support.file_replacement import copy_owner
+from trioetcd.wire.support.durable_files import copy_owner
 from trioetcd.wire.version import ETCD_VERSION
 
 

@@ -25,7 +25,7 @@ from trioetcd.cli.util.certificates import (
 )
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.wire.net.network import reason
-from trioetcd.wire.support.file_replacement import create_file, replace_file
+from trioetcd.wire.support.durable_files import create_file, replace_file
 
 CA = "ca"
 CA_DAYS, DAYS = 3650, 365

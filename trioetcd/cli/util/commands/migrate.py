@@ -34,7 +34,7 @@ from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
 from trioetcd.server.node.restore import Restoration, restore
 from trioetcd.wire.net.network import reason
-from trioetcd.wire.support.file_replacement import copy_owner
+from trioetcd.wire.support.durable_files import copy_owner
 from trioetcd.wire.version import STORAGE_VERSION
 
 _CLUSTER = ("name", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls")

@@ -16,7 +16,7 @@ from trioetcd.cli.log_output import RotatingFile
 from trioetcd.cli.util.main import util
 from trioetcd.server.audit.audit import AuditFile
 from trioetcd.server.config.log import Rotation
-from trioetcd.wire.support.file_replacement import copy_access, create_file, replace_file
+from trioetcd.wire.support.durable_files import copy_access, create_file, replace_file
 
 OTHER = 12345  # a user and a group that are not ours
 IS_ROOT = os.geteuid() == 0
