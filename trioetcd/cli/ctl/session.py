@@ -26,7 +26,7 @@ from trioetcd.cli.formatting import FORMATS
 from trioetcd.cli.pflag import Parsed
 from trioetcd.client import Client, Retry, open_client
 from trioetcd.client.errors import MaybeApplied, NotApplied
-from trioetcd.client.message_decoding import Kind
+from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.transport.urls import url_of, without_password
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.channel import ChannelOptions

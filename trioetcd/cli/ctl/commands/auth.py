@@ -17,7 +17,7 @@ from trioetcd.cli.ctl.output.fields import header, lines, permission_rows
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.pflag import Flag, Parsed
-from trioetcd.client.message_decoding import Kind
+from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.values import ALL, prefix_end
 from trioetcd.wire.errors import EtcdError, RootRoleNotGranted
 from trioetcd.wire.go import go_quote
