@@ -38,7 +38,7 @@ def _take_interrupts() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-LONG = ("tests/sim/", "tests/system/")  # files of minutes each
+LONG = ("tests/sim/", "tests/system/", "tests/promises/")  # files of minutes each
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

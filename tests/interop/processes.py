@@ -38,8 +38,11 @@ BUSY = "address already in use"
 def serve_command(kind: str) -> list[str]:
     """How to start a server of a kind; its flags follow.  Raises EtcdFailed if it is missing.
 
-    `trioetcd:DIRECTORY` is the one whose source is there.
+    `trioetcd:DIRECTORY` runs the source in that directory; `module:NAME` runs a module that
+    wraps trioetcd's command line.
     """
+    if kind.startswith("module:"):
+        return [sys.executable, "-m", kind.partition(":")[2], "serve"]
     if kind.startswith("trioetcd:"):
         source = f"PYTHONPATH={kind.partition(':')[2]}"
         return ["env", source, sys.executable, "-m", "trioetcd", "serve"]

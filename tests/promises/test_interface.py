@@ -1,6 +1,7 @@
 """Programs and scripts written against an earlier release keep working.
 
-`interface-1.json` is the public interface of release 0.1.0 (format version 1).
+`interface-1.json` is the public interface of 0.1.0 (commit 61845ce), `interface-2.json` that of
+commit b1729a42.  The numbers are their format versions.
 """
 
 from __future__ import annotations
@@ -55,13 +56,13 @@ def broken(before, now):
         for name in (parameter.removeprefix("only ").removesuffix("=") for parameter in before)
         if name not in taken and "**" not in "".join(now)
     ]
-    known = {parameter.removeprefix("only ").removesuffix("=") for parameter in before}
+    passed = {parameter.removeprefix("only ") for parameter in before}  # optional ones keep "="
     required = [
         f"{parameter} is required"
         for parameter in now
         if not parameter.endswith("=")
         and "*" not in parameter
-        and parameter.removeprefix("only ") not in known
+        and parameter.removeprefix("only ") not in passed
     ]
     return moved + gone + required
 
@@ -79,7 +80,8 @@ def is_named(parameter):
         (["a"], ["a", "b"], 1),
         (["a", "b="], ["a"], 1),
         (["a", "b="], ["b=", "a="], 2),
-        (["only c="], ["only c"], 0),
+        (["only c="], ["only c"], 1),
+        (["a"], ["a="], 0),
     ],
 )
 def test_what_counts_as_broken(before, now, count):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 import signal
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 import trio
@@ -31,6 +31,8 @@ HEALED_SECONDS = 10.0  # after which all must be well; etcd's functional tests
 CALM_SECONDS = 2.0  # of undisturbed work before anything happens
 HURT_SECONDS = 5.0
 DELAY_SECONDS = 0.3
+LAG_SECONDS = 0.05  # longer than a write takes, far shorter than an election
+FAULT_OPERATIONS = 40
 BIG_MEGABYTES = 500
 BEFORE_SECONDS = 10.0
 MOST_SLOWER = 3.0  # the p99 of others, while a snapshot is sent
@@ -343,6 +345,78 @@ async def big_snapshot(cluster: Cluster, load: Load, rng: random.Random) -> str:
     return f"{BIG_MEGABYTES} MB in {ended - began:.1f} s; p99 of others: {figures}"
 
 
+# -- One fault after another.  Each lasts for a number of operations, however busy the machine is.
+
+Fault = Callable[[Cluster, Load], Awaitable[None]]
+
+
+async def kill_the_leader(cluster: Cluster, load: Load) -> None:
+    leader = await cluster.leader()
+    await leader.end()
+    await load.progress(FAULT_OPERATIONS)
+    leader.start()
+
+
+async def pause_the_leader(cluster: Cluster, load: Load) -> None:
+    """It resumes in a later term, with requests waiting in its sockets."""
+    leader = await cluster.leader()
+    leader.send(signal.SIGSTOP)
+    await cluster.leader([one for one in cluster.running if one is not leader])
+    leader.send(signal.SIGCONT)
+
+
+async def delay_a_follower(cluster: Cluster, load: Load) -> None:
+    """The follower lags behind the writes that the others acknowledge."""
+    follower = await cluster.follower()
+    cluster.network.isolate([follower.name], cluster.members, Rule(delay=LAG_SECONDS))
+    await load.progress(3 * FAULT_OPERATIONS)
+    cluster.network.heal()
+
+
+async def lose_the_leaders_messages(cluster: Cluster, load: Load) -> None:
+    leader = await cluster.leader()
+    others = [one for one in cluster.running if one is not leader]
+    cluster.network.set([(leader.name, other.name) for other in others], LOST)
+    await cluster.leader(others)
+    await load.resumed(trio.current_time(), PATIENCE)
+    cluster.network.heal()
+
+
+async def fail_writes(who: str, cluster: Cluster, load: Load) -> None:
+    """A member that cannot write exits, and recovers from its partly written files."""
+    [victim] = await pick(cluster, who)
+    victim.fail_writes()
+    status = await victim.exited()
+    assert status == 1, victim.log
+    assert "too large" in victim.log, victim.log
+    victim.start()
+
+
+FAULTS: tuple[Fault, ...] = (
+    kill_the_leader,
+    delay_a_follower,
+    partial(fail_writes, "leader"),
+    pause_the_leader,
+    partial(fail_writes, "follower"),
+    lose_the_leaders_messages,
+)
+
+
+async def inject(faults: Sequence[Fault], cluster: Cluster, load: Load) -> None:
+    """Inject each fault, and wait until the whole cluster serves again."""
+    for fault in faults:
+        await load.progress(FAULT_OPERATIONS)
+        await fault(cluster, load)
+        await cluster.leader(list(cluster.members.values()))
+    await load.progress(FAULT_OPERATIONS)
+
+
+async def every_fault(rounds: int, cluster: Cluster, load: Load, rng: random.Random) -> str:
+    for _ in range(rounds):
+        await inject(rng.sample(FAULTS, len(FAULTS)), cluster, load)
+    return f"{rounds * len(FAULTS)} faults"
+
+
 # -- All of them, by name
 
 
@@ -351,6 +425,7 @@ def cases(rounds: int, seconds: float) -> dict[str, Case]:
     found: dict[str, Case] = {
         "kill-leader": partial(kill_leader, rounds),
         "stop-leader": partial(stop_leader, rounds),
+        "every-fault": partial(every_fault, rounds),
         "one-way": one_way,
         "long-cut": partial(long_cut, seconds),
         "resize": resize,

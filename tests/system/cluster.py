@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import random
+import resource
 import shutil
 import signal
 import subprocess
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 import trio
@@ -24,6 +25,8 @@ ELECTION_TIMEOUT = 1.0  # seconds; the default
 PATIENCE = 60.0  # for a cluster to be ready
 LOOK_SECONDS = 0.05  # between two looks at a server
 ANSWER_SECONDS = 1.0
+LOG_SPARE_BYTES = 8192  # that a member whose writes fail may still log
+MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 
 
 class NotInTime(AssertionError):
@@ -85,6 +88,25 @@ class Member:
             self.send(number)
             assert self.process is not None
             await trio.to_thread.run_sync(self.process.wait)
+
+    def fail_writes(self) -> None:
+        """Make writes to the WAL and the database fail with EFBIG until the next start.
+
+        The limit on file sizes is set just above the size of the text log, which grows slowest.
+        """
+        assert self.process is not None
+        limit = (self.home / "log").stat().st_size + LOG_SPARE_BYTES
+        resource.prlimit(self.process.pid, resource.RLIMIT_FSIZE, (limit, limit))
+
+    async def exited(self) -> int:
+        """Wait until the process exits by itself, and return its exit status."""
+        assert self.process is not None
+        with trio.fail_after(PATIENCE):
+            return await trio.to_thread.run_sync(self.process.wait, abandon_on_cancel=True)
+
+    @property
+    def log(self) -> str:
+        return (self.home / "log").read_text(errors="replace")
 
     def wipe(self) -> None:
         shutil.rmtree(self.home / "data", ignore_errors=True)
@@ -159,6 +181,19 @@ class Cluster:
     async def follower(self) -> Member:
         leader = await self.leader()
         return next(one for one in self.running if one is not leader)
+
+    async def move_leader(self, target: Member) -> None:
+        """Transfer the leadership, again if an election gets in between."""
+
+        async def leads() -> bool:
+            leader, status = await self.leader(), await target.status()
+            if leader is not target and status is not None:
+                request = etcdserverpb.MoveLeaderRequest(targetID=status.header.member_id)
+                with suppress(EtcdError):
+                    await leader.ask(MOVE_LEADER, request.SerializeToString())
+            return leader is target
+
+        await until(leads, PATIENCE, f"{target.name} leads")
 
     async def alike(self, within: float = PATIENCE) -> tuple[int, int]:
         """Until all members that run have the same revision and hash."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import random
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 
 import trio
 
@@ -13,7 +13,7 @@ from tests.sim.final_checks import Findings, final_events, hashes, judge
 from tests.sim.history import Operation, WatchRecord, WriteResult
 from tests.sim.serializability import log_of
 from tests.sim.workload import LEASED, Client, ClientRecords, open_client
-from tests.system.cluster import Cluster, until
+from tests.system.cluster import PATIENCE, Cluster, until
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.net.network import RealNetwork
 
@@ -54,6 +54,17 @@ class Load:
                 await trio.sleep(0.005)
         raise AssertionError(f"no write succeeded within {within:g} s")
 
+    async def progress(self, operations: int) -> None:
+        """Wait until so many more operations have succeeded, a write among them."""
+        since = trio.current_time()
+
+        async def are_done() -> bool:
+            done = [one for one in self.done if one.called >= since]
+            has_write = any(isinstance(one.result, WriteResult) for one in done)
+            return has_write and len(done) >= operations
+
+        await until(are_done, PATIENCE, f"{operations} operations succeed")
+
     async def judge(self) -> None:
         """End the work; then all members are the same, and all that was told is true.
 
@@ -93,15 +104,21 @@ class Load:
         )
         return len(set(findings.hashes)) == 1 and max(told, default=0) <= findings.revision
 
-    async def _work(self, client: Client) -> None:
+    async def _work(self, number: int, names: list[str]) -> None:
         with trio.CancelScope() as scope:
             self._workers.append(scope)
-            await client.work(MEAN_PAUSE, lambda: 0)  # nothing is compacted
+            async with self._client(number, names) as client:
+                await client.work(MEAN_PAUSE, lambda: 0)  # nothing is compacted
 
-    async def _hold(self, client: Client) -> None:
+    async def _watch(self, number: int, names: list[str]) -> None:
+        async with self._client(number, names) as client:
+            await client.watch(WatchRecord(1, b"key/", b"lease0"))
+
+    async def _hold(self, number: int, names: list[str]) -> None:
         with trio.CancelScope() as scope:
             self._workers.append(scope)
-            await client.hold_leases()
+            async with self._client(number, names) as client:
+                await client.hold_leases()
 
     @asynccontextmanager
     async def _client(self, number: int, names: list[str]) -> AsyncIterator[Client]:
@@ -113,24 +130,16 @@ class Load:
 
 
 @asynccontextmanager
-async def load_on(cluster: Cluster, seed: int) -> AsyncIterator[Load]:
-    """Clients that read, write and watch until the block is left."""
+async def load_on(cluster: Cluster, seed: int, holders: int = HOLDERS) -> AsyncIterator[Load]:
+    """Clients that read, write, watch and hold leases until the block is left."""
     load = Load(cluster, seed)
     names = list(cluster.members)
-    async with AsyncExitStack() as stack:
-        clients = [
-            await stack.enter_async_context(load._client(number, names))
-            for number in range(CLIENTS + WATCHERS + HOLDERS)
-        ]
-        async with trio.open_nursery() as nursery:
-            for client in clients[:CLIENTS]:
-                nursery.start_soon(load._work, client)
-            for client in clients[CLIENTS : CLIENTS + WATCHERS]:
-                nursery.start_soon(client.watch, WatchRecord(1, b"key/", b"lease0"))
-            for client in clients[CLIENTS + WATCHERS :]:
-                nursery.start_soon(load._hold, client)
-            yield load
-            nursery.cancel_scope.cancel()
+    roles = [load._work] * CLIENTS + [load._watch] * WATCHERS + [load._hold] * holders
+    async with trio.open_nursery() as nursery:
+        for number, role in enumerate(roles):
+            nursery.start_soon(role, number, names)
+        yield load
+        nursery.cancel_scope.cancel()
 
 
 def has_run_out(findings: Findings) -> bool:

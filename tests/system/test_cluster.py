@@ -1,4 +1,4 @@
-"""Clusters of processes, hurt in the most telling ways; `scripts/chaos.py` does all of them."""
+"""A short fault run on real `serve` processes; `scripts/chaos.py` has the long ones."""
 
 from __future__ import annotations
 
@@ -7,21 +7,29 @@ from pathlib import Path
 
 import pytest
 
-from tests.system.cases import cases
+from tests.sim.checker import Violation
+from tests.system.cases import FAULTS, delay_a_follower, inject, until_snapshot
 from tests.system.cluster import cluster_of
 from tests.system.load import load_on
 
-CASES = cases(rounds=2, seconds=5.0)
 SMALL_LOG = ["--snapshot-count=100", "--snapshot-catchup-entries=50"]
 
 
-@pytest.mark.parametrize("name", ["kill-leader", "one-way", "snapshot-kill"])
-async def test_a_cluster_heals_and_all_that_it_said_is_true(name: str, tmp_path: Path):
-    flags = SMALL_LOG if name.startswith("snapshot") else []
+async def test_the_history_is_linearizable_under_faults(tmp_path: Path):
     async with (
-        cluster_of("trioetcd", tmp_path, flags=flags) as cluster,
+        cluster_of("trioetcd", tmp_path, flags=SMALL_LOG) as cluster,
         load_on(cluster, seed=1) as load,
     ):
-        await CASES[name](cluster, load, random.Random(1))
+        await inject(FAULTS, cluster, load)
+        await until_snapshot("kill", cluster, load, random.Random(1))
         await load.judge()
-        assert len(load.done) > 50
+
+
+async def test_the_fault_run_catches_a_planted_stale_read(tmp_path: Path):
+    async with (
+        cluster_of("module:tests.system.stale_reads", tmp_path) as cluster,
+        load_on(cluster, seed=1, holders=0) as load,
+    ):
+        await inject([delay_a_follower], cluster, load)
+        with pytest.raises(Violation, match="had been seen before it was called"):
+            await load.judge()

@@ -1,0 +1,185 @@
+"""Earlier releases and this one share clusters, data directories and snapshots.
+
+The source of each release comes from the repository, and runs with today's dependencies.
+"""
+
+from __future__ import annotations
+
+import compileall
+import signal
+import subprocess
+from contextlib import AbstractAsyncContextManager
+from pathlib import Path
+
+import pytest
+
+from tests.interop.processes import ROOT, running
+from tests.interop.snapshots import PEER_URL, fill, restored, save, state_of
+from tests.system.cluster import Cluster, Member, cluster_of, until
+from tests.system.load import load_on
+from trioetcd import open_client
+from trioetcd.client import Client
+from trioetcd.wire.errors import EtcdError
+
+RELEASES = ("61845ce", "b1729a42")  # commits; their format versions are 1 and 2
+PATIENCE = 60.0
+OPERATIONS = 60  # that must succeed in each state of a mixed cluster
+LONG = "n" * 600
+TOO_LONG_YET = "need every member"
+
+
+@pytest.fixture(scope="module")
+def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
+    """The source of each release, by commit."""
+    return {commit: unpack(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES}
+
+
+@pytest.fixture(scope="module")
+def first_release(sources: dict[str, Path]) -> str:
+    """The kind of a member of 0.1.0."""
+    return f"trioetcd:{sources[RELEASES[0]]}"
+
+
+def unpack(commit: str, source: Path) -> Path:
+    archive = subprocess.run(
+        ["git", "archive", commit, "actors", "trioetcd", "wire"], cwd=ROOT, capture_output=True
+    )
+    if archive.returncode:
+        pytest.fail(
+            f"commit {commit} is not in this repository; fetch its whole history: "
+            + archive.stderr.decode()
+        )
+    subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
+    compileall.compile_dir(source, quiet=1)  # once, instead of in each of many processes
+    return source
+
+
+def client_of(member: Member) -> AbstractAsyncContextManager[Client]:
+    return open_client(f"http://127.0.0.1:{member.client_port}")
+
+
+async def replace(cluster: Cluster, member: Member, kind: str) -> None:
+    """Stop a member and start another release on its data."""
+    await member.end(signal.SIGTERM)
+    cluster.kind = kind
+    member.start()
+    await cluster.leader()
+
+
+async def said(member: Member, words: str) -> None:
+    async def is_said() -> bool:
+        return words in member.log
+
+    await until(is_said, PATIENCE, f"{member.name} says {words!r}")
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_data_directories_and_snapshots_open_whole(release: str, sources, tmp_path: Path):
+    """The directory is left by SIGKILL, so that its log is replayed, and is given back as well."""
+    earlier = f"trioetcd:{sources[release]}"
+    with running(earlier, tmp_path / "member", ["--bcrypt-cost=4"], peer_url=PEER_URL) as server:
+        fill(server)
+        snapshot = save(server, tmp_path / "snapshot.db")
+        saved = state_of(server)
+        server.kind = "trioetcd"
+        server.restart()
+        assert state_of(server) == saved
+        server.etcdctl("put", "upgraded", "1")
+        upgraded = state_of(server)
+        server.kind = earlier
+        server.restart()
+        assert state_of(server) == upgraded
+    with restored("trioetcd", snapshot, tmp_path / "restored") as server:
+        assert state_of(server) == saved
+
+
+async def test_a_rolling_upgrade_and_the_way_back_lose_nothing(sources, tmp_path: Path):
+    """Under load, and with either release leading each mixed cluster."""
+    earlier = f"trioetcd:{sources[RELEASES[-1]]}"
+    async with (
+        cluster_of(earlier, tmp_path) as cluster,
+        load_on(cluster, seed=1, holders=0) as load,
+    ):
+        members = list(cluster.members.values())
+        async with client_of(members[0]) as client:
+            await client.auth.add_role(LONG)
+            lease, _ = await client.grant_lease(6000)
+        for kind in ("trioetcd", earlier):
+            for member in members:
+                await replace(cluster, member, kind)
+                await load.progress(OPERATIONS)
+                if kind == "trioetcd" and member is not members[-1]:
+                    for leader in (member, members[-1]):
+                        await cluster.move_leader(leader)
+                        await load.progress(OPERATIONS)
+        await load.judge()
+        for member in members:
+            async with client_of(member) as client:
+                assert await client.auth.roles() == [LONG]
+                assert await client.leases() == [lease]
+            assert "Traceback" not in member.log
+
+
+async def test_long_names_wait_until_no_member_of_the_first_release_is_left(
+    first_release: str, tmp_path: Path
+):
+    async with cluster_of(first_release, tmp_path) as cluster:
+        members = list(cluster.members.values())
+        async with client_of(members[0]) as client:
+            await client.put("0", "0")
+            await client.auth.add_user("short", "password")
+        for number, member in enumerate(members, 1):
+            await replace(cluster, member, "trioetcd")
+            for other in members:
+                async with client_of(other) as client:
+                    await client.put(f"{number}", other.name)
+                    assert len(await client.get_prefix("")) == number + 1
+            if number < len(members):
+                async with client_of(member) as client:
+                    with pytest.raises(EtcdError, match=TOO_LONG_YET):
+                        await client.auth.add_role(LONG)
+            await cluster.alike()
+        for member in members:
+            async with client_of(member) as client:
+                await client.auth.add_user(f"{LONG}{member.name}", "password")
+        await cluster.alike()
+        names = sorted(["short", *(f"{LONG}{member.name}" for member in members)])
+        for member in members:
+            async with client_of(member) as client:
+                assert sorted(await client.auth.users()) == names
+
+
+async def test_a_name_that_crashed_the_first_release_survives_the_upgrade(
+    first_release: str, tmp_path: Path
+):
+    async with cluster_of(first_release, tmp_path, 1) as cluster:
+        [member] = cluster.members.values()
+        async with client_of(member) as client:
+            await client.put("kept", "1")
+            await client.auth.add_role("short")
+            await client.auth.add_role(LONG)
+        assert await member.exited()
+        await replace(cluster, member, "trioetcd")
+        async with client_of(member) as client:
+            assert (await client.get("kept")).value == b"1"
+            assert sorted(await client.auth.roles()) == [LONG, "short"]
+
+
+async def test_a_member_that_cannot_store_long_names_is_refused(first_release: str, tmp_path: Path):
+    async with cluster_of("trioetcd", tmp_path, 1, ["--strict-reconfig-check=false"]) as cluster:
+        [first] = cluster.members.values()
+        async with client_of(first) as client:
+            await client.auth.add_role(LONG)
+            second = await cluster.add("late")
+            await client.cluster.add(second.peer_url)
+        cluster.kind = first_release
+        second.start(joins=True)
+        await said(second, "start the member with the release of the others")
+        await said(first, "refused a member of an older release")
+        await second.end()
+        cluster.kind = "trioetcd"
+        second.start(joins=True)
+        await cluster.alike()
+        async with client_of(second) as client:
+            assert await client.auth.roles() == [LONG]
+        assert "Traceback" not in second.log
