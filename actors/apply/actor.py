@@ -33,11 +33,12 @@ from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun
 from trioetcd.actors.raft.interfaces import DeclinedProposal
 from trioetcd.actors.raft.proposed_batches import ProposedBatch
-from trioetcd.actors.raft.reply_slot import ReplySlot, Results
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfState,
     Entry,
+    ReplySlot,
+    Results,
     Snapshot,
     SnapshotMetadata,
     data_bytes,

@@ -8,17 +8,17 @@ Source: etcd server/etcdserver/apply (uber_applier, backend, capped, corrupt).
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
-from typing import Protocol
+from typing import ParamSpec, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.apply.alarms import Alarms
-from trioetcd.actors.apply.apply_times import PUT, ApplyTimes
 from trioetcd.actors.apply.auth_applier import AuthApplier
-from trioetcd.actors.apply.checked_txns import CheckedTxns
 from trioetcd.actors.apply.operation import (
     FIELDS,
+    NAMES,
     Malformed,
     leading_requests,
     locate,
@@ -26,7 +26,6 @@ from trioetcd.actors.apply.operation import (
     unwrap,
     user_of,
 )
-from trioetcd.actors.apply.ranges_of_txn import is_done_without_ranges, remove_ranges
 from trioetcd.actors.apply.v2_request import UnknownEntry, apply_v2, v2_of
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.identity import ANONYMOUS, Identity
@@ -41,16 +40,19 @@ from trioetcd.actors.mvcc.size_estimate import has_put
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices, run_to_end
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.actors.mvcc.txn_decoder import FlatTxn, decode_txn
-from trioetcd.actors.raft.reply_slot import Result
-from trioetcd.actors.raft.types import Entry
-from trioetcd.wire.errors import Corrupt, EtcdError, NoSpace
+from trioetcd.actors.raft.types import Entry, Result
+from trioetcd.wire.errors import Compacted, Corrupt, EtcdError, FutureRevision, NoSpace
 from trioetcd.wire.pb import etcdserverpb, membershippb
 from trioetcd.wire.pb.lenient_parser import parse
 from trioetcd.wire.pb.varint import encode, encode_signed
+from trioetcd.wire.support.histogram import Histogram, doubling
 
 DOWNGRADE_VERSION_TEST = 9900  # a field of etcd 3.6's own tests; it changes nothing
-TXN = FIELDS["txn"]
+PUT, TXN = FIELDS["put"], FIELDS["txn"]
 _PUT_TAG = tag_of("put")
+BOUNDS = doubling(0.0001, 20)  # of the histograms of apply durations, in seconds
+MAX_CHECKED_TXNS = 1024  # entries that are lost with a leadership are dropped at this count
+MAX_CHECKED_TXN_BYTES = 16384  # a longer entry is mostly values, which cost nothing to decode
 _GET, _ACTIVATE, _DEACTIVATE = 0, 1, 2  # AlarmRequest.AlarmAction
 
 
@@ -152,7 +154,7 @@ class Applier:
             return self._apply_v2(data, index, f"it cannot be read ({error})")
 
     def apply_leading_puts(self, entries: list[Entry]) -> list[Answer]:
-        """Do as `apply` for the plain puts with which the entries begin; there may be none."""
+        """Like `apply`, for the run of plain puts at the start of `entries`, which may be empty."""
         if self.auth.enabled or self.alarms.active:
             return []
         keys, values = decode_run(leading_requests(_PUT_TAG, entries))
@@ -178,8 +180,8 @@ class Applier:
             return self.store.revision, b""
         if number not in self._authority.steps:
             return self._apply_v2(data, index, f"its request is of unknown kind {number}")
-        who = Identity(*user_of(data)) if self.auth.enabled else ANONYMOUS
-        body = self._authority.apply(number, payload, who, index)
+        user = Identity(*user_of(data)) if self.auth.enabled else ANONYMOUS
+        body = self._authority.apply(number, payload, user, index)
         self.authority_applied(number, payload)
         self.times.count(number)
         return self.store.revision, body
@@ -244,7 +246,7 @@ class Applier:
             raise
 
     def _do_rest(self, request: etcdserverpb.TxnRequest, refusal: EtcdError) -> Slices[None]:
-        """Apply a refused transaction without its ranges where etcd does; see `ranges_of_txn`."""
+        """Apply a failed transaction without its ranges; see `is_done_without_ranges`."""
         if is_done_without_ranges(refusal, self.members.version):
             remove_ranges(request)
             try:
@@ -307,34 +309,34 @@ class Applier:
 
     # The same for a named user. Alarms are checked first, because they apply to all users.
 
-    def _put_for(self, payload: bytes, who: Identity) -> tuple[int, bytes]:
+    def _put_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
         self._refuse_write(grows=True)
         request = etcdserverpb.PutRequest.FromString(payload)
-        self.checks.put(who, request)
+        self.checks.put(user, request)
         return self.store.apply_put(request)
 
-    def _range_for(self, payload: bytes, who: Identity) -> tuple[int, bytes]:
+    def _range_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
         request = etcdserverpb.RangeRequest.FromString(payload)
-        self.checks.range(who, request)
+        self.checks.range(user, request)
         return self.store.apply_range(request)
 
-    def _delete_range_for(self, payload: bytes, who: Identity) -> tuple[int, bytes]:
+    def _delete_range_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
         self._refuse_write()
         request = etcdserverpb.DeleteRangeRequest.FromString(payload)
-        self.checks.delete_range(who, request)
+        self.checks.delete_range(user, request)
         return self.store.apply_delete_range(request)
 
-    def _txn_for(self, payload: bytes, who: Identity) -> tuple[int, bytes]:
+    def _txn_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
         request = parse(etcdserverpb.TxnRequest, payload)
         if self.alarms.active:
             self._refuse_txn(request)
-        self.checks.txn(who, request, leases=not self._has_rules_of_3_5())
+        self.checks.txn(user, request, leases=not self._has_rules_of_3_5())
         return self._do_txn(request)
 
-    def _lease_revoke_for(self, payload: bytes, who: Identity) -> tuple[int, bytes]:
+    def _lease_revoke_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
         self._refuse_write()
         lease = etcdserverpb.LeaseRevokeRequest.FromString(payload).ID
-        self.checks.lease_write(who, lease)
+        self.checks.lease_write(user, lease)
         return self._revoke(lease)
 
     def _revoke(self, lease_id: LeaseID) -> tuple[int, bytes]:
@@ -366,3 +368,122 @@ class Applier:
             raise Corrupt
         if grows and self.alarms.no_space:
             raise NoSpace
+
+
+def is_done_without_ranges(refusal: EtcdError, cluster_version: str) -> bool:
+    """Whether a transaction that failed with this error is still applied, without its ranges.
+
+    In etcd up to 3.5, the member that proposed a transaction with an unreadable range changes
+    nothing, while all others skip the ranges and apply the rest. In a cluster that may have such
+    members we apply the rest, too, and the client gets the range's error.
+    Source: etcd server/etcdserver/server.go (applyEntryNormal, removeNeedlessRangeReqs).
+    """
+    return isinstance(refusal, Compacted | FutureRevision) and has_rules_of_3_5(cluster_version)
+
+
+def remove_ranges(request: etcdserverpb.TxnRequest) -> None:
+    """Remove all ranges from a transaction, and from the transactions inside it."""
+    for branch in (request.success, request.failure):
+        for at in reversed(range(len(branch))):
+            if branch[at].HasField("request_range"):
+                del branch[at]
+            elif branch[at].HasField("request_txn"):
+                remove_ranges(branch[at].request_txn)
+
+
+class CheckedTxns:
+    """Flat transactions that were decoded for validation, kept until their entry is applied.
+
+    Entries are told apart by identity: the one to be applied is the proposed object, unless it has
+    come from disk or from another member.
+    """
+
+    def __init__(self) -> None:
+        self._txns: dict[int, tuple[bytes, FlatTxn]] = {}  # an entry's id stays its own meanwhile
+
+    def keep(self, entry: bytes, txn: FlatTxn) -> None:
+        if len(entry) <= MAX_CHECKED_TXN_BYTES:
+            if len(self._txns) >= MAX_CHECKED_TXNS:
+                self._txns.clear()
+            self._txns[id(entry)] = entry, txn
+
+    def take(self, entry: bytes) -> FlatTxn | None:
+        found = self._txns.pop(id(entry), None)
+        return found and found[1]
+
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def operation_name(number: int) -> str:
+    """Name of an operation in etcd's metrics: `lease_grant` is LeaseGrant."""
+    return "".join(word.capitalize() for word in NAMES[number].split("_"))
+
+
+class ApplyTimes:
+    """Durations of applied entries, by operation and success.
+
+    Reading the clock for each entry would cost more than some entries do. So a slice is timed as a
+    whole, and each entry counts with the slice's mean. For the same reason puts are not counted one
+    by one: they are the rest of a slice.
+    Source: etcd server/etcdserver/metrics.go (applySec), apply/apply.go.
+    """
+
+    def __init__(self) -> None:
+        self.durations: dict[tuple[int, bool], Histogram] = {}
+        self.puts = 0  # successful puts outside transactions
+        self._of_puts = Histogram(BOUNDS)
+        self.slow_seconds = math.inf  # a slice that takes longer counts as slow
+        self.slow = 0  # number of slow slices
+        self.v2_requests = 0  # requests of the v2 API in the present slice
+        # Requests of the present slice other than successful puts, by kind and success.
+        self._counted: dict[tuple[int, bool], int] = {}
+
+    def counted(self, number: int, step: Callable[P, T]) -> Callable[P, T]:
+        """Wrap the function of an operation other than a put, so that each success is counted."""
+
+        def run(*args: P.args, **kwargs: P.kwargs) -> T:
+            answer = step(*args, **kwargs)
+            self.count(number)
+            return answer
+
+        return run
+
+    def count(self, number: int) -> None:
+        """Count a successful operation of the present slice."""
+        self._counted[number, True] = self._counted.get((number, True), 0) + 1
+
+    def refused(self, number: int) -> None:
+        """Count a refused operation of the present slice."""
+        self._counted[number, False] = self._counted.get((number, False), 0) + 1
+
+    def note(self, requests: int, seconds: float) -> bool:
+        """End a slice: `requests` were applied in `seconds`. Returns True if that was slow."""
+        if not requests:
+            return False
+        mean = seconds / requests
+        puts = requests
+        if self._counted or self.v2_requests:
+            puts -= self._note_counted(mean)
+        if puts:
+            if not self.puts:
+                self.durations[PUT, True] = self._of_puts
+            self.puts += puts
+            self._of_puts.note(mean, puts)
+        if seconds <= self.slow_seconds:
+            return False
+        self.slow += 1
+        return True
+
+    def _note_counted(self, mean: float) -> int:
+        """Note all but the successful puts, and return their number."""
+        found, self.v2_requests = self.v2_requests, 0
+        while self._counted:
+            kind, count = self._counted.popitem()
+            durations = self.durations.get(kind)
+            if durations is None:
+                durations = self.durations[kind] = Histogram(BOUNDS)
+            durations.note(mean, count)
+            found += count
+        return found

@@ -14,8 +14,15 @@ from typing import NamedTuple
 
 from trioetcd.actors.apply.operation import Malformed, request_id
 from trioetcd.actors.raft.interfaces import DeclinedProposal
-from trioetcd.actors.raft.reply_slot import ReplySlot, Result, Results
-from trioetcd.actors.raft.types import ConfChange, ConfChangeMalformed, Entry, conf_change_of
+from trioetcd.actors.raft.types import (
+    ConfChange,
+    ConfChangeMalformed,
+    Entry,
+    ReplySlot,
+    Result,
+    Results,
+    conf_change_of,
+)
 from trioetcd.wire.errors import RequestTimeout, TimeoutLeaderFailure
 
 MAX_GROUPS = 65_536  # messages to the leader that are remembered at once

@@ -14,8 +14,7 @@ from collections import deque
 from collections.abc import Sequence
 
 from trioetcd.actors.raft.proposed_batches import ProposedBatch
-from trioetcd.actors.raft.reply_slot import Result
-from trioetcd.actors.raft.types import Entry
+from trioetcd.actors.raft.types import Entry, Result
 from trioetcd.wire.errors import LeaderChanged, RequestTimeout
 
 

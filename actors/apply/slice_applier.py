@@ -19,8 +19,7 @@ from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun
-from trioetcd.actors.raft.configuration import Configuration
-from trioetcd.actors.raft.reply_slot import ReplySlot, Result, Results
+from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import (
     AnyConfChange,
     AppliedConfChanges,
@@ -28,6 +27,9 @@ from trioetcd.actors.raft.types import (
     ConfChangeType,
     ConfState,
     Entry,
+    ReplySlot,
+    Result,
+    Results,
     SnapshotMetadata,
     conf_change_of,
 )

@@ -1,16 +1,16 @@
 """The actor framework: inboxes, replies, supervisors, the worker interface and the live tree."""
 
-from trioetcd.actors.kernel.mailbox import Call, Inbox, Notice
-from trioetcd.actors.kernel.reply import ActorStopped, Reply
+from trioetcd.actors.kernel.inbox import ActorStopped, Call, Inbox, Notice, Reply
 from trioetcd.actors.kernel.supervisor import (
+    ActorState,
     Child,
     ChildEnded,
     Restart,
     Strategy,
     Supervisor,
+    TreeNode,
     describe,
 )
-from trioetcd.actors.kernel.tree import ActorState, TreeNode
 from trioetcd.actors.kernel.worker import DedicatedThread, InlineWorker, ThreadWorker, Worker
 
 __all__ = [

@@ -21,13 +21,12 @@ from typing import Any
 import trio
 
 from trioetcd.actors.kernel import Call, Inbox, Notice, Reply
+from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.driver import Driver
 from trioetcd.actors.raft.interfaces import Peers, StableStorage, StateMachine
 from trioetcd.actors.raft.proposal_timing import ProposalTiming
-from trioetcd.actors.raft.raft import Raft
-from trioetcd.actors.raft.reply_slot import Results
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.actors.raft.types import AppliedConfChanges, ConfChange, Message, NodeID
+from trioetcd.actors.raft.types import AppliedConfChanges, ConfChange, Message, NodeID, Results
 from trioetcd.wire.sole_source import LatestSource
 
 INBOX_CALLS = 1024

@@ -9,13 +9,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable
 
-from trioetcd.actors.raft.errors import TransferRefused
+from trioetcd.actors.raft.core.errors import TransferRefused
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.actors.raft.core.ready import SoftState, Write
 from trioetcd.actors.raft.interfaces import Peers, StableStorage, StateMachine
 from trioetcd.actors.raft.proposer import Proposer
-from trioetcd.actors.raft.raft import Raft
-from trioetcd.actors.raft.read_indexes import ReadIndexes
-from trioetcd.actors.raft.ready import SoftState, Write
-from trioetcd.actors.raft.reply_slot import ReplySlot
+from trioetcd.actors.raft.reads import ReadIndexes
 from trioetcd.actors.raft.sole_member import SoleMember
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
@@ -25,6 +24,7 @@ from trioetcd.actors.raft.types import (
     Message,
     MessageType,
     NodeID,
+    ReplySlot,
     Role,
 )
 from trioetcd.wire.errors import NotLeader, TimeoutLeaderTransfer

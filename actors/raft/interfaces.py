@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
+from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.proposed_batches import ProposedBatch
-from trioetcd.actors.raft.ready import Write
-from trioetcd.actors.raft.reply_slot import ReplySlot, Results
-from trioetcd.actors.raft.types import ConfChange, Entry, Message, Snapshot
+from trioetcd.actors.raft.types import ConfChange, Entry, Message, ReplySlot, Results, Snapshot
 
 
 class StableStorage(Protocol):

@@ -6,7 +6,7 @@ from collections import deque
 from typing import NamedTuple
 
 from trioetcd.actors.raft.proposal_timing import ProposalTiming
-from trioetcd.actors.raft.reply_slot import ReplySlot, Results
+from trioetcd.actors.raft.types import ReplySlot, Results
 from trioetcd.wire.errors import RequestTimeout, TimeoutLeaderFailure
 
 

@@ -12,15 +12,22 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from trioetcd.actors.raft.errors import ConfChangeRefused, RaftRefusal, TooManyUncommitted
+from trioetcd.actors.raft.core.errors import ConfChangeRefused, RaftRefusal, TooManyUncommitted
+from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.interfaces import StateMachine
 from trioetcd.actors.raft.proposal_queue import ProposalQueue
 from trioetcd.actors.raft.proposal_timing import ProposalTiming
 from trioetcd.actors.raft.proposed_batches import ProposedBatch, ProposedBatches
-from trioetcd.actors.raft.raft import Raft
-from trioetcd.actors.raft.reply_slot import ReplySlot, Results
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.actors.raft.types import NO_NODE, ConfChange, DeclineReason, Message, NodeID
+from trioetcd.actors.raft.types import (
+    NO_NODE,
+    ConfChange,
+    DeclineReason,
+    Message,
+    NodeID,
+    ReplySlot,
+    Results,
+)
 from trioetcd.wire import errors
 
 REFUSAL_OF_REASON: dict[int, type[RaftRefusal]] = {

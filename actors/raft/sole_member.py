@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from trioetcd.actors.raft.core.leader import Leader
+from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.interfaces import StableStorage, StateMachine
-from trioetcd.actors.raft.leader import Leader
 from trioetcd.actors.raft.proposed_batches import ProposedBatch, ProposedBatches
 from trioetcd.actors.raft.proposer import Proposal
-from trioetcd.actors.raft.raft import Raft
 from trioetcd.actors.raft.status import RaftStatus
 
 

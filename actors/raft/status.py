@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from trioetcd.actors.raft.config import Config
+from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.raft.types import NodeID, Role
 
 

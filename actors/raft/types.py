@@ -1,6 +1,6 @@
 """Values that raft exchanges with its driver, the log on disk and other members.
 
-Pure data; the rules are in `raft`, `follower`, `candidate` and `leader`. Member ids are uint64 and
+Pure data; the rules are in `core`. Member ids are uint64 and
 never 0. Entries and changes of configuration are stored in etcd's encoding; messages between
 members have their own (`codec`).
 Source: etcd-io/raft raftpb/raft.proto, raftpb/confchange.go; Raft thesis §3.4 (the RPCs), §4.
@@ -12,10 +12,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from operator import itemgetter
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, Protocol, TypeAlias, TypeVar
 
 from google.protobuf.message import DecodeError
 
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import raftpb
 
 NodeID: TypeAlias = int
@@ -54,7 +55,7 @@ def data_bytes(entries: Sequence[Entry]) -> int:
 
 
 class HardState(NamedTuple):
-    """State that must survive a crash beside the entries; thesis §3.8.
+    """State that must survive a crash along with the entries; thesis §3.8.
 
     Term and vote are durable before any message that depends on them is sent. The commit index may
     be outdated after a crash: the leader sends it again.
@@ -322,3 +323,21 @@ def _parse(
         message.ParseFromString(data)
     except DecodeError as error:
         raise ConfChangeMalformed(str(error)) from error
+
+
+T_contra = TypeVar("T_contra", contravariant=True)
+
+Result: TypeAlias = tuple[int, bytes] | EtcdError
+"""Result of an applied entry: the store's revision and the response's body, or the error."""
+Results: TypeAlias = list[Result]
+
+
+class ReplySlot(Protocol[T_contra]):
+    """Receives the one response that a caller waits for; `kernel.Reply` implements it."""
+
+    @property
+    def done(self) -> bool: ...
+
+    def answer(self, value: T_contra, /) -> None: ...
+
+    def refuse(self, error: BaseException, /) -> None: ...

@@ -21,11 +21,10 @@ from typing import Any, Protocol, TypeVar
 import trio
 
 from trioetcd.actors.kernel import Call, Inbox, Notice, Worker
-from trioetcd.actors.raft.ready import Write
+from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import Snapshot, data_bytes
-from trioetcd.actors.wal.fsync_policy import FsyncPolicy
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.actors.wal.stalls import Stalls
+from trioetcd.actors.wal.sync_policy import FsyncPolicy, Stalls
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.wire.support.histogram import Histogram
 from trioetcd.wire.support.invariant import InvariantBroken

@@ -57,7 +57,7 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
         "wire/http2/response_pattern.py",
     ),
     "notices, counts and times": (
-        "actors/apply/apply_times.py",
+        "actors/apply/applier.py",
         "actors/snapshot/",
         "actors/watch/",
         "server/api/handling_times.py",

@@ -41,7 +41,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "actors/backend/lmdb_environment.py": "the backend's disk seam: opening a database",
         "actors/backend/lmdb_snapshot.py": "the backend's disk seam: what snapshots read",
         "trioetcd/server/metrics/process.py": "/proc, which is no disk",
-        "trioetcd/server/node/processor_load.py": "/proc, which is no disk",
+        "trioetcd/server/node/cpu_load.py": "/proc, which is no disk",
         "trioetcd/client/maintenance.py": "a snapshot that the program wants in a file",
         "trioetcd/cli/log_output.py": "log files",
         "trioetcd/server/config/tokens.py": "keys of tokens",

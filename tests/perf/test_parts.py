@@ -59,10 +59,14 @@ def test_trios_loop_is_recognized():
 @pytest.mark.parametrize(
     ("stack", "part", "function"),
     [
-        (["trioetcd/actors/raft/log.py"], "raft", "actors/raft/log.py:named"),
-        (["trioetcd/actors/raft/log.py", "h2/frames.py"], "raft", "actors/raft/log.py:named"),
+        (["trioetcd/actors/raft/core/log.py"], "raft", "actors/raft/core/log.py:named"),
         (
-            ["trioetcd/actors/raft/log.py", "trioetcd/wire/pb/varint.py"],
+            ["trioetcd/actors/raft/core/log.py", "h2/frames.py"],
+            "raft",
+            "actors/raft/core/log.py:named",
+        ),
+        (
+            ["trioetcd/actors/raft/core/log.py", "trioetcd/wire/pb/varint.py"],
             "raft",
             "wire/pb/varint.py:named",
         ),

@@ -17,8 +17,14 @@ from trioetcd.actors.mvcc.keyvalue import encode_put
 from trioetcd.actors.mvcc.restoration import RESTORED_ROWS
 from trioetcd.actors.mvcc.revision import parse_row_key, row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
-from trioetcd.actors.raft.reply_slot import Results
-from trioetcd.actors.raft.types import ConfState, Entry, EntryType, Snapshot, SnapshotMetadata
+from trioetcd.actors.raft.types import (
+    ConfState,
+    Entry,
+    EntryType,
+    Results,
+    Snapshot,
+    SnapshotMetadata,
+)
 from trioetcd.actors.snapshot.rows import store_rows
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.client.txn import delete_prefix

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.actors.apply.checked_txns import ENTRY_BYTES, MOST, CheckedTxns
+from trioetcd.actors.apply.applier import MAX_CHECKED_TXN_BYTES, MAX_CHECKED_TXNS, CheckedTxns
 from trioetcd.actors.mvcc.txn_decoder import FlatTxn
 from trioetcd.client.txn import get, put
 from trioetcd.server.config.node_settings import NodeSettings
@@ -23,12 +23,12 @@ def test_a_transaction_belongs_to_one_entry_and_is_taken_once():
 
 def test_what_is_never_applied_here_takes_little_memory():
     txns = CheckedTxns()
-    entries = [b"%d" % number for number in range(MOST + 1)]
+    entries = [b"%d" % number for number in range(MAX_CHECKED_TXNS + 1)]
     for entry in entries:
         txns.keep(entry, TXN)
     assert txns.take(entries[0]) is None
     assert txns.take(entries[-1]) is TXN
-    large = bytes(ENTRY_BYTES + 1)
+    large = bytes(MAX_CHECKED_TXN_BYTES + 1)
     txns.keep(large, TXN)
     assert txns.take(large) is None
 

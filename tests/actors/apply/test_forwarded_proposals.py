@@ -9,8 +9,7 @@ from trioetcd.actors.apply.forwarded_proposals import (
 )
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.kernel import Reply
-from trioetcd.actors.raft.reply_slot import Results
-from trioetcd.actors.raft.types import Entry, EntryType
+from trioetcd.actors.raft.types import Entry, EntryType, Results
 from trioetcd.wire.errors import RequestTimeout, TimeoutLeaderFailure
 from trioetcd.wire.pb import etcdserverpb
 

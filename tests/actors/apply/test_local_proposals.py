@@ -9,8 +9,7 @@ import pytest
 
 from trioetcd.actors.apply.local_proposals import LocalProposals
 from trioetcd.actors.raft.proposed_batches import ProposedBatch, ProposedBatches
-from trioetcd.actors.raft.reply_slot import Result
-from trioetcd.actors.raft.types import Entry, EntryType
+from trioetcd.actors.raft.types import Entry, EntryType, Result
 from trioetcd.wire.errors import LeaderChanged, RequestTimeout, TimeoutLeaderFailure
 
 STEPS = 200

@@ -11,8 +11,14 @@ from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.proposed_batches import ProposedBatch
-from trioetcd.actors.raft.reply_slot import Results
-from trioetcd.actors.raft.types import ConfState, Entry, EntryType, Snapshot, SnapshotMetadata
+from trioetcd.actors.raft.types import (
+    ConfState,
+    Entry,
+    EntryType,
+    Results,
+    Snapshot,
+    SnapshotMetadata,
+)
 from trioetcd.actors.snapshot.rows import store_rows
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node

@@ -14,10 +14,10 @@ from dataclasses import dataclass, field, replace
 from tests.actors.raft.safety import Safety
 from tests.actors.raft.transcript import show_message, show_write
 from trioetcd.actors.raft.codec import decode, encode
-from trioetcd.actors.raft.config import Config
-from trioetcd.actors.raft.errors import RaftRefusal
-from trioetcd.actors.raft.raft import Raft
-from trioetcd.actors.raft.ready import Ready, SoftState, Write
+from trioetcd.actors.raft.core.config import Config
+from trioetcd.actors.raft.core.errors import RaftRefusal
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.actors.raft.core.ready import Ready, SoftState, Write
 from trioetcd.actors.raft.types import (
     NO_HARD_STATE,
     NO_SNAPSHOT,

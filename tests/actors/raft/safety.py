@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from trioetcd.actors.raft.ready import Ready
+from trioetcd.actors.raft.core.ready import Ready
 from trioetcd.actors.raft.types import Entry, Message, MessageType, NodeID, Role
 
 if TYPE_CHECKING:

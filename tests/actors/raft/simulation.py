@@ -13,7 +13,7 @@ from collections.abc import Callable
 from functools import partial
 
 from tests.actors.raft.cluster import Cluster
-from trioetcd.actors.raft.errors import RaftRefusal
+from trioetcd.actors.raft.core.errors import RaftRefusal
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfChangeSingle,
@@ -56,7 +56,7 @@ class Schedule:
             max_uncommitted_bytes=200,
             # Drawn apart: seeds stay good.
             commit_delay=random.Random(seed).choice([0.0, 0.01]),
-            processors_are_busy=partial(random.Random(f"busy {seed}").choice, (False, True)),
+            cpus_are_busy=partial(random.Random(f"busy {seed}").choice, (False, True)),
         )
         self._proposed = 0
         # How wild this run is: each kind of trouble has its own rate.

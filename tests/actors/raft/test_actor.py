@@ -12,13 +12,13 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from trioetcd.actors.raft.actor import RaftActor, run_raft
-from trioetcd.actors.raft.config import Config
+from trioetcd.actors.raft.core.config import Config
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.driver import APPLIED_MEANWHILE, MAX_WAITING_TRANSFERS
 from trioetcd.actors.raft.proposal_queue import MAX_BYTES
 from trioetcd.actors.raft.proposed_batches import ProposedBatch
-from trioetcd.actors.raft.raft import Raft
-from trioetcd.actors.raft.read_indexes import MAX_OPEN_REQUESTS
-from trioetcd.actors.raft.ready import Write
+from trioetcd.actors.raft.reads import MAX_OPEN_REQUESTS
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfChangeType,

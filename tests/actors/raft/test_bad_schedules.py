@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from trioetcd.actors.raft.errors import ConfChangeRefused
+from trioetcd.actors.raft.core.errors import ConfChangeRefused
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfChangeType,

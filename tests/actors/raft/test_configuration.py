@@ -8,9 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from trioetcd.actors.raft.configuration import Configuration
-from trioetcd.actors.raft.errors import ConfChangeRefused
-from trioetcd.actors.raft.quorum import Vote
+from trioetcd.actors.raft.core.configuration import Configuration, Vote
+from trioetcd.actors.raft.core.errors import ConfChangeRefused
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfChangeSingle,

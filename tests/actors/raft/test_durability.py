@@ -8,11 +8,11 @@ import pytest
 
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.actor import Propose
-from trioetcd.actors.raft.config import Config
+from trioetcd.actors.raft.core.config import Config
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.driver import Driver
 from trioetcd.actors.raft.proposed_batches import ProposedBatch
-from trioetcd.actors.raft.raft import Raft
-from trioetcd.actors.raft.ready import Write
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
     ConfState,

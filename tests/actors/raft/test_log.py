@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from trioetcd.actors.raft.log import Log
+from trioetcd.actors.raft.core.log import Log
 from trioetcd.actors.raft.types import Entry, SnapshotMetadata
 from trioetcd.wire.support.invariant import InvariantBroken
 

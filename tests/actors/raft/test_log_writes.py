@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.actors.raft.log import Log
-from trioetcd.actors.raft.log_writes import LogWrites
+from trioetcd.actors.raft.core.log import Log
+from trioetcd.actors.raft.core.ready import LogWrites
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfChangeType,

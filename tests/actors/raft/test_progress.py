@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.actors.raft.progress import Inflights, Progress, ProgressState
+from trioetcd.actors.raft.core.progress import Inflights, Progress, ProgressState
 
 
 def progress(next_index: int = 6) -> Progress:

@@ -16,13 +16,12 @@ from trioetcd.actors.apply.local_proposals import LocalProposals
 from trioetcd.actors.apply.operation import header_field, request_id, tag_of, wrap
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.actor import Propose, handle
-from trioetcd.actors.raft.config import Config
+from trioetcd.actors.raft.core.config import Config
+from trioetcd.actors.raft.core.errors import ConfChangeTooEarly
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.driver import Driver
-from trioetcd.actors.raft.errors import ConfChangeTooEarly
 from trioetcd.actors.raft.proposed_batches import ProposedBatch
-from trioetcd.actors.raft.raft import Raft
-from trioetcd.actors.raft.ready import Write
-from trioetcd.actors.raft.reply_slot import Results
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
     ConfChange,
@@ -33,6 +32,7 @@ from trioetcd.actors.raft.types import (
     EntryType,
     Message,
     MessageType,
+    Results,
     SnapshotMetadata,
 )
 from trioetcd.wire.errors import EtcdError, LeaderChanged, NoLeader, TooManyRequests

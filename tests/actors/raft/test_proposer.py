@@ -9,10 +9,10 @@ import pytest
 
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.actor import Propose
-from trioetcd.actors.raft.config import Config
+from trioetcd.actors.raft.core.config import Config
+from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.interfaces import DeclinedProposal
 from trioetcd.actors.raft.proposer import Proposer
-from trioetcd.actors.raft.raft import Raft
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
     ConfChange,

@@ -5,7 +5,13 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from trioetcd.actors.raft.quorum import MAX_INDEX, Vote, agreed_index, joint_vote, vote_result
+from trioetcd.actors.raft.core.configuration import (
+    MAX_INDEX,
+    Vote,
+    agreed_index,
+    joint_vote,
+    vote_result,
+)
 
 VOTERS = st.frozensets(st.integers(1, 9), min_size=1, max_size=7)
 REACHED = st.dictionaries(st.integers(1, 9), st.integers(0, 20))

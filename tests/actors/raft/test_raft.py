@@ -8,17 +8,17 @@ from collections.abc import Callable
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from trioetcd.actors.raft.config import Config
-from trioetcd.actors.raft.errors import (
+from trioetcd.actors.raft.core.config import Config
+from trioetcd.actors.raft.core.errors import (
     ConfChangeRefused,
     NoLeader,
     RaftRefusal,
     TooManyReads,
     TransferRefused,
 )
-from trioetcd.actors.raft.progress import ProgressState
-from trioetcd.actors.raft.raft import Raft
-from trioetcd.actors.raft.ready import Ready, SoftState
+from trioetcd.actors.raft.core.progress import ProgressState
+from trioetcd.actors.raft.core.raft import Raft
+from trioetcd.actors.raft.core.ready import Ready, SoftState
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfChangeType,

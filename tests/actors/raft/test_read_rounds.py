@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from trioetcd.actors.raft.configuration import Configuration
-from trioetcd.actors.raft.errors import TooManyReads
-from trioetcd.actors.raft.read_rounds import ReadRounds
+from trioetcd.actors.raft.core.configuration import Configuration
+from trioetcd.actors.raft.core.errors import TooManyReads
+from trioetcd.actors.raft.core.read_rounds import ReadRounds
 from trioetcd.actors.raft.types import ConfState, Message, MessageType
 
 THREE = Configuration.of(ConfState((1, 2, 3)))
@@ -107,7 +107,7 @@ def test_the_reads_that_wait_are_limited():
 
 
 @pytest.mark.parametrize(
-    ("members", "asker", "term", "proves"),
+    ("members", "requester", "term", "proves"),
     [
         ((1, 2, 3), 2, 2, True),
         ((1, 2, 3), 2, 1, False),  # sent under an earlier leader
@@ -117,12 +117,12 @@ def test_the_reads_that_wait_are_limited():
     ],
 )
 def test_a_followers_request_proves_that_the_leader_leads_if_both_are_a_quorum(
-    members: tuple[int, ...], asker: int, term: int, proves: bool
+    members: tuple[int, ...], requester: int, term: int, proves: bool
 ):
-    cluster = Cluster(members, learners=(4,) if asker == 4 else ())
+    cluster = Cluster(members, learners=(4,) if requester == 4 else ())
     cluster.elect(2)
     cluster.elect(1)
-    request = Message(MessageType.READ_INDEX, 1, sender=asker, term=term, context=7)
+    request = Message(MessageType.READ_INDEX, 1, sender=requester, term=term, context=7)
     cluster.act(1, lambda raft: raft.step(request, cluster.now))
     kinds = {message.type for message in cluster.network}
     assert (MessageType.READ_INDEX_REPLY in kinds) is proves

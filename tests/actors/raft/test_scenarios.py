@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from trioetcd.actors.raft.errors import RaftRefusal
+from trioetcd.actors.raft.core.errors import RaftRefusal
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfChangeSingle,

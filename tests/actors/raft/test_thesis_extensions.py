@@ -8,7 +8,7 @@ import pytest
 
 from tests.actors.raft.cluster import Cluster
 from tests.actors.raft.messages import T, add, give_log, sent
-from trioetcd.actors.raft.errors import (
+from trioetcd.actors.raft.core.errors import (
     NoLeader,
     TooManyUncommitted,
 )

@@ -6,7 +6,7 @@ import pytest
 
 from tests.actors.raft.cluster import Cluster
 from tests.actors.raft.messages import T, add, vote
-from trioetcd.actors.raft.errors import ConfChangeRefused
+from trioetcd.actors.raft.core.errors import ConfChangeRefused
 from trioetcd.actors.raft.types import (
     ConfChange,
     ConfChangeSingle,

@@ -6,7 +6,7 @@ import pytest
 
 from tests.actors.raft.cluster import Cluster
 from tests.actors.raft.messages import T, give_log, sent, vote
-from trioetcd.actors.raft.errors import ProposalDropped
+from trioetcd.actors.raft.core.errors import ProposalDropped
 from trioetcd.actors.raft.types import (
     Entry,
     Message,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from trioetcd.actors.raft.ready import Write
+from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import TRANSFER, Entry, Message, MessageType
 
 _VOTES = (MessageType.VOTE, MessageType.PRE_VOTE)

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from trioetcd.actors.kernel import ActorStopped, InlineWorker, Worker
-from trioetcd.actors.raft.ready import Write
+from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import recover
@@ -20,10 +20,9 @@ from trioetcd.actors.wal.actor import (
     run_wal,
 )
 from trioetcd.actors.wal.disk import DiskFull
-from trioetcd.actors.wal.fsync_policy import FsyncPolicy
 from trioetcd.actors.wal.reader import read_log
 from trioetcd.actors.wal.records import Encoder, SnapshotRecord
-from trioetcd.actors.wal.stalls import AFTER_STALL_FACTOR, CALM_SECONDS
+from trioetcd.actors.wal.sync_policy import AFTER_STALL_FACTOR, CALM_SECONDS, FsyncPolicy
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.support.histogram import Histogram

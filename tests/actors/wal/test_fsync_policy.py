@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.actors.wal.fsync_policy import (
+from trioetcd.actors.wal.sync_policy import (
     LARGE_GROUP_BYTES,
     PROBE_EVERY,
     SMALL_GROUP_ENTRIES,

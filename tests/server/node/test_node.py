@@ -13,7 +13,7 @@ import trio
 from tests.server.node.caller import Caller
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.wal.actor import WalActor
-from trioetcd.actors.wal.fsync_policy import FsyncPolicy
+from trioetcd.actors.wal.sync_policy import FsyncPolicy
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import open_node
 from trioetcd.server.node.recovery import StartError

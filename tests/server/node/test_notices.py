@@ -18,7 +18,7 @@ from trioetcd.actors.raft.actor import (
     SnapshotSent,
     Unreachable,
 )
-from trioetcd.actors.raft.ready import Write
+from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.types import ConfState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot.actor import AppliedThrough
 from trioetcd.actors.wal.actor import WriteLog

@@ -40,7 +40,7 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membership
 from trioetcd.actors.cluster.v2_store import V2Store, read_v2_store, write_v2_store
 from trioetcd.actors.cluster.versions import Version, parse_version
-from trioetcd.actors.raft.configuration import Configuration
+from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import (
     ConfState,
     Entry,

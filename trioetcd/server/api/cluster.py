@@ -29,7 +29,7 @@ from trioetcd.actors.cluster.change_checks import (
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.actor import RaftActor
-from trioetcd.actors.raft.ready import Status
+from trioetcd.actors.raft.core.ready import Status
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Message, MessageType, NodeID
 from trioetcd.server.api.header import HeaderWriter
 from trioetcd.server.api.leadership_transfer import transfer_leadership

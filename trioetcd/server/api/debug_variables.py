@@ -14,7 +14,7 @@ from typing import Any
 
 import trio
 
-from trioetcd.actors.raft.ready import Status
+from trioetcd.actors.raft.core.ready import Status
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 
 SECRET = "password"  # in the name of a flag whose value is not shown

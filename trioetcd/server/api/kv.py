@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import trio
 
-from trioetcd.actors.apply.checked_txns import CheckedTxns
+from trioetcd.actors.apply.applier import CheckedTxns
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.identity import ANONYMOUS, Identity
 from trioetcd.actors.kernel import Reply

@@ -15,7 +15,7 @@ import trio
 
 from trioetcd.actors.kernel import ActorStopped, Reply
 from trioetcd.actors.raft.proposal_timing import ProposalTiming
-from trioetcd.actors.raft.reply_slot import Result, Results
+from trioetcd.actors.raft.types import Result, Results
 from trioetcd.server.api.proposals import Proposals
 from trioetcd.server.api.slow_requests import SlowRequestLog
 from trioetcd.wire.errors import EtcdError, RequestTimeout, Stopped

@@ -19,7 +19,7 @@ from trioetcd.actors.auth.store import ROOT
 from trioetcd.actors.kernel import ActorStopped, Reply
 from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.raft.proposal_timing import ProposalTiming
-from trioetcd.actors.raft.reply_slot import Result
+from trioetcd.actors.raft.types import Result
 from trioetcd.server.api.permissions import Permissions
 from trioetcd.wire.errors import EtcdError, RequestTimeout, RequestTooLarge, Stopped
 from trioetcd.wire.grpc.server.service import Context

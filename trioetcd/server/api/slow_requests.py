@@ -17,8 +17,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.actors.mvcc.incremental_txn import Cursor
 from trioetcd.actors.raft.proposal_timing import ProposalTiming
-from trioetcd.actors.raft.reply_slot import Result
-from trioetcd.actors.raft.types import Entry
+from trioetcd.actors.raft.types import Entry, Result
 from trioetcd.server.api.request_summary import message_words, words
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_duration

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Protocol
 
-from trioetcd.actors.apply.apply_times import operation_name
+from trioetcd.actors.apply.applier import operation_name
 from trioetcd.server.api.probes import Probes
 from trioetcd.server.config.feature_gates import stage_of
 from trioetcd.server.metrics.families import Family, counter, gauge, histogram

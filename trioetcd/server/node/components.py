@@ -24,8 +24,8 @@ from trioetcd.actors.lease.actor import Lessor
 from trioetcd.actors.lease.ids import START_BITS, IDGenerator
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.actor import Duty, RaftActor
-from trioetcd.actors.raft.config import Config, never
-from trioetcd.actors.raft.raft import Raft
+from trioetcd.actors.raft.core.config import Config, never
+from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.disk import Disk
@@ -85,7 +85,7 @@ class Seams:
     rng: random.Random
     secrets: random.Random  # unpredictable
     unix_seconds: Callable[[], float]
-    processors_are_busy: Callable[[], bool] = never
+    cpus_are_busy: Callable[[], bool] = never
 
 
 class Components:
@@ -121,7 +121,7 @@ class Components:
                 election_timeout=settings.election_timeout,
                 heartbeat_interval=settings.heartbeat_interval,
                 commit_delay=COMMIT_DELAY,
-                processors_are_busy=seams.processors_are_busy,
+                cpus_are_busy=seams.cpus_are_busy,
                 pre_vote=settings.pre_vote,
             ),
             seams.rng,

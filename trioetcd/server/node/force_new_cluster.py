@@ -21,8 +21,8 @@ from trioetcd.actors.cluster.change_checks import addition, promotion, removal, 
 from trioetcd.actors.cluster.ids import member_id
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.raft.configuration import Configuration
-from trioetcd.actors.raft.errors import ConfChangeRefused
+from trioetcd.actors.raft.core.configuration import Configuration
+from trioetcd.actors.raft.core.errors import ConfChangeRefused
 from trioetcd.actors.raft.types import (
     AnyConfChange,
     ConfChangeSingle,

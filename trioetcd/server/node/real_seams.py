@@ -15,7 +15,7 @@ from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.server.api.passwords import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
-from trioetcd.server.node.processor_load import ProcessorLoad
+from trioetcd.server.node.cpu_load import CPULoad
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.tls.factory import ClientTLS
 
@@ -34,7 +34,7 @@ async def real_seams(
         if disk is None:
             disk = _disk(settings)
         wal_worker, backend_worker = await _workers(settings, stack)
-        load = ProcessorLoad()
+        load = CPULoad()
         stack.callback(load.close)
         yield Seams(
             network,

@@ -25,14 +25,14 @@ class Config:
     heartbeat_interval: float = 0.1
     # How long a new commit index may wait for entries to travel with, when no follower needs it.
     commit_delay: float = 0.0
-    # Asked with each heartbeat of a leader; see `gathering`.
-    processors_are_busy: Callable[[], bool] = never
+    # Sampled at each heartbeat of a leader; see `replication.AppendBatching`.
+    cpus_are_busy: Callable[[], bool] = never
     pre_vote: bool = True  # thesis §9.6
     # A leader that hears no quorum steps down (thesis §6.2), and a member that heard a leader
     # within `election_timeout` ignores candidates (the lease of §4.2.3).
     check_quorum: bool = True
 
-    # Limits of one APPEND message. Larger ones would hold up the heartbeats behind them; etcd's
+    # Limits of one APPEND message. Larger ones would block the heartbeats behind them; etcd's
     # limit is the same.
     max_message_bytes: int = MIB
     max_message_entries: int = 16_384  # tiny entries cannot make a huge message

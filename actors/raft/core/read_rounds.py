@@ -5,27 +5,32 @@ leader's commit index is such a state if it leads *after* the read came in. A qu
 heartbeat sent after that proves it. So reads gather until a round is opened. A round takes the
 commit index, sends its number with every heartbeat from then on, and is confirmed when a quorum has
 returned that number or a later one. A read that comes in while a round is under way waits for the
-next: an earlier round proves nothing about it. In a cluster of three a follower's own request takes
-the place of a round; see `leader_reads`.
+next: an earlier round proves nothing about it. In a cluster of three a follower's own request
+replaces a round; see `LeaderReads.requested`.
 Source: Raft thesis §6.4; etcd-io/raft read_only.go.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from trioetcd.actors.raft.configuration import Configuration
-from trioetcd.actors.raft.errors import TooManyReads
-from trioetcd.actors.raft.types import NodeID
+from trioetcd.actors.raft.core.configuration import Configuration
+from trioetcd.actors.raft.core.errors import TooManyReads
+from trioetcd.actors.raft.core.replication import Replication
+from trioetcd.actors.raft.types import Message, MessageType, NodeID
+
+if TYPE_CHECKING:
+    from trioetcd.actors.raft.core.raft import Raft
 
 
 class WaitingRead(NamedTuple):
     """A read that waits for its round."""
 
-    asker: NodeID
-    token: int  # chosen by the asker
+    requester: NodeID
+    token: int  # chosen by the requester
 
 
 @dataclass(slots=True)
@@ -52,7 +57,7 @@ class ReadRounds:
         """Number that a heartbeat sent now must carry: the newest open round, or 0."""
         return self._last_number if self._open else 0
 
-    def add(self, asker: NodeID, token: int) -> None:
+    def add(self, requester: NodeID, token: int) -> None:
         """Add a read to the next round.
 
         Raises:
@@ -60,7 +65,7 @@ class ReadRounds:
         """
         if len(self.gathering) + self._open_reads >= self._max_reads:
             raise TooManyReads(f"{self._max_reads} reads are waiting")
-        self.gathering.append(WaitingRead(asker, token))
+        self.gathering.append(WaitingRead(requester, token))
 
     def open(self, commit_index: int) -> None:
         """Start a round for all gathered reads; heartbeats must be sent after this."""
@@ -86,3 +91,57 @@ class ReadRounds:
             self._open_reads -= len(finished.reads)
             reads += [(read, finished.index) for read in finished.reads]
         return reads
+
+
+class LeaderReads:
+    """Responds to requests for a read index, the leader's own and its followers'.
+
+    Source: etcd-io/raft raft.go (responseToReadIndexReq).
+    """
+
+    def __init__(self, raft: Raft, replication: Replication) -> None:
+        self._raft = raft
+        self._replication = replication
+        self.rounds = ReadRounds(raft.id, raft.config.max_waiting_reads)
+
+    def requested(self, message: Message) -> None:
+        """Handle a follower's request.
+
+        If it has this term, the follower had not voted for another leader when the read came in. In
+        a cluster of three that makes a quorum, as an answered heartbeat does.
+        """
+        read, progress = WaitingRead(message.sender, message.context), self._replication.progress
+        is_proof = message.term == self._raft.term and progress[message.sender].makes_quorum
+        if is_proof and self._has_committed_in_term():
+            self._answer(read, self._raft.log.committed)
+        else:
+            with suppress(TooManyReads):  # the follower will ask again
+                self.rounds.add(*read)
+
+    def open_round(self) -> None:
+        """Send heartbeats for the gathered reads, unless the commit index may be outdated."""
+        if self._has_committed_in_term():
+            self.rounds.open(self._raft.log.committed)
+            self._replication.send_heartbeats(self.rounds.context)
+            self._answer_confirmed()
+
+    def returned(self, node: NodeID, number: int) -> None:
+        """`node` has answered a heartbeat of this round."""
+        self.rounds.returned(node, number)
+        self._answer_confirmed()
+
+    def _has_committed_in_term(self) -> bool:
+        return self._raft.log.term(self._raft.log.committed) == self._raft.term
+
+    def _answer_confirmed(self) -> None:
+        for read, index in self.rounds.confirmed(self._raft.configuration):
+            self._answer(read, index)
+
+    def _answer(self, read: WaitingRead, index: int) -> None:
+        raft, (requester, token) = self._raft, read
+        if requester == raft.id:
+            raft.answer_read(token, index)
+        else:
+            self._replication.expect_commit(requester, index)
+            reply = MessageType.READ_INDEX_REPLY
+            raft.send(Message(reply, requester, term=raft.term, index=index, context=token))

@@ -7,10 +7,13 @@ Source: Raft thesis §3.5, §10.2.1; etcd-io/raft raft.go (maybeSendAppend, step
 
 from __future__ import annotations
 
+import math
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from trioetcd.actors.raft.progress import PROBE, REPLICATE, SNAPSHOT, Inflights, Progress
-from trioetcd.actors.raft.ready import PeerStatus
+from trioetcd.actors.raft.core.log import Log
+from trioetcd.actors.raft.core.progress import PROBE, REPLICATE, SNAPSHOT, Inflights, Progress
+from trioetcd.actors.raft.core.ready import PeerStatus
 from trioetcd.actors.raft.types import (
     NO_REPLY,
     Entry,
@@ -22,7 +25,7 @@ from trioetcd.actors.raft.types import (
 )
 
 if TYPE_CHECKING:
-    from trioetcd.actors.raft.raft import Raft
+    from trioetcd.actors.raft.core.raft import Raft
 
 
 class Replication:
@@ -90,7 +93,7 @@ class Replication:
         reached = {node: progress.match for node, progress in self.progress.items()}
         return self._raft.configuration.agreed_index(reached)
 
-    def all_have(self, index: int) -> bool:
+    def all_match(self, index: int) -> bool:
         """Whether every follower has all through `index` on disk."""
         return all(progress.match >= index for _, progress in self.peers)
 
@@ -200,7 +203,7 @@ class Replication:
                 )
             )
 
-    # Answers
+    # Replies
 
     def rejected(self, progress: Progress, message: Message) -> None:
         """A follower does not have the entry before those it was sent: probe further back."""
@@ -216,15 +219,15 @@ class Replication:
         log = self._raft.log
         if index > log.last_index:
             return False  # no follower can have more than its leader
-        news = progress.acknowledged(index)
+        advanced = progress.acknowledged(index)
         if progress.state is PROBE and index == progress.match:
             progress.become_replicate()
         elif progress.state is SNAPSHOT and progress.match >= log.offset:
             # The log has all that follows, whether or not the snapshot has arrived.
             progress.become_replicate()
-        return news
+        return advanced
 
-    def heartbeat_answered(self, progress: Progress) -> None:
+    def heartbeat_replied(self, progress: Progress) -> None:
         """Resume sending to a follower that was waited for."""
         progress.paused = False
         if progress.match < self._raft.log.last_index:
@@ -238,7 +241,7 @@ class Replication:
             progress.become_probe(paused=True)  # wait for its answer to a heartbeat
 
     def snapshot_done(self, peer: NodeID, now: float, *, arrived: bool) -> None:
-        """The sending of a snapshot has ended; `arrived` tells how."""
+        """Record whether a snapshot has arrived or failed."""
         progress = self.progress.get(peer)
         if progress is None:
             return
@@ -258,12 +261,12 @@ class Replication:
         The log behind a snapshot is kept for the follower that receives it.
         Source: etcd server/etcdserver/server.go (sendMergedSnap).
         """
-        log, most = self._raft.log, self._raft.config.max_kept_bytes
+        log, max_bytes = self._raft.log, self._raft.config.max_kept_bytes
         for _, progress in self.peers:
             if now < progress.kept_until:
-                has = max(progress.kept_from, progress.match)
-                if log.offset <= has < index and log.size_bytes(has, index) <= most:
-                    index = has
+                held = max(progress.kept_from, progress.match)
+                if log.offset <= held < index and log.size_bytes(held, index) <= max_bytes:
+                    index = held
         return index
 
     def status(self) -> dict[NodeID, PeerStatus]:
@@ -279,3 +282,81 @@ class Replication:
             )
             for node, progress in self.progress.items()
         }
+
+
+# When to send
+
+# After a pause of this many commit delays, the leader assumes that entries arrive one at a time.
+IDLE_DELAYS = 4
+BATCH_ENTRIES = 16  # this many held entries are sent at once: a larger batch saves little more
+
+
+class CommitDelay:
+    """Delays a new commit index, so that it can travel with the next entries.
+
+    An APPEND that only carries a commit index wakes the leader and every follower once more. For a
+    client that writes in a loop, the delay halves the number of messages. When writes are rare, no
+    entries are expected: the index is sent with the last acknowledgement, which saves a timer.
+    """
+
+    def __init__(self, delay: float) -> None:
+        """`delay` is in seconds; 0 sends every commit index at once."""
+        self._delay = delay
+        self.send_at = math.inf  # deadline of the delayed commit index; infinite if there is none
+        self._idle_at = math.inf  # an append after this time means that writes are rare
+        self._expects_entries = True
+
+    @property
+    def is_delaying(self) -> bool:
+        return self.send_at != math.inf
+
+    def committed(self, now: float) -> None:
+        """Start the delay for a new commit index."""
+        if self._delay:
+            self._idle_at = now + IDLE_DELAYS * self._delay
+            self.send_at = min(self.send_at, now + self._delay)
+
+    def appended(self, now: float) -> None:
+        """End the delay: the new entries carry the commit index."""
+        if self._idle_at != math.inf:
+            self._expects_entries = now < self._idle_at
+            self._idle_at = math.inf
+        self.send_at = math.inf
+
+    def all_acknowledged(self) -> None:
+        """End the delay if writes are rare: no further reply will wake the leader."""
+        if not self._expects_entries:
+            self.send_at = math.inf
+
+    def wake(self, now: float) -> None:
+        """End the delay if its deadline has passed."""
+        if now >= self.send_at:
+            self.send_at = math.inf
+
+
+class AppendBatching:
+    """Holds back new entries until earlier ones are committed, while the CPUs are busy.
+
+    A message with one entry costs the members nearly as much CPU time as one with ten. With idle
+    CPUs, sending at once is still fastest. With busy CPUs, the held entries share one message and
+    one write.
+    Source: RFC 896 (Nagle's algorithm), which does the same for small packets.
+    """
+
+    def __init__(self, log: Log, cpus_are_busy: Callable[[], bool]) -> None:
+        self._log = log
+        self._cpus_are_busy = cpus_are_busy
+        self._is_busy = False
+        self._released = 0  # index of the last entry that may be written and sent
+
+    def sample_cpu_load(self) -> None:
+        """Called with each heartbeat."""
+        self._is_busy = self._cpus_are_busy()
+
+    def release(self) -> int:
+        """Return the index up to which entries are to be sent now."""
+        log = self._log
+        held = log.last_index - self._released
+        if not self._is_busy or log.committed >= self._released or held >= BATCH_ENTRIES:
+            self._released = log.last_index
+        return self._released

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from trioetcd.actors.raft.errors import RaftRefusal
-from trioetcd.actors.raft.raft import Raft
-from trioetcd.actors.raft.reply_slot import ReplySlot
+from trioetcd.actors.raft.core.errors import RaftRefusal
+from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.actors.raft.types import Role
+from trioetcd.actors.raft.types import ReplySlot, Role
 from trioetcd.wire.errors import NoLeader
 
 MAX_OPEN_REQUESTS = 256  # requests for a read index; clients of older ones have asked again since

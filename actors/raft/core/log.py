@@ -226,7 +226,7 @@ class Log:
 
         `safe_commit` is `committed`, except that a change waits until a commit index that covers it
         is on disk. Otherwise a crash could bring back a member in the old configuration, which
-        needs the vote of a member that the others have let go for good, because they know the
+        needs the vote of a member that the others have removed for good, because they know the
         change to be committed.
         """
         changes = self._conf_changes
@@ -247,10 +247,10 @@ class Log:
         last = min(self.safe_commit, self.stable)
         if self.applying >= last or self.applied < self.offset:
             return []
-        room = max_bytes - self.size_bytes(self.applied, self.applying)
-        if room <= 0:
+        capacity = max_bytes - self.size_bytes(self.applied, self.applying)
+        if capacity <= 0:
             return []
-        entries = self.slice(self.applying + 1, last, room, len(self._entries))
+        entries = self.slice(self.applying + 1, last, capacity, len(self._entries))
         self.applying += len(entries)
         return entries
 

@@ -1,6 +1,6 @@
-"""Tells whether a thread spends much of its time waiting for a processor.
+"""Measures whether a thread spends much of its time waiting for a CPU.
 
-That is so where members share their processors with each other, or with their clients.
+That happens when members share CPUs with each other, or with their clients.
 Source: Linux Documentation/scheduler/sched-stats.rst, "/proc/<pid>/schedstat".
 """
 
@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import os
 
-WAIT_PER_RUN = 0.5  # seconds spent waiting for a processor, for each second of running
+WAIT_PER_RUN = 0.5  # seconds spent waiting for a CPU, per second of running
 
 
-class ProcessorLoad:
-    """The load that the thread feels which makes this object; none if the system does not tell."""
+class CPULoad:
+    """Run queue delay of the thread that creates this object; never busy without /proc."""
 
     def __init__(self) -> None:
         try:
@@ -20,7 +20,7 @@ class ProcessorLoad:
         except OSError:  # another system
             self._descriptor = -1
         self._ran = self._waited = 0  # nanoseconds
-        self.is_busy()  # what was before is of no interest
+        self.is_busy()  # discards the counts from before
 
     def is_busy(self) -> bool:
         """Whether the thread had to wait much since the last call.  Takes 5 µs."""

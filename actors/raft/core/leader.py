@@ -12,20 +12,17 @@ import math
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from trioetcd.actors.raft.commit_news import CommitNews
-from trioetcd.actors.raft.deferred_proposals import DeferredProposals
-from trioetcd.actors.raft.errors import (
+from trioetcd.actors.raft.core.configuration import Vote
+from trioetcd.actors.raft.core.errors import (
     ConfChangeRefused,
     ConfChangeTooEarly,
     ProposalDropped,
     RaftRefusal,
     TooManyUncommitted,
 )
-from trioetcd.actors.raft.gathering import Gathering
-from trioetcd.actors.raft.leader_reads import LeaderReads
-from trioetcd.actors.raft.progress import Progress
-from trioetcd.actors.raft.quorum import Vote
-from trioetcd.actors.raft.replication import Replication
+from trioetcd.actors.raft.core.progress import Progress
+from trioetcd.actors.raft.core.read_rounds import LeaderReads
+from trioetcd.actors.raft.core.replication import AppendBatching, CommitDelay, Replication
 from trioetcd.actors.raft.types import (
     NO_NODE,
     AnyConfChange,
@@ -38,12 +35,15 @@ from trioetcd.actors.raft.types import (
     NodeID,
     Role,
     conf_change_of,
+    data_bytes,
 )
 
 if TYPE_CHECKING:
-    from trioetcd.actors.raft.raft import Raft
+    from trioetcd.actors.raft.core.raft import Raft
 
-_PROPOSE, _APPEND_REPLY = MessageType.PROPOSE, MessageType.APPEND_REPLY  # quicker to look up
+
+# Globals are faster to look up than members of an enum.
+_PROPOSE, _APPEND_REPLY = MessageType.PROPOSE, MessageType.APPEND_REPLY
 
 
 class Leader:
@@ -65,8 +65,8 @@ class Leader:
         # Receipt of the oldest unfinished write at the last quorum check; 0: none.
         self._oldest_write = 0
         self._deferred = DeferredProposals(raft.config.max_uncommitted_bytes)
-        self._commit_news = CommitNews(raft.config.commit_delay)
-        self._gathering = Gathering(raft.log, raft.config.processors_are_busy)
+        self._commit_delay = CommitDelay(raft.config.commit_delay)
+        self._batching = AppendBatching(raft.log, raft.config.cpus_are_busy)
         self._losing_vote = False  # an unapplied change in the log removes this member's vote
         # That change is applied, and a quorum must know of this commit index first.
         self._vote_lost_at = 0
@@ -89,7 +89,7 @@ class Leader:
             self._heartbeat_at,
             self._check_quorum_at,
             self._transfer_until,
-            self._commit_news.leaves_at,
+            self._commit_delay.send_at,
         )
 
     def wake(self, now: float) -> None:
@@ -99,15 +99,15 @@ class Leader:
         """
         config = self._raft.config
         if now >= self._transfer_until:
-            self._end_transfer()  # the transfer has failed, and this member goes on leading
+            self._end_transfer()  # the transfer has failed, and this member stays leader
         if now >= self._check_quorum_at:
             self._check_quorum(now)
             if self._raft.role is not Role.LEADER:
                 return
-        self._commit_news.wake(now)
+        self._commit_delay.wake(now)
         if now >= self._heartbeat_at:
             self._heartbeat_at = now + config.heartbeat_interval
-            self._gathering.check_processors()
+            self._batching.sample_cpu_load()
             self.replication.send_heartbeats(self._reads.rounds.context)
 
     def _check_quorum(self, now: float) -> None:
@@ -126,14 +126,14 @@ class Leader:
         heard = raft.configuration.vote_result(self.replication.take_recent_active())
         if config.check_quorum and heard is not Vote.WON and not self._vote_lost_at:
             raft.terms.become_follower(raft.term, NO_NODE, now)
-        elif self._disk_hangs() and not raft.configuration.is_alone(raft.id):
+        elif self._is_disk_stuck() and not raft.configuration.is_alone(raft.id):
             self._hand_over(now)
 
-    def _disk_hangs(self) -> bool:
+    def _is_disk_stuck(self) -> bool:
         """Whether one write has been under way for a whole election timeout.
 
         The others can commit without this member's disk. But a leader that cannot apply what is
-        committed answers no client, and does not know the leases that it is asked about.
+        committed cannot respond to clients, and its leases are outdated.
         """
         before, self._oldest_write = self._oldest_write, self._raft.log.oldest_write
         return self._oldest_write == before != 0
@@ -141,12 +141,12 @@ class Leader:
     def _hand_over(self, now: float) -> None:
         """Step down and have the most advanced voter elected at once."""
         raft = self._raft
-        heir = self.replication.most_advanced_voter()
-        raft.send(Message(MessageType.TIMEOUT_NOW, heir, term=raft.term))
+        successor = self.replication.most_advanced_voter()
+        raft.send(Message(MessageType.TIMEOUT_NOW, successor, term=raft.term))
         raft.terms.become_follower(raft.term, NO_NODE, now)
 
     def in_lease(self, now: float) -> bool:
-        return True  # `_check_quorum` ends the leadership when the lease has run out
+        return True  # `_check_quorum` steps down when the lease has expired
 
     # Requests
 
@@ -162,7 +162,7 @@ class Leader:
             if uncommitted + sum(map(len, datas)) > limit:
                 raise TooManyUncommitted(f"{uncommitted} of {limit} bytes are uncommitted")
         log.append_data(self._raft.term, datas)
-        self._commit_news.appended(now)
+        self._commit_delay.appended(now)
         return last + 1
 
     def propose_conf_change(self, change: AnyConfChange) -> int:
@@ -199,7 +199,7 @@ class Leader:
         self._reads.rounds.add(self._raft.id, token)
 
     def transfer_leadership(self, to: NodeID, now: float) -> None:
-        """Thesis §3.10: stop taking proposals, bring `to` up to date, tell it to campaign."""
+        """Thesis §3.10: stop accepting proposals, bring `to` up to date, tell it to campaign."""
         if to in (self._raft.id, self.transferring_to):
             return
         self.transferring_to = to
@@ -263,9 +263,9 @@ class Leader:
     # Sending
 
     def flush(self) -> int:
-        """Send followers what they lack, open a round of reads, and return what must be written.
+        """Send followers what they lack, and open a round of reads.
 
-        That is the index of the last entry that does not wait for others.
+        Returns the index of the last entry that is not held back for batching.
         Source: etcd-io/raft `bcastAppend`, `bcastHeartbeatWithCtx`.
         """
         if self._reads.rounds.gathering:
@@ -274,9 +274,9 @@ class Leader:
         if not self.replication.peers:
             return log.last_index
         # The commit index of a change of configuration is sent before the change is applied here: a
-        # removed member would otherwise never hear of it.
-        is_due = not self._commit_news.waits or log.committed_change > log.applying
-        last = self._gathering.release()
+        # removed member would otherwise never learn of it.
+        is_due = not self._commit_delay.is_delaying or log.committed_change > log.applying
+        last = self._batching.release()
         self.replication.send_appends(last, commit_is_due=is_due)
         return last
 
@@ -294,9 +294,9 @@ class Leader:
             progress.recent_active = True
             progress.commit = max(progress.commit, message.commit)
             if kind is _APPEND_REPLY:
-                self._append_answered(progress, message, now)
+                self._append_replied(progress, message, now)
             else:
-                self._heartbeat_answered(progress, message)
+                self._heartbeat_replied(progress, message)
             if self._vote_lost_at:
                 self._maybe_step_down(now)
         elif kind is MessageType.READ_INDEX:
@@ -309,8 +309,8 @@ class Leader:
     def _append_forwarded(self, message: Message, now: float = math.inf) -> None:
         """Append proposals of a follower: entries, or one change of configuration.
 
-        Proposals that this leader could append a little later, or the next leader could, are
-        deferred. `now` is infinite for those.
+        Proposals that this leader or the next one can append later are deferred. Their retry passes
+        no time: it says nothing about the pace of clients.
         """
         entries = message.entries
         try:
@@ -343,7 +343,7 @@ class Leader:
         for message in self._deferred.take_all():
             self._raft.decline(message)
 
-    def _append_answered(self, progress: Progress, message: Message, now: float) -> None:
+    def _append_replied(self, progress: Progress, message: Message, now: float) -> None:
         if message.reject:
             self.replication.rejected(progress, message)
             return
@@ -354,14 +354,14 @@ class Leader:
         log = self._raft.log
         if index > log.committed:  # else a quorum has had it without this follower
             self._maybe_commit(now)
-        elif log.applying == log.last_index and self.replication.all_have(log.last_index):
+        elif log.applying == log.last_index and self.replication.all_match(log.last_index):
             # Clients of this member were answered in an earlier step, and do not wait for this.
-            self._commit_news.all_acknowledged()
+            self._commit_delay.all_acknowledged()
         if peer == self.transferring_to:
             self._send_timeout_now()
 
-    def _heartbeat_answered(self, progress: Progress, message: Message) -> None:
-        self.replication.heartbeat_answered(progress)
+    def _heartbeat_replied(self, progress: Progress, message: Message) -> None:
+        self.replication.heartbeat_replied(progress)
         if message.context:
             self._reads.returned(message.sender, message.context)
 
@@ -376,4 +376,35 @@ class Leader:
         index = self.replication.agreed_index()
         if index > raft.log.committed and raft.log.term(index) == raft.term:
             raft.log.commit_to(index)
-            self._commit_news.committed(now)
+            self._commit_delay.committed(now)
+
+
+class DeferredProposals:
+    """Followers' PROPOSE messages that the leader cannot append yet, in order of arrival.
+
+    They wait during a leadership transfer, or until a change of configuration is applied.
+
+    Invariant: `_bytes` is the size of the entries in all messages.
+    """
+
+    def __init__(self, max_bytes: int) -> None:
+        self._max_bytes = max_bytes
+        self.messages: list[Message] = []
+        self._bytes = 0
+
+    def add(self, message: Message) -> bool:
+        """Keep a message; returns False if that would exceed the limit.
+
+        A single message may be of any size.
+        """
+        size = data_bytes(message.entries)
+        if self.messages and self._bytes + size > self._max_bytes:
+            return False
+        self.messages.append(message)
+        self._bytes += size
+        return True
+
+    def take_all(self) -> list[Message]:
+        """Remove all messages and return them in order."""
+        messages, self.messages, self._bytes = self.messages, [], 0
+        return messages

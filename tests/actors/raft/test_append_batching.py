@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from trioetcd.actors.raft.gathering import GATHERED
+from trioetcd.actors.raft.core.replication import BATCH_ENTRIES
 from trioetcd.actors.raft.types import Message, MessageType
 
 
@@ -13,7 +13,7 @@ class BusyCluster(Cluster):
     """Member 1 leads.  `appends` has the numbers of entries that it has sent to member 2."""
 
     def __init__(self, *, is_busy: bool = True) -> None:
-        super().__init__(3, processors_are_busy=lambda: is_busy)
+        super().__init__(3, cpus_are_busy=lambda: is_busy)
         self.elect(1)
         self.run(0.2)  # the leader asks with its heartbeats
         self.appends: list[int] = []
@@ -44,10 +44,10 @@ def test_entries_leave_at_once_where_processors_are_idle():
 
 def test_many_entries_wait_for_no_round():
     cluster = BusyCluster()
-    for _ in range(GATHERED + 1):
+    for _ in range(BATCH_ENTRIES + 1):
         cluster.propose(1, b"a")
     cluster.settle()
-    assert cluster.appends == [1, GATHERED]
+    assert cluster.appends == [1, BATCH_ENTRIES]
 
 
 @pytest.mark.parametrize("lost", [2, 3])

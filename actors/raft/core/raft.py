@@ -1,6 +1,6 @@
 """Raft consensus for one member: its term, vote, log and role.
 
-Pure: no clock, no disk, no network. The driver tells it what happened and the time (in seconds of
+Pure: no clock, no disk, no network. The driver passes in events and the time (in seconds of
 any clock that never goes back), and does what `ready()` returns:
 
     raft = Raft.restore(config, rng, now, ...)
@@ -18,18 +18,16 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable, Sequence
 
-from trioetcd.actors.raft.candidate import Candidate
-from trioetcd.actors.raft.config import Config
-from trioetcd.actors.raft.configuration import Configuration
-from trioetcd.actors.raft.errors import TransferRefused
-from trioetcd.actors.raft.follower import Follower
-from trioetcd.actors.raft.leader import Leader
-from trioetcd.actors.raft.log import Log
-from trioetcd.actors.raft.log_writes import LogWrites
-from trioetcd.actors.raft.proposal_forwarder import ProposalForwarder
-from trioetcd.actors.raft.ready import ReadState, Ready, SoftState, Status
-from trioetcd.actors.raft.terms import Terms
+from trioetcd.actors.raft.core.config import Config
+from trioetcd.actors.raft.core.configuration import Configuration
+from trioetcd.actors.raft.core.election import ELECTION_MESSAGES, VOTE_REPLY_TYPES, Candidate, Voter
+from trioetcd.actors.raft.core.errors import TransferRefused
+from trioetcd.actors.raft.core.follower import Follower, ProposalForwarder
+from trioetcd.actors.raft.core.leader import Leader
+from trioetcd.actors.raft.core.log import Log
+from trioetcd.actors.raft.core.ready import LogWrites, ReadState, Ready, SoftState, Status
 from trioetcd.actors.raft.types import (
+    LEADER_MESSAGES,
     NO_HARD_STATE,
     NO_NODE,
     NO_SNAPSHOT,
@@ -46,7 +44,7 @@ from trioetcd.actors.raft.types import (
     Snapshot,
     SnapshotMetadata,
 )
-from trioetcd.actors.raft.voter import ELECTION_MESSAGES, VOTE_REPLY_TYPES, Voter
+from trioetcd.wire.support.invariant import invariant
 
 
 class Raft:
@@ -178,11 +176,11 @@ class Raft:
             TransferRefused: `to` is no voter, or no leader is known.
         """
         if not self.configuration.is_voter(to):
-            raise TransferRefused("the leadership goes to a voter or nowhere")
+            raise TransferRefused("only a voter can become leader")
         self.role_state.transfer_leadership(to, now)
 
     def report_unreachable(self, peer: NodeID) -> None:
-        """Messages to `peer` were lost: the leader sends less ahead until it answers."""
+        """Messages to `peer` were lost: the leader probes it until it responds."""
         if isinstance(self.role_state, Leader):
             self.role_state.replication.unreachable(peer)
 
@@ -249,7 +247,7 @@ class Raft:
 
         A change that the driver refuses is applied with node id 0, which changes nothing. A change
         that was handed out before a snapshot that includes it changes nothing either. A removed
-        member should go on answering messages for some election timeouts before it stops: the
+        member should keep responding to messages for some election timeouts before it stops: the
         remaining members may not know yet that they can do without its vote.
 
         Raises:
@@ -385,3 +383,94 @@ class Raft:
             and self.log.applied >= self.log.offset
             and self.log.committed_change <= self.log.applied
         )
+
+
+class Terms:
+    """Changes the term, vote, leader and role of one `Raft`.
+
+    Source: Raft thesis §3.3, §3.4; etcd-io/raft raft.go (Step, becomeFollower, becomeCandidate).
+    """
+
+    def __init__(self, raft: Raft, voter: Voter) -> None:
+        self._raft = raft
+        self._voter = voter
+
+    # Messages of other terms
+
+    def admit(self, message: Message, now: float) -> bool:
+        """Handle the term of a message from another term; returns False if it is to be ignored."""
+        if message.term < self._raft.term:
+            self._answer_outdated(message)
+            return False
+        if self._voter.ignores(message, now):
+            return False
+        self._enter_term_of(message, now)
+        return True
+
+    def _enter_term_of(self, message: Message, now: float) -> None:
+        """Enter a later term (thesis §3.3), unless it belongs to a pre-vote and may never begin."""
+        kind = message.type
+        asked = kind is MessageType.PRE_VOTE
+        granted = kind is MessageType.PRE_VOTE_REPLY and not message.reject
+        if not (asked or granted):
+            leader = message.sender if kind in LEADER_MESSAGES else NO_NODE
+            before = self._raft.role_state
+            follower = self.become_follower(message.term, leader, now)
+            if kind is MessageType.VOTE and isinstance(before, Follower):
+                # Only a granted vote postpones an election (§3.4), or a candidate that cannot win
+                # could keep this member from being one.
+                follower.hasten(before.election_at)
+
+    def _answer_outdated(self, message: Message) -> None:
+        """Tell the sender of an outdated message the present term, if it could miss it for good.
+
+        A leader of an earlier term whose messages arrive may lead members that ignore this one's
+        votes. A pre-candidate of an earlier term does not learn the present one from votes at all.
+        """
+        if message.type in LEADER_MESSAGES:
+            raft = self._raft
+            raft.send(Message(MessageType.APPEND_REPLY, message.sender, term=raft.term))
+        elif message.type is MessageType.PRE_VOTE:
+            self._voter.answer(message, granted=False)
+
+    # Roles
+
+    def campaign(self, now: float, *, transfer: bool) -> bool:
+        """Start an election, with a pre-vote first if configured; returns False if impossible."""
+        raft = self._raft
+        if not raft.may_campaign:
+            return False
+        if raft.config.pre_vote and not transfer:
+            self.become_pre_candidate(now)
+        else:
+            self.become_candidate(now, transfer=transfer)
+        return True
+
+    def become_follower(self, term: int, leader: NodeID, now: float) -> Follower:
+        raft = self._raft
+        invariant(term >= raft.term, "terms never fall", term=term, ours=raft.term)
+        if term != raft.term:
+            raft.term, raft.vote = term, NO_NODE
+        raft.leader = leader
+        if isinstance(raft.role_state, Leader):
+            raft.role_state.decline_deferred()
+        raft.role_state = follower = Follower(raft, now)
+        return follower
+
+    def become_pre_candidate(self, now: float) -> None:
+        raft = self._raft
+        raft.leader = NO_NODE
+        raft.role_state = Candidate(raft, now, Role.PRE_CANDIDATE)
+        raft.role_state.ask_for_votes(now)
+
+    def become_candidate(self, now: float, *, transfer: bool = False) -> None:
+        raft = self._raft
+        raft.term, raft.vote = raft.term + 1, raft.id
+        raft.leader = NO_NODE
+        raft.role_state = Candidate(raft, now, Role.CANDIDATE)
+        raft.role_state.ask_for_votes(now, transfer=transfer)
+
+    def become_leader(self, now: float) -> None:
+        raft = self._raft
+        raft.leader = raft.id
+        raft.role_state = Leader(raft, now)

@@ -7,17 +7,17 @@ from pathlib import Path
 
 import pytest
 
-from trioetcd.server.node.processor_load import ProcessorLoad
+from trioetcd.server.node.cpu_load import CPULoad
 
 
-def test_processors_are_busy_when_the_thread_had_to_wait_for_them(
+def test_cpus_are_busy_when_the_thread_had_to_wait_for_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     counted = tmp_path / "schedstat"
     counted.write_bytes(b"1000000 5000000 7\n")
     opened = os.open(counted, os.O_RDONLY)
     monkeypatch.setattr(os, "open", lambda *_: opened)
-    load = ProcessorLoad()
+    load = CPULoad()
     for ran, waited, is_busy in (
         (2_000_000, 5_400_000, False),
         (2_000_000, 5_400_000, False),
@@ -34,6 +34,6 @@ def test_where_the_system_does_not_tell_no_processor_is_busy(monkeypatch: pytest
         raise FileNotFoundError
 
     monkeypatch.setattr(os, "open", fail)
-    load = ProcessorLoad()
+    load = CPULoad()
     assert not load.is_busy()
     load.close()
