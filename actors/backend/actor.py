@@ -138,7 +138,7 @@ class BackendActor:
         """Return unused pages to the file system.
 
         Raises:
-            Refused: the disk has no room for the compact copy.
+            Refused: the compact copy could not be written; the database has not changed.
         """
         began = trio.current_time()
         self.is_defragmenting = True
@@ -289,10 +289,11 @@ async def _answer(call: Call[Any], backend: Backend, worker: Worker) -> None:
     if isinstance(call, Defragment):
         try:
             await worker.run(backend.engine.defragment)
-        except OSError as error:  # no room for the copy; the database has not changed
+            backend.engine.swap()
+        except OSError as error:  # the database has not changed
             call.reply.refuse(Refused(Status.UNKNOWN, str(error)))
             return
-        backend.engine.swap()
+        await worker.run(backend.engine.sync_swap)
         call.reply.answer(None)
     elif isinstance(call, Install):
         await _install(call, backend, worker)

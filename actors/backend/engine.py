@@ -113,6 +113,17 @@ class Engine(Protocol):
         """Replace the database by the compact copy.  Never blocks.
 
         Open snapshots go on reading the old file, which a later `begin` closes.
+
+        Raises:
+            OSError: the copy could not be renamed; the database has not changed.
+        """
+        ...
+
+    def sync_swap(self) -> None:
+        """Make the last `swap` or `adopt` durable, as the next `begin` would.  May block.
+
+        Raises:
+            OSError: a crash may bring back the old file, so nothing more may be committed.
         """
         ...
 
@@ -288,6 +299,9 @@ class MemoryEngine:
         pass  # there are no unused pages
 
     def swap(self) -> None:
+        pass
+
+    def sync_swap(self) -> None:
         pass
 
     def read_ahead(self, at: int, size: int) -> bool:

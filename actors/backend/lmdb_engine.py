@@ -18,18 +18,23 @@ import errno
 import mmap
 import os
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import lmdb
 
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Engine, MapFull, Row
-from trioetcd.actors.backend.file_sync import sync_file
 from trioetcd.actors.backend.lmdb_environment import OpenDatabase, open_environment
 from trioetcd.actors.backend.lmdb_format import UnusableDatabase as UnusableDatabase
 from trioetcd.actors.backend.lmdb_format import check_database
 from trioetcd.actors.backend.lmdb_snapshot import Closeable, LMDBSnapshot, SnapshotCopy
-from trioetcd.wire.support.durable_files import replace_file
+from trioetcd.wire.support.durable_files import (
+    create_file,
+    replace_file,
+    sync_directory,
+    sync_large_file,
+)
 from trioetcd.wire.support.invariant import invariant
 
 FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be taken for this one
@@ -81,7 +86,7 @@ class LMDBEngine:
         self._defragmented = directory / (name + ".defrag")
         self._copy = directory / (name + COPY_SUFFIX)
         self._next: OpenDatabase | None = None  # the database that will replace this one
-        self._is_renamed = False  # a rename in the directory is not durable yet
+        self._is_renamed = fsync  # the name is not durable yet; at first this is not known
         self._fsync = fsync
         self._checked: Path | None = None  # a kept database that was checked already
         self._retired: list[Closeable] = []  # files and copies to close on the worker
@@ -92,6 +97,12 @@ class LMDBEngine:
         if self._path.exists() and self._path.stat().st_size:
             check_file(self._path)
         self._use(open_environment(self._path, map_bytes or FIRST_MAP_BYTES, fsync=fsync))
+        self._is_closed = False
+        try:
+            self.sync_swap()  # the file may be new, or a process may have died after renaming it
+        except OSError:
+            self.close()
+            raise
 
     def _use(self, opened: OpenDatabase) -> None:
         self._opened = opened
@@ -132,44 +143,53 @@ class LMDBEngine:
     # -- Writes
 
     def begin(self) -> None:
-        self._sync_name()  # first, or a crash could undo the swap, and with it this transaction
+        self.sync_swap()  # first, or a crash could undo the swap, and with it this transaction
         while self._retired:
             self._retired.pop().close()
-        self._environment.reader_check()  # a killed reader keeps pages in use
-        self._write = self._environment.begin(write=True)
+        with self._write_errors():
+            self._environment.reader_check()  # a killed reader keeps pages in use
+            self._write = self._environment.begin(write=True)
 
     def append(self, bucket: str, rows: list[Row]) -> None:
         assert self._write is not None
-        try:
-            with self._write.cursor(db=self._databases[bucket]) as cursor:
-                _, added = cursor.putmulti(rows, append=True)
-        except lmdb.MapFullError as error:
-            raise MapFull from error
+        with self._write_errors(), self._write.cursor(db=self._databases[bucket]) as cursor:
+            _, added = cursor.putmulti(rows, append=True)
         # LMDB silently skips rows that do not come after the last one.
         invariant(added == len(rows), "appended rows come last", bucket=bucket, first=rows[0][0])
 
     def write(self, bucket: str, changes: Iterable[tuple[bytes, bytes | None]]) -> None:
         assert self._write is not None
         database = self._databases[bucket]
-        try:
+        with self._write_errors():
             for key, value in changes:
                 if value is None:
                     self._write.delete(key, db=database)
                 else:
                     self._write.put(key, value, db=database)
-        except lmdb.MapFullError as error:
-            raise MapFull from error
 
     def commit(self) -> None:
         assert self._write is not None
         try:
             self._write.commit()
         except lmdb.Error as error:
-            words = str(error)
-            if os.strerror(errno.EIO) in words:
-                words += ": the disk is full, or broken"  # LMDB has one message for both
-            raise OSError(f"cannot write {self._path}: {words}") from error
+            raise self._write_error(error) from error
         self._write = None
+
+    @contextmanager
+    def _write_errors(self) -> Iterator[None]:
+        """Translate LMDB's errors. A large transaction writes pages before its commit, too."""
+        try:
+            yield
+        except lmdb.MapFullError as error:
+            raise MapFull from error
+        except lmdb.Error as error:
+            raise self._write_error(error) from error
+
+    def _write_error(self, error: lmdb.Error) -> OSError:
+        words = str(error)
+        if os.strerror(errno.EIO) in words:
+            words += ": the disk is full, or broken"  # LMDB has one message for both
+        return OSError(f"cannot write {self._path}: {words}")
 
     def abort(self) -> None:
         if self._write is not None:
@@ -206,14 +226,16 @@ class LMDBEngine:
         return 1 + len(self._opened.snapshots)
 
     def defragment(self) -> None:
-        remove(self._defragmented)
         try:
-            self._defragmented.touch(0o600)
+            remove(self._defragmented)
             # LMDB gets a descriptor, not a path. Given a path, it bypasses the page cache, and
             # every later read would wait for the disk.
-            with open(self._defragmented, "r+b") as file:
-                self._environment.copyfd(file.fileno(), compact=True)
-                sync_file(file.fileno())
+            file = create_file(self._defragmented)
+            try:
+                self._environment.copyfd(file, compact=True)
+                sync_large_file(file)
+            finally:
+                os.close(file)
             self._next = self._open_beside(self._defragmented)
         except (lmdb.Error, OSError) as error:
             remove(self._defragmented)
@@ -230,12 +252,21 @@ class LMDBEngine:
     def swap(self) -> None:
         assert self._next is not None
         opened, self._next = self._next, None
-        self._replace(self._defragmented, opened)
+        try:
+            self._replace(self._defragmented, opened)
+        except OSError:
+            remove(self._defragmented)
+            raise
 
     def _replace(self, path: Path, opened: OpenDatabase) -> None:
         """Replace this database by another, without waiting for the disk."""
-        replace_file(path, self._path)
-        replace_file(lock_of(path), lock_of(self._path))
+        try:
+            # The table of readers goes first: LMDB resets it on opening, so it fits either file.
+            replace_file(lock_of(path), lock_of(self._path))
+            replace_file(path, self._path)
+        except OSError:
+            self._retire(opened)
+            raise
         self._is_renamed = True
         self._read.abort()
         old = self._opened
@@ -248,13 +279,12 @@ class LMDBEngine:
 
     def sync(self) -> None:
         """Make all commits durable, also without `fsync`.  Blocks."""
-        sync_file(self._opened.file)
+        sync_large_file(self._opened.file)
 
-    def _sync_name(self) -> None:
-        """Make the last swap durable.  Blocks."""
+    def sync_swap(self) -> None:
         if self._is_renamed:
+            self._is_renamed = False  # a failed sync is not repeated
             sync_directory(self._path.parent)
-            self._is_renamed = False
 
     # -- Snapshots
 
@@ -292,8 +322,10 @@ class LMDBEngine:
         return LMDBEngine(directory, fsync=False, name=INCOMING_NAME)
 
     def discard(self, received: Engine) -> None:
-        received.close()
-        self._remove_incoming()
+        try:
+            received.close()
+        finally:
+            self._remove_incoming()
 
     def _remove_incoming(self) -> None:
         """Remove an unfinished database, which may occupy all that was free on the disk."""
@@ -301,12 +333,15 @@ class LMDBEngine:
 
     def keep(self, received: Engine, index: int) -> None:
         assert isinstance(received, LMDBEngine)
-        received.close()
-        if self._fsync:
-            with open(received._path, "r+b") as file:
-                sync_file(file.fileno())
-        os.replace(received._path, self._kept(index))
-        lock_of(received._path).unlink(missing_ok=True)
+        try:
+            if self._fsync:
+                received.sync()  # while it is open: Linux may forget the errors of a closed file
+            received.close()
+            lock_of(received._path).unlink(missing_ok=True)
+            replace_file(received._path, self._kept(index))
+        except OSError:
+            self.discard(received)
+            raise
         sync_directory(self._path.parent)
 
     def open_kept(self, index: int) -> LMDBEngine | None:
@@ -339,13 +374,33 @@ class LMDBEngine:
 
     def close(self) -> None:
         """Close the database.  Its snapshots must have been closed."""
+        if self._is_closed:
+            return
+        self._is_closed = True
         self.abort()
         self._read.abort()
-        self._sync_name()
-        for closeable in (self._opened, self._next, *self._retired):
-            if closeable is not None:
-                closeable.close()
-        self._next, self._retired = None, []
+        with ExitStack() as files:  # all are closed, even if the sync or one of them fails
+            for closeable in (self._opened, self._next, *self._retired):
+                if closeable is not None:
+                    files.callback(closeable.close)
+            self._next, self._retired = None, []
+            self.sync_swap()
+
+
+class NewDatabase(LMDBEngine):
+    """A database that is filled at once, before any member uses it.
+
+    It is durable when it is closed, not before: a sync for each batch would take longer.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory, fsync=False)
+
+    def close(self) -> None:
+        try:
+            self.sync()
+        finally:
+            super().close()
 
 
 def lock_of(path: Path) -> Path:
@@ -357,12 +412,3 @@ def remove(path: Path) -> None:
     """Remove a database if it exists."""
     path.unlink(missing_ok=True)
     lock_of(path).unlink(missing_ok=True)
-
-
-def sync_directory(directory: Path) -> None:
-    """Make a rename or a new file in `directory` durable."""
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

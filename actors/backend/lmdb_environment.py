@@ -7,7 +7,6 @@ the file.
 
 from __future__ import annotations
 
-import errno
 import mmap
 import os
 from dataclasses import dataclass, field
@@ -17,6 +16,7 @@ from typing import TYPE_CHECKING
 import lmdb
 
 from trioetcd.actors.backend.buckets import ALL
+from trioetcd.wire.support import durable_files
 
 if TYPE_CHECKING:
     from trioetcd.actors.backend.lmdb_snapshot import LMDBSnapshot
@@ -121,9 +121,6 @@ def allocate(path: Path, size: int) -> None:
     """
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
-        os.posix_fallocate(descriptor, 0, size)
-    except OSError as error:
-        if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS):
-            raise  # some file systems do not support it
+        durable_files.allocate(descriptor, size)
     finally:
         os.close(descriptor)

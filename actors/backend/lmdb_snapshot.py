@@ -27,6 +27,7 @@ from trioetcd.actors.backend.lmdb_environment import LIB_VERSION, OpenDatabase
 from trioetcd.actors.backend.lmdb_format import Tree
 from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
 from trioetcd.wire.errors import Refused, Status
+from trioetcd.wire.support import durable_files
 
 MIN_GROWTH_BYTES = 8 << 20  # growth of the database before a snapshot is copied
 GROWTH_PART = 16  # the growth must also be this part of the database: 1/16
@@ -190,7 +191,13 @@ class SnapshotCopy:
             while self._at < end:
                 copied = copy_piece(self._source.file, self._file, self._at, end - self._at)
                 self._at += copied or end  # the last pages may never have been written
-            if self._at >= self._size:
+            is_complete = self._at >= self._size
+            if is_complete:
+                self._restore_meta_pages()
+            # The copy need not survive a crash, but a page whose write failed unnoticed would be
+            # read back as garbage, and sent under a valid checksum.
+            durable_files.sync_data(self._file)
+            if is_complete:
                 self._open()
         except (OSError, lmdb.Error) as error:
             self.failure = str(error)
@@ -198,13 +205,15 @@ class SnapshotCopy:
     def settle(self) -> None:
         self._snapshot.copied()
 
-    def _open(self) -> None:
-        """Open the copy, after restoring the meta pages to the snapshot's transaction."""
+    def _restore_meta_pages(self) -> None:
+        """Make both meta pages of the copy describe the snapshot's transaction."""
         page_bytes = self._source.page_bytes
         for number in range(META_PAGES):
             page = number.to_bytes(8, "little") + self._meta[8:]
-            os.pwrite(self._file, page, number * page_bytes)
-        os.truncate(self._file, self._size)
+            durable_files.write_all(self._file, page, number * page_bytes)
+        durable_files.truncate(self._file, self._size)
+
+    def _open(self) -> None:
         environment = lmdb.open(
             f"/dev/fd/{self._file}",
             subdir=False,
@@ -217,7 +226,12 @@ class SnapshotCopy:
         )
         databases = {name: environment.open_db(name.encode(), create=False) for name in ALL}
         self.opened = OpenDatabase(
-            environment, databases, self._file, self._size, page_bytes, is_replaced=True
+            environment,
+            databases,
+            self._file,
+            self._size,
+            self._source.page_bytes,
+            is_replaced=True,
         )
 
     def close(self) -> None:
@@ -239,4 +253,6 @@ def copy_piece(source: int, target: int, at: int, size: int) -> int:
     except OSError as error:
         if error.errno not in NO_KERNEL_COPY:
             raise
-    return os.pwrite(target, os.pread(source, min(size, READ_BYTES), at), at)
+    piece = os.pread(source, min(size, READ_BYTES), at)
+    durable_files.write_all(target, piece, at)
+    return len(piece)

@@ -15,7 +15,7 @@ import google_crc32c
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.raft.types import ConfChangeMalformed, ConfState, Snapshot, SnapshotMetadata
-from trioetcd.actors.wal.disk import Disk
+from trioetcd.actors.wal.disk import Disk, write_file
 from trioetcd.actors.wal.records import conf_state_message
 from trioetcd.wire.pb import raftpb, snappb
 
@@ -36,14 +36,7 @@ def name_of(metadata: SnapshotMetadata) -> str:
 def save(disk: Disk, directory: str, snapshot: Snapshot) -> None:
     """Write a snapshot file completely or not at all; durable when this returns. Blocks."""
     path = f"{directory}/{name_of(snapshot.metadata)}"
-    file = disk.create(path + _SCRATCH, 0)
-    try:
-        file.write(marshal(snapshot))
-        file.datasync()
-    finally:
-        file.close()
-    disk.rename(path + _SCRATCH, path)
-    disk.sync_directory(directory)
+    write_file(disk, path, path + _SCRATCH, [marshal(snapshot)])
 
 
 def marshal(snapshot: Snapshot) -> bytes:

@@ -11,13 +11,14 @@ import errno
 import fcntl
 import os
 import os.path
-from contextlib import suppress
+from collections.abc import Iterable
+from contextlib import closing, suppress
 from typing import Protocol
 
 from trioetcd.actors.wal.device_load import DeviceLoad
 from trioetcd.actors.wal.file_lock import RealLock
 from trioetcd.actors.wal.kernel_sync import KernelSync, begin_sync, end_sync
-from trioetcd.wire.support.durable_files import copy_access, replace_file
+from trioetcd.wire.support import durable_files
 
 # A sync takes a third longer if what was written lies in blocks that were never written before: the
 # file system must note that they have contents now. So zeros are written ahead of the data. Short
@@ -47,7 +48,7 @@ class WritableFile(Protocol):
         """Write all of `data` after the last write.
 
         Raises:
-            DiskFull: the file has not grown; a part may be written in the space it had already.
+            OSError: the file has not grown; a part may be written in the space it had already.
         """
         ...
 
@@ -160,12 +161,7 @@ class RealDisk:
         self._fsync = fsync
 
     def mkdir(self, path: str) -> None:
-        if os.path.isdir(path):
-            return
-        parent = os.path.dirname(path) or "."
-        self.mkdir(parent)
-        os.mkdir(path, mode=0o700)
-        self.sync_directory(parent)
+        durable_files.make_directory(path, sync=self._fsync)
 
     def list(self, path: str) -> list[str]:
         try:
@@ -192,22 +188,17 @@ class RealDisk:
         return RealReader(path)
 
     def rename(self, old: str, new: str) -> None:
-        replace_file(old, new)
+        durable_files.replace_file(old, new)
 
     def copy_access(self, source: str, target: str) -> None:
-        copy_access(source, target)
+        durable_files.copy_access(source, target)
 
     def unlink(self, path: str) -> None:
         os.unlink(path)
 
     def sync_directory(self, path: str) -> None:
-        if not self._fsync:
-            return
-        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            os.fsync(descriptor)
-        finally:
-            os.close(descriptor)
+        if self._fsync:
+            durable_files.sync_directory(path)
 
     def lock(self, path: str) -> RealLock:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -217,6 +208,22 @@ class RealDisk:
             os.close(descriptor)
             raise DataDirLocked(os.path.dirname(path)) from None
         return RealLock(descriptor)
+
+
+def write_file(disk: Disk, path: str, temporary: str, pieces: Iterable[bytes]) -> None:
+    """Write a file completely or not at all, by way of `temporary`; durable when this returns."""
+    file = disk.create(temporary, 0)
+    try:
+        with closing(file):
+            for piece in pieces:
+                file.write(piece)
+            file.datasync()
+        disk.rename(temporary, path)
+    except BaseException:
+        with suppress(OSError):  # the first error is the one to report
+            disk.unlink(temporary)
+        raise
+    disk.sync_directory(os.path.dirname(path) or ".")
 
 
 def read_file(disk: Disk, path: str) -> bytes:
@@ -263,28 +270,24 @@ class RealFile:
     def write(self, data: bytes) -> None:
         if self._begun is not None:
             self.datasync()  # the one that was begun may leave out what is written now
-        offset = self._offset
+        end = self._offset + len(data)
         try:
             with self._disk_full_errors:
-                written = os.pwrite(self._descriptor, data, offset)
-                while written < len(data):
-                    rest = memoryview(data)[written:]
-                    written += os.pwrite(self._descriptor, rest, offset + written)
-        except DiskFull:
-            with suppress(OSError):  # the full disk is the error to report; a torn end is repaired
-                os.ftruncate(self._descriptor, max(self._offset, self._size))
+                durable_files.write_all(self._descriptor, data, self._offset)
+                if end > self._zeroed and len(data) in ZEROED_BEFORE:
+                    self._write_zeros(end)
+        except OSError:
+            with suppress(OSError):  # report the write's error; recovery removes a torn end
+                durable_files.truncate(self._descriptor, max(self._offset, self._size))
             raise
-        self._offset += written
-        if self._offset > self._zeroed and len(data) in ZEROED_BEFORE:
-            self._write_zeros()
+        self._offset = end
 
-    def _write_zeros(self) -> None:
-        """Write zeros after the data, within the file's size."""
-        count = min(ZEROED_BYTES, self._size - self._offset)
+    def _write_zeros(self, offset: int) -> None:
+        """Write zeros from `offset` on, within the file's size."""
+        count = min(ZEROED_BYTES, self._size - offset)
         if count > 0:
-            with suppress(OSError):  # there are zeros already: the next sync only takes longer
-                os.pwrite(self._descriptor, bytes(count), self._offset)
-            self._zeroed = self._offset + count
+            durable_files.write_all(self._descriptor, bytes(count), offset)
+            self._zeroed = offset + count
 
     def begin_writeback(self) -> None:
         pass
@@ -301,7 +304,7 @@ class RealFile:
         if self._fsync:
             with self._disk_full_errors:
                 if self._begun is None:
-                    os.fdatasync(self._descriptor)
+                    durable_files.sync_data(self._descriptor)
                 else:
                     begun, self._begun = self._begun, None
                     end_sync(begun)
@@ -314,27 +317,18 @@ class RealFile:
             self.datasync()
         with self._disk_full_errors:
             if size > os.fstat(self._descriptor).st_size:
-                self._preallocate(size)
+                durable_files.allocate(self._descriptor, size)
             else:
-                os.ftruncate(self._descriptor, size)
+                durable_files.truncate(self._descriptor, size)
             if self._fsync:
-                os.fsync(self._descriptor)
+                durable_files.sync_file(self._descriptor)
         self._size = size
 
     def allocate(self, size: int) -> None:
         """Fill a new file with zeros; not durable when this returns."""
         with self._disk_full_errors:
-            self._preallocate(size)
+            durable_files.allocate(self._descriptor, size)
         self._size = size
-
-    def _preallocate(self, size: int) -> None:
-        try:
-            os.posix_fallocate(self._descriptor, 0, size)
-        except OSError as error:
-            if error.errno not in (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS):
-                raise
-            # The file system has no fallocate; this fills with zeros, too.
-            os.ftruncate(self._descriptor, size)
 
     def close(self) -> None:
         self._load.close()

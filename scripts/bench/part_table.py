@@ -70,7 +70,6 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
     ),
     REST: ("cli/", "server/audit/", "server/config/", "server/discovery/"),
     CALLER: (
-        "actors/backend/file_sync.py",
         "wire/",
         "wire/pb/",
         "wire/grpc/framing.py",

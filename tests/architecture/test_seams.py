@@ -32,7 +32,6 @@ ALLOWED: dict[str, dict[str, str]] = {
         "wire/tls/factory.py": "certificates",
         "wire/tls/files.py": "certificates",
         "wire/tls/go_verification.py": "the system's authorities",
-        "wire/tls/self_signed.py": "certificates made on the spot",
         "wire/support/durable_files.py": "modes and owners of files that are replaced",
         "wire/net/network.py": "unlinks a stale Unix socket",
         "actors/wal/disk.py": "the disk seam",

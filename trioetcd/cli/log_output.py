@@ -9,20 +9,19 @@ Source: gopkg.in/natefinch/lumberjack.v2.
 from __future__ import annotations
 
 import datetime
-import gzip
 import json
 import os
 import re
-import shutil
 import sys
 import threading
+import zlib
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path, PurePath
 from typing import Protocol
 
 from trioetcd.server.config.log import LogSettings, Rotation
-from trioetcd.wire.support.durable_files import copy_access, create_file
+from trioetcd.wire.support.durable_files import PendingFile, copy_access, create_file, replace_file
 
 LEVELS = {
     "debug": 10,
@@ -196,6 +195,8 @@ def _open(name: str, rotation: Rotation | None) -> Output:
 
 # Log rotation
 
+_GZIP = 16 + zlib.MAX_WBITS  # selects the gzip format
+_READ_BYTES = 1 << 20
 _STAMP = "%Y-%m-%dT%H-%M-%S"
 _STAMPED = r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}"
 
@@ -244,7 +245,7 @@ class RotatingFile:
     def _rotate(self) -> None:
         now = self._now()
         aside = self._aside(now)
-        os.replace(self._path, aside)
+        replace_file(self._path, aside)
         os.close(create_file(self._path))
         copy_access(aside, self._path)
         full, self._file = self._file, open(self._path, "ab")  # noqa: SIM115
@@ -280,11 +281,11 @@ class RotatingFile:
 def _compress(path: Path) -> None:
     """Compress a file; the plain one is deleted last, so an interruption loses nothing."""
     packed = path.with_name(f"{path.name}.gz")
-    with (
-        open(path, "rb") as plain,
-        open(create_file(packed), "wb") as file,
-        gzip.open(file, "wb") as writing,
-    ):
-        shutil.copyfileobj(plain, writing)
+    with open(path, "rb") as plain, PendingFile(packed, f"{packed}.part") as file:
+        compressor = zlib.compressobj(wbits=_GZIP)
+        while piece := plain.read(_READ_BYTES):
+            file.write(compressor.compress(piece))
+        file.write(compressor.flush())
+        file.commit()
     copy_access(path, packed)
     path.unlink()

@@ -1,35 +1,222 @@
-"""Replaces files atomically: the new file is written beside the old one and then renamed.
+"""The file operations that data depend on: write, sync, allocate, rename.
+
+No other module makes these system calls, except LMDB for its own transactions. Every function
+blocks, and raises OSError if a call fails. Never repeat a failed sync: Linux reports a write error
+once, so the second sync succeeds without the data. `tests/test_disk_errors.py` lists the operations
+that are built from these calls, and makes each call in them fail.
 
 The files hold keys, values or private keys, so only their owner may read them from the first byte
-on. A file that replaces another gets its mode and owner, so that a server can go on reading a
+on. A file that replaces another gets its mode and owner, so that a server can still read a
 certificate or database that root has replaced.
 """
 
 from __future__ import annotations
 
+import errno
+import mmap
 import os
 import stat
-from contextlib import suppress
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Self
 
 PRIVATE = 0o600
+SYNC_PART_BYTES = 8 << 20  # of a large file; other syncs wait for one part, not for the whole file
 _GROUP = 0o070
+_UNSUPPORTED = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 StrPath = str | os.PathLike[str]
 
 
-def create_file(path: StrPath, mode: int = PRIVATE) -> int:
-    """Create an empty file and return its descriptor; delete one that a broken run has left.
+# -- Open files
 
-    Raises OSError.
+
+def write_all(descriptor: int, data: bytes | bytearray, offset: int) -> None:
+    """Write all of `data` at `offset`, continuing after short writes."""
+    written = os.pwrite(descriptor, data, offset)
+    while written < len(data):
+        written += os.pwrite(descriptor, memoryview(data)[written:], offset + written)
+
+
+def truncate(descriptor: int, size: int) -> None:
+    """Set the size of a file. Not durable before `sync_file`."""
+    os.ftruncate(descriptor, size)
+
+
+def allocate(descriptor: int, size: int) -> None:
+    """Reserve disk space for the first `size` bytes of a file, and keep its contents."""
+    try:
+        os.posix_fallocate(descriptor, 0, size)
+    except OSError as error:
+        if error.errno not in _UNSUPPORTED:
+            raise
+        if os.fstat(descriptor).st_size < size:  # this file system reserves nothing
+            truncate(descriptor, size)
+
+
+def sync_data(descriptor: int) -> None:
+    """Make the contents of a file durable, and the metadata that is needed to read them."""
+    os.fdatasync(descriptor)
+
+
+def sync_file(descriptor: int) -> None:
+    """Make the contents and all metadata of a file durable."""
+    os.fsync(descriptor)
+
+
+def sync_large_file(descriptor: int) -> None:
+    """Like `sync_file`, in parts. The file must be open for reading and writing.
+
+    A sync waits for everything that is queued at the disk, so one fsync of a gigabyte would delay
+    the WAL's syncs by a second or more. msync(2) is the portable way to sync a part of a file.
     """
+    for offset in range(0, os.fstat(descriptor).st_size - SYNC_PART_BYTES, SYNC_PART_BYTES):
+        try:
+            part = mmap.mmap(descriptor, SYNC_PART_BYTES, offset=offset)
+        except OSError:  # no shared maps here; mmap consumes no write error, so fsync reports it
+            break
+        with part:
+            part.flush()
+    sync_file(descriptor)
+
+
+# -- Directories
+
+
+def sync_directory(path: StrPath) -> None:
+    """Make creations, renames and removals in a directory durable.
+
+    Does nothing where no program could sync: in a directory that this user may write to but not
+    read, and on a file system that has no sync for directories (some network mounts).
+    """
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    except PermissionError:
+        return
+    try:
+        sync_file(descriptor)
+    except OSError as error:
+        if error.errno not in _UNSUPPORTED:
+            raise
+    finally:
+        os.close(descriptor)
+
+
+def make_directory(path: StrPath, *, sync: bool = True) -> None:
+    """Create a directory and its parents, for this user only, unless it exists."""
+    directory = Path(path)
+    if directory.is_dir():
+        return
+    make_directory(directory.parent, sync=sync)
+    directory.mkdir(mode=0o700, exist_ok=True)
+    if sync:
+        try:
+            sync_directory(directory.parent)
+        except OSError:
+            directory.rmdir()  # otherwise the next attempt would find it, and not sync it
+            raise
+
+
+# -- Whole files
+
+
+class PendingFile:
+    """A file that is written under a temporary name, and replaces `path` when it is complete.
+
+    Use it as a context manager, which removes the temporary file unless `commit` has renamed it.
+    """
+
+    def __init__(self, path: StrPath, temporary: StrPath, mode: int = PRIVATE) -> None:
+        self._path = path
+        self._temporary = temporary
+        self._descriptor: int | None = create_file(temporary, mode)
+        self._size = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        try:
+            self._close()
+        finally:
+            Path(self._temporary).unlink(missing_ok=True)
+
+    def write(self, data: bytes | bytearray) -> None:
+        assert self._descriptor is not None
+        write_all(self._descriptor, data, self._size)
+        self._size += len(data)
+
+    def finish(self) -> None:
+        """Sync and close the temporary file."""
+        if self._descriptor is not None:
+            sync_file(self._descriptor)
+            self._close()
+
+    def rename(self) -> None:
+        """Replace `path`; not durable before its directory is synced."""
+        self.finish()
+        replace_file(self._temporary, self._path)
+
+    def commit(self) -> None:
+        """Replace `path`, durably."""
+        self.rename()
+        sync_directory(Path(self._path).parent)
+
+    def _close(self) -> None:
+        descriptor, self._descriptor = self._descriptor, None  # a failed close releases it, too
+        if descriptor is not None:
+            os.close(descriptor)
+
+
+def write_files(directory: Path, files: Sequence[tuple[str, bytes, int]]) -> None:
+    """Write small files that belong together, such as a key and its certificate, durably.
+
+    Each is given as name, contents and mode. After an error the files are all old or all new. The
+    directory is created if necessary.
+    """
+    make_directory(directory)
+    with ExitStack() as temporaries:
+
+        def stage(path: Path, suffix: str, data: bytes, mode: int) -> PendingFile:
+            file = PendingFile(path, path.with_name(f".{path.name}.{suffix}"), mode)
+            temporaries.enter_context(file).write(data)
+            file.finish()
+            return file
+
+        new = {
+            directory / name: stage(directory / name, "part", data, mode)
+            for name, data, mode in files
+        }
+        old = {
+            path: stage(path, "old", path.read_bytes(), PRIVATE)
+            for path in list(new)[:-1]  # the last rename is never undone
+            if path.exists()
+        }
+        with ExitStack() as undo:
+            for path, file in new.items():
+                file.rename()
+                undo.callback(old[path].commit if path in old else path.unlink)
+            undo.pop_all()
+    sync_directory(directory)
+
+
+def create_file(path: StrPath, mode: int = PRIVATE) -> int:
+    """Create an empty file and return its descriptor; delete one that a failed run has left."""
     with suppress(FileNotFoundError):
         os.unlink(path)
-    return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+    return os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
 
 
 def replace_file(finished: StrPath, path: StrPath) -> None:
-    """Rename `finished` to `path`, with mode and owner of the old file.  Raises OSError."""
+    """Rename a file or directory to `path`; it gets the mode and owner of what it replaces.
+
+    Not durable before `sync_directory`.
+    """
     copy_access(path, finished)
     os.replace(finished, path)
+
+
+# -- Modes and owners
 
 
 def copy_access(source: StrPath, target: StrPath) -> None:
@@ -38,8 +225,6 @@ def copy_access(source: StrPath, target: StrPath) -> None:
     If `source` does not exist, nothing changes.  Only root can change the owner, and other users
     can only set groups that they are in.  If the group cannot be set, the group's access is
     removed, since it would be for another group.
-
-    Raises OSError.
     """
     try:
         wanted = os.stat(source)
@@ -60,13 +245,14 @@ def copy_access(source: StrPath, target: StrPath) -> None:
 
 
 def copy_owner(source: StrPath, directory: StrPath) -> None:
-    """As root, change the owner of a directory and its contents to that of `source`.
-
-    Raises OSError.
-    """
+    """As root, change the owner of a directory and its contents to that of `source`."""
     if os.geteuid() != 0:
         return
     owner = os.stat(source)
-    for folder, _, files in os.walk(directory):
+    for folder, _, files in os.walk(directory, onerror=_raise):
         for path in (folder, *(os.path.join(folder, name) for name in files)):
             os.chown(path, owner.st_uid, owner.st_gid)
+
+
+def _raise(error: OSError) -> None:
+    raise error

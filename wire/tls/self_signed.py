@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from trioetcd.wire.support.durable_files import create_file, replace_file
+from trioetcd.wire.support.durable_files import PRIVATE, write_files
 
 CURVE = ec.SECP256R1()  # etcd takes P-521, whose handshakes cost several times as much
 DAYS_IN_YEAR = 365
@@ -32,14 +32,13 @@ def self_signed(
     """
     certificate_path, key_path = directory / "cert.pem", directory / "key.pem"
     if not (certificate_path.exists() and key_path.exists()):
-        directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         key = ec.generate_private_key(CURVE)
         secret = key.private_bytes(
             _PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
         )
-        certificate = _certificate(key, hosts, years, now)
-        _write(key_path, secret)
-        _write(certificate_path, certificate.public_bytes(_PEM))
+        certificate = _certificate(key, hosts, years, now).public_bytes(_PEM)
+        files = (key_path.name, secret, PRIVATE), (certificate_path.name, certificate, PRIVATE)
+        write_files(directory, files)
     return str(certificate_path), str(key_path)
 
 
@@ -84,11 +83,3 @@ def _general_name(host: str) -> x509.GeneralName:
         return x509.IPAddress(ipaddress.ip_address(host))
     except ValueError:
         return x509.DNSName(host)
-
-
-def _write(path: Path, data: bytes) -> None:
-    """Write a file atomically, readable by its owner only."""
-    unfinished = path.with_suffix(".tmp")
-    with open(create_file(unfinished), "wb") as file:
-        file.write(data)
-    replace_file(unfinished, path)

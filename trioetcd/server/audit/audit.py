@@ -4,9 +4,9 @@ Inbox     none: calls append records; further calls wait while MOST_RECORDS are 
 Waits on  the worker, to write all gathered records at once.
 Restarts  no: an operator who asked for an audit log wants no call without a line.
 
-Lines are handed to the operating system, not synced.  If the file cannot be written, the member's
-log says so and calls go on; once it can be written again, it gets a line with the number of lost
-records.
+Lines are handed to the operating system, and synced only when the file is closed.  If the file
+cannot be written, the member's log says so and calls continue; once it can be written again, it
+gets a line with the number of lost records.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import datetime
 import json
 import os.path
 from collections.abc import Callable
+from contextlib import closing
 
 import trio
 
@@ -156,9 +157,11 @@ class AuditFile:
         return self._file
 
     def close(self) -> None:
-        if self._file is not None:
-            self._file.close()
-            self._file = None
+        """Sync and close the file.  Raises OSError: lines that were written may be lost."""
+        file, self._file = self._file, None
+        if file is not None:
+            with closing(file):
+                file.datasync()
 
 
 async def run_audit(
@@ -184,8 +187,11 @@ async def run_audit(
     finally:
         if audit.records:
             await _write(audit, file, worker, log)
-        with trio.CancelScope(shield=True):
-            await worker.run(file.close)
+        try:
+            with trio.CancelScope(shield=True):
+                await worker.run(file.close)
+        except OSError as error:
+            log.error("failed to write audit log", error=str(error))
 
 
 async def _write(audit: Audit, file: AuditFile, worker: Worker, log: Log) -> bool:

@@ -143,10 +143,13 @@ def _make_directory(
             finally:
                 engine.close()
             _write_log(task, members, disk, f"{unfinished}/snap")
+            disk.rename(unfinished, f"{task.data_dir}/member")
         except BaseException:
-            remove_tree(made)
+            # `_check_places` has seen that a WAL directory elsewhere did not exist before.
+            for path in (made, task.wal_dir.rstrip("/")):
+                if _exists(path, disk):
+                    remove_tree(path)
             raise
-        disk.rename(unfinished, f"{task.data_dir}/member")
         disk.sync_directory(task.data_dir)
     finally:
         source.close()

@@ -25,7 +25,7 @@ from trioetcd.cli.util.certificates import (
 )
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.wire.net.network import reason
-from trioetcd.wire.support.durable_files import create_file, replace_file
+from trioetcd.wire.support.durable_files import write_files
 
 CA = "ca"
 CA_DAYS, DAYS = 3650, 365
@@ -244,14 +244,10 @@ def _write(invocation: Invocation, name: str, pair: KeyPair, *, overwrite: bool)
     directory = Path(invocation.parsed.text("dir"))
     files = ((f"{name}-key.pem", pair.key, 0o600), (f"{name}.pem", pair.certificate, 0o644))
     try:
-        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        for file, data, mode in files:
-            path, part = directory / file, directory / f".{file}.part"
-            if path.exists() and not overwrite:
-                raise CommandFailed(f"{path} is there already (--force overwrites it)")
-            with open(create_file(part, mode), "wb") as out:
-                out.write(data)
-            replace_file(part, path)
+        for file, _, _ in files:
+            if (directory / file).exists() and not overwrite:
+                raise CommandFailed(f"{directory / file} is there already (--force overwrites it)")
+        write_files(directory, files)
     except OSError as error:
         raise CommandFailed(f"open {error.filename or directory}: {reason(error)}") from error
     invocation.print(

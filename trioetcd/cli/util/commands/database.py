@@ -41,6 +41,7 @@ def defrag(invocation: Invocation) -> None:
         try:
             found.engine.defragment()
             found.engine.swap()
+            found.engine.sync_swap()
         except OSError as error:
             raise CommandFailed(
                 f"Failed to defragment etcd data[{found.path}] ({error})"

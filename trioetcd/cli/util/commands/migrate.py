@@ -9,17 +9,18 @@ from __future__ import annotations
 
 import shutil
 import sys
+from collections.abc import Iterable, Iterator
 from hashlib import sha256
 
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
-from trioetcd.actors.backend.lmdb_engine import LMDBEngine
-from trioetcd.actors.backend.new_database import NewDatabase
+from trioetcd.actors.backend.lmdb_engine import LMDBEngine, NewDatabase
 from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, open_database
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
 from trioetcd.actors.cluster.urls import BadURL
+from trioetcd.actors.wal.disk import write_file
 from trioetcd.actors.wal.segment_scan import LogCorrupt
 from trioetcd.actors.wal.segments import SegmentsBroken
 from trioetcd.cli.errors import CommandFailed, Exit
@@ -144,22 +145,20 @@ def _to_go(invocation: Invocation, found: DataDir, output: str) -> None:
         writer = BoltWriter(lambda: buckets_of(snapshot, STORAGE_VERSION))
         for _ in writer.layout():
             pass
-        digest = sha256()
-        file = invocation.disk.create(f"{output}.part", 0)
-        try:
-            for page in writer.pages():
-                digest.update(page)
-                file.write(page)
-            file.write(digest.digest())
-            file.datasync()
-        finally:
-            file.close()
-        invocation.disk.rename(f"{output}.part", output)
+        write_file(invocation.disk, output, f"{output}.part", _with_digest(writer.pages()))
     except OSError as error:
         raise CommandFailed(f"open {error.filename or output}: {reason(error)}") from error
     finally:
         snapshot.close()
     invocation.print(f"{output} is ready for `etcdutl snapshot restore {output}`\n")
+
+
+def _with_digest(pages: Iterable[bytes]) -> Iterator[bytes]:
+    digest = sha256()
+    for page in pages:
+        digest.update(page)
+        yield page
+    yield digest.digest()
 
 
 COMMANDS = [

@@ -11,7 +11,7 @@ import json
 import shutil
 import sys
 
-from trioetcd.actors.backend.new_database import NewDatabase
+from trioetcd.actors.backend.lmdb_engine import NewDatabase
 from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, Status, status_of
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster

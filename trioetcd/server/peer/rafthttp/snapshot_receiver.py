@@ -78,6 +78,7 @@ class SnapshotFiles:
                     await self._worker.run(file.write, bytes(waiting))
                     waiting.clear()
             await self._worker.run(file.write, bytes(waiting))
+            await self._worker.run(file.datasync)  # reports write errors before the file is read
         finally:
             with trio.CancelScope(shield=True):
                 await self._worker.run(file.close)

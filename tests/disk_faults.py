@@ -1,0 +1,101 @@
+"""Makes system calls of the real file layer fail."""
+
+from __future__ import annotations
+
+import ctypes
+import mmap
+import os
+import platform
+import struct
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+OS_CALLS = (
+    *("open", "close", "pwrite", "copy_file_range", "ftruncate", "posix_fallocate"),
+    *("fsync", "fdatasync", "replace", "mkdir", "chmod", "chown"),
+)
+
+
+class FailingCall:
+    """Counts the calls on files under `root`, and fails one: by position, or the first of a name.
+
+    The call fails once, as in Linux, where a second sync succeeds although the data are lost.
+    """
+
+    def __init__(self, root: Path, position: int | str, number: int) -> None:
+        self._position, self._number = position, number
+        self._root = root
+        self._descriptors: set[int] = set()
+        self.calls: list[str] = []
+        self.failed = ""
+
+    def _note(self, name: str) -> None:
+        self.calls.append(name)
+        if not self.failed and self._position in (name, len(self.calls) - 1):
+            self.failed = name
+            raise OSError(self._number, os.strerror(self._number))
+
+    def _wrapped(self, name: str, function: Callable) -> Callable:
+        def call(target, *arguments, **keywords):
+            if isinstance(target, str | Path) and not Path(target).is_relative_to(self._root):
+                return function(target, *arguments, **keywords)
+            if name == "close":  # it releases the descriptor even if it fails
+                function(target)
+                if target in self._descriptors:
+                    self._descriptors.remove(target)
+                    self._note(name)
+                return None
+            self._note(name)
+            result = function(target, *arguments, **keywords)
+            if name == "open":
+                self._descriptors.add(result)
+            return result
+
+        return call
+
+    @contextmanager
+    def installed(self) -> Iterator[None]:
+        class Map(mmap.mmap):
+            flush = self._wrapped("msync", mmap.mmap.flush)
+
+        with pytest.MonkeyPatch.context() as patch:
+            for name in OS_CALLS:
+                if hasattr(os, name):
+                    patch.setattr(os, name, self._wrapped(name, getattr(os, name)))
+            patch.setattr(mmap, "mmap", Map)
+            yield
+
+
+# By machine: write, pwrite64, writev, pwritev; fsync, fdatasync, msync.
+_SYSTEM_CALLS = {
+    "x86_64": {"writes": (1, 18, 20, 296), "syncs": (74, 75, 26)},
+    "aarch64": {"writes": (64, 68, 66, 70), "syncs": (82, 83, 227)},
+}
+CAN_FAIL_IN_KERNEL = platform.system() == "Linux" and platform.machine() in _SYSTEM_CALLS
+
+
+def run_with_failing_kernel(kind: str, number: int, function: Callable[[], object]) -> None:
+    """Run `function` on a thread whose "writes" or "syncs" all fail, including those of C code.
+
+    A seccomp filter does that; it affects only this thread and the threads that it starts.
+    """
+
+    def run() -> None:
+        load_number, jump_if_equal, answer = 0x20, 0x15, 0x06  # classic BPF
+        steps = [(load_number, 0, 0, 0)]
+        for call in _SYSTEM_CALLS[platform.machine()][kind]:
+            steps += [(jump_if_equal, 0, 1, call), (answer, 0, 0, 0x50000 | number)]
+        steps.append((answer, 0, 0, 0x7FFF0000))  # allow
+        code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+        program = struct.pack("HP", len(steps), ctypes.addressof(code))
+        prctl, long = ctypes.CDLL(None).prctl, ctypes.c_ulong
+        assert prctl(38, long(1), long(0), long(0), long(0)) == 0  # PR_SET_NO_NEW_PRIVS
+        assert prctl(22, long(2), program, long(0), long(0)) == 0  # PR_SET_SECCOMP, a filter
+        function()
+
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(run).result()
