@@ -111,7 +111,6 @@ class Lessor:
     def __init__(self) -> None:
         self.inbox = Inbox("lessor", calls=INBOX_CALLS)
         self.term: int | None = None  # the last known term, for a restarted actor
-        self.renewed_total = 0
         self.expired_total = 0
 
     async def renew(self, lease_id: LeaseID) -> int:
@@ -276,7 +275,6 @@ class _State:
                 self._defer(self.to_clear, lease_id, reply)
             else:
                 reply.answer(self.queue.renew(lease_id, now))
-                self.lessor.renewed_total += 1
         except EtcdError as refusal:
             reply.refuse(refusal)
 

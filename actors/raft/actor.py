@@ -344,7 +344,7 @@ class _State:
         core, driver, status = self._core, self.driver, self._status
         now = self._clock.current_time()
         if now > status.stalled_from:
-            status.note_stall(now, core.config)
+            status.note_stall(now)
         handle([*self._inbox.drain(), *arrived], driver, now)
         if now >= self._deadline:
             core.wake(now)

@@ -6,7 +6,6 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.raft.types import NodeID, Role
 
 
@@ -31,8 +30,6 @@ class RaftStatus:
     late_heartbeats: int = 0  # heartbeats that this leader sent at least one interval late
     # Trio time after which a leader that has made no step counts as stalled
     stalled_from: float = math.inf
-    # Trio time at which a leader that stalled has heard a quorum again, or has stepped down
-    quorum_checked_at: float = -math.inf
     on_stall: Callable[[float], None] = _nothing  # called with the seconds since `stalled_from`
     on_change: Callable[[], None] = _nothing  # called after a change of term, leader or role
 
@@ -40,13 +37,7 @@ class RaftStatus:
     def is_leader(self) -> bool:
         return self.role is Role.LEADER
 
-    def note_stall(self, now: float, config: Config) -> None:
+    def note_stall(self, now: float) -> None:
         """This leader makes its first step since `stalled_from`."""
         self.late_heartbeats += 1
         self.on_stall(now - self.stalled_from)
-        # The check after a suspension counts members heard before it; only the next one is certain.
-        self.quorum_checked_at = now + 2 * config.election_timeout + config.heartbeat_interval
-
-    def may_be_deposed(self, now: float) -> bool:
-        """Whether this leader was suspended so long that another member may lead already."""
-        return now > self.stalled_from or now < self.quorum_checked_at

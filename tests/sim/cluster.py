@@ -11,8 +11,11 @@ def test_something():
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import replace
+from itertools import permutations
+from typing import Any
 
 import trio
 import trio.testing
@@ -21,15 +24,19 @@ from tests.sim.checker import Violation
 from tests.sim.member import FaultyMember
 from tests.sim.observer import Observer
 from tests.sim.process import processes
+from tests.sim.rpc import Connection
 from tests.sim.workload import Client, ClientRecords, open_client
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.member import Environment, find_leader
-from trioetcd.testing.network import SimulatedNetwork
+from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.simulation import settings_of
 from trioetcd.testing.trace import Trace
 from trioetcd.trio_internals import repeatable
+from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
+from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 
 LOOK_SECONDS = 0.05  # between two looks at a condition
+_PATIENT = ChannelOptions(connect_seconds=3600.0, keep_alive=ClientKeepAlive(3600.0, 3600.0))
 
 
 class Cluster:
@@ -58,6 +65,20 @@ class Cluster:
         addresses = [member.address for member in members or self.members]
         host = self.network.host(f"client{number}")
         return open_client(number, host, addresses, self.generator(), self.notes)
+
+    @asynccontextmanager
+    async def connect(self, member: FaultyMember) -> AsyncIterator[Connection]:
+        """A connection to one member, from a host that no fault affects."""
+        host = self.network.host("probe")
+        async with open_channel(
+            host, member.address, self.generator(), options=_PATIENT
+        ) as channel:
+            yield Connection(channel)
+
+    def slow_links(self, round_trip: float) -> None:
+        """Give the routes between all members this round-trip time, in seconds."""
+        for source, target in permutations(self.members, 2):
+            self.network.change(source.name, target.name, Route(delay=round_trip / 2))
 
     @property
     def serving(self) -> list[FaultyMember]:
@@ -100,6 +121,19 @@ def simple_settings(members: int) -> list[NodeSettings]:
     return settings_of([f"m{number}" for number in range(1, members + 1)])
 
 
+def run_scenario(
+    seed: int, play: Callable[[Cluster], Awaitable[None]], members: int = 3, **settings: Any
+) -> None:
+    """Run `play` once members with these settings serve."""
+    chosen = [replace(usual, bcrypt_cost=4, **settings) for usual in simple_settings(members)]
+
+    async def after_startup(cluster: Cluster) -> None:
+        await cluster.until_serving(10 * chosen[0].election_timeout)
+        await play(cluster)
+
+    run_cluster(seed, after_startup, lambda rng: chosen)
+
+
 def run_cluster(
     seed: int,
     play: Callable[[Cluster], Awaitable[None]],
@@ -115,7 +149,9 @@ def run_cluster(
             await nursery.start(cluster.network.run)
             for one in settings(rng):
                 cluster.add(one)
-            nursery.start_soon(cluster.observer.run)
+            nursery.start_soon(
+                cluster.observer.run, cluster.members[0].settings.heartbeat_interval / 2
+            )
             for member in cluster.members:
                 member.boot()
             await play(cluster)

@@ -21,7 +21,6 @@ from trioetcd.actors.mvcc.change_feed import Event as StoredEvent
 from trioetcd.server.node.node import Node
 from trioetcd.wire.pb import mvccpb
 
-LOOK_SECONDS = 0.05  # between two looks
 MAX_EVENTS = 1 << 20  # read at once: all there are
 MAX_BYTES = 1 << 40  # of them
 
@@ -36,11 +35,11 @@ class Observer:
         self.log: dict[int, tuple[Event, ...]] = {}
         self.revision = FIRST_REVISION
 
-    async def run(self) -> None:
-        """Raises Violation."""
+    async def run(self, interval: float) -> None:
+        """Look every `interval` seconds.  Raises Violation."""
         while True:
             self.look()
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep(interval)
 
     def look(self) -> None:
         """Raises Violation."""

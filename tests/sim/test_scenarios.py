@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
-from dataclasses import replace
 from functools import partial
 from statistics import median
 
@@ -11,7 +10,7 @@ import pytest
 import trio
 
 from tests.sim.checker import check_keys
-from tests.sim.cluster import Cluster, run_cluster, simple_settings
+from tests.sim.cluster import Cluster, run_scenario, simple_settings
 from tests.sim.history import Delete, Get, Put, ReadResult, WriteResult
 from tests.sim.member import FaultyMember
 from tests.sim.member_replacement import MemberReplacer
@@ -25,15 +24,6 @@ from trioetcd.wire.pb import etcdserverpb
 
 ELECTION_TIMEOUT = simple_settings(3)[0].election_timeout
 KEY = b"key"
-
-
-def play(seed: int, what, **settings) -> None:
-    async def after_start(cluster: Cluster) -> None:
-        await cluster.until_serving(10.0)
-        await what(cluster)
-
-    own = [replace(usual, **settings) for usual in simple_settings(3)]
-    run_cluster(seed, after_start, lambda rng: own)
 
 
 def library(
@@ -65,7 +55,7 @@ def test_a_follower_cut_off_for_a_minute_returns_to_the_same_leader_and_term():
         assert await cluster.leader() is leader
         assert term_of(leader) == term_of(follower) == term
 
-    play(1, what)
+    run_scenario(1, what)
 
 
 def test_a_leader_that_cannot_be_heard_is_replaced_and_steps_down():
@@ -84,7 +74,7 @@ def test_a_leader_that_cannot_be_heard_is_replaced_and_steps_down():
             await trio.sleep(5)
             assert (await client.do(Get(KEY))).result.value == b"1"
 
-    play(2, what)
+    run_scenario(2, what)
 
 
 def test_a_leader_that_stood_still_renews_no_lease_before_it_has_heard_the_others():
@@ -114,7 +104,7 @@ def test_a_leader_that_stood_still_renews_no_lease_before_it_has_heard_the_other
                 cluster.network.heal()
             assert answers == [0] * 80
 
-    play(4, what)
+    run_scenario(4, what)
 
 
 def test_a_machine_whose_clock_begins_anew_at_every_boot_gives_out_no_lease_twice():
@@ -133,7 +123,7 @@ def test_a_machine_whose_clock_begins_anew_at_every_boot_gives_out_no_lease_twic
                 given.append(etcdserverpb.LeaseGrantResponse.FromString(answer).ID)
         assert len(set(given)) == 3
 
-    play(6, what)
+    run_scenario(6, what)
 
 
 def test_a_right_that_was_taken_back_is_worth_nothing_at_a_member_that_stood_still():
@@ -163,7 +153,7 @@ def test_a_right_that_was_taken_back_is_worth_nothing_at_a_member_that_stood_sti
             assert (await client.get(KEY)).value == b"1"
 
     for seed in range(4):
-        play(seed, what, bcrypt_cost=4)
+        run_scenario(seed, what)
 
 
 def test_without_a_majority_nothing_is_acknowledged_and_old_reads_are_answered():
@@ -187,7 +177,7 @@ def test_without_a_majority_nothing_is_acknowledged_and_old_reads_are_answered()
             assert isinstance((await client.do(Get(KEY))).result, ReadResult)
         check_keys(cluster.notes.operations)
 
-    play(3, what)
+    run_scenario(3, what)
 
 
 def test_a_member_that_is_told_to_stop_while_it_waits_for_a_leader_does():
@@ -204,7 +194,7 @@ def test_a_member_that_is_told_to_stop_while_it_waits_for_a_leader_does():
         with trio.fail_after(0.1):
             await member.ended()
 
-    play(8, what)
+    run_scenario(8, what)
 
 
 def test_writes_resume_soon_after_a_leader_has_lost_power():
@@ -229,7 +219,7 @@ def test_writes_resume_soon_after_a_leader_has_lost_power():
         pauses.append(trio.current_time() - began)
 
     for seed in range(15):
-        play(seed, what)
+        run_scenario(seed, what)
     assert median(pauses) < 1.5 * ELECTION_TIMEOUT, pauses
 
 
@@ -251,7 +241,7 @@ def test_a_cluster_outlives_all_its_first_members():
             assert len(member.node.parts.membership.voters) == 3
         assert first.isdisjoint(member.node.member_id for member in cluster.members)
 
-    play(5, what, strict_reconfig_check=False)
+    run_scenario(5, what, strict_reconfig_check=False)
 
 
 def test_a_member_that_needs_a_snapshot_catches_up_while_others_write():
@@ -279,7 +269,7 @@ def test_a_member_that_needs_a_snapshot_catches_up_while_others_write():
             await cluster.until_serving(10.0)
             nursery.cancel_scope.cancel()
 
-    play(9, what, retention=retention)
+    run_scenario(9, what, retention=retention)
 
 
 def test_all_members_that_lose_power_together_keep_what_they_acknowledged():
@@ -301,4 +291,4 @@ def test_all_members_that_lose_power_together_keep_what_they_acknowledged():
         assert sum(one.is_known for one in cluster.notes.operations) > 20
 
     for seed in range(4):
-        play(seed, what)
+        run_scenario(seed, what)

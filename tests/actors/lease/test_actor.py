@@ -136,7 +136,6 @@ async def test_a_renewal_restarts_the_ttl(log, autojump_clock):
         assert log.revoked() == []
         await trio.sleep(0.2)
         assert log.revoked() == [(16.0, 7)]
-        assert lessor.renewed_total == 1
 
 
 async def test_a_lease_that_is_kept_alive_does_not_expire(log, autojump_clock):

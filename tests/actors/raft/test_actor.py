@@ -193,23 +193,6 @@ async def test_proposals_that_wait_for_a_leader_have_a_limit_in_bytes(autojump_c
         nursery.cancel_scope.cancel()
 
 
-async def test_a_leader_that_stood_still_is_doubted_until_a_quorum_has_been_counted_anew(
-    autojump_clock,
-):
-    member = Surroundings(ConfState(voters=(1, 2)))
-    async with member.leading() as raft:
-        await trio.sleep(5)
-        assert not raft.status.may_be_deposed(trio.current_time())
-        autojump_clock.jump(5)
-        assert raft.status.may_be_deposed(trio.current_time())
-        await wait_all_tasks_blocked()
-        assert raft.status.may_be_deposed(trio.current_time())
-        config = member.core.config
-        await trio.sleep(2 * config.election_timeout + config.heartbeat_interval + 0.01)
-        assert raft.status.is_leader
-        assert not raft.status.may_be_deposed(trio.current_time())
-
-
 async def test_a_member_left_alone_first_applies_what_the_removed_one_may_have_acknowledged(
     autojump_clock,
 ):

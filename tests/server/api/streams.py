@@ -35,6 +35,10 @@ class FakeStream:
             await self._asked.wait()
         return self._requests.popleft()
 
+    @property
+    def unread(self) -> int:
+        return sum(request is not None for request in self._requests)
+
     async def send(self, message: bytes) -> None:
         await self.drained(1 << 18)
         self.send_framed(frame(message))

@@ -12,7 +12,7 @@ import trio.testing
 from tests.actors.watch.test_actor import Member
 from tests.actors.watch.world import shown
 from tests.server.api.streams import FakeStream
-from trioetcd.server.api.watch import UNSENT_BYTES, WatchService, as_go_says, permit_all
+from trioetcd.server.api.watch import UNSENT_BYTES, WatchService, as_go_says
 from trioetcd.wire.errors import (
     AuthOldRevision,
     Canceled,
@@ -53,6 +53,10 @@ class Client:
         return [shown(await self.response()) for _ in range(count)]
 
 
+async def permit_all(context: Context, key: bytes, range_end: bytes) -> None:
+    """The check without authentication: every watch is allowed."""
+
+
 @asynccontextmanager
 async def watching(
     member: Member, client: Client, permit=permit_all
@@ -61,7 +65,7 @@ async def watching(
 
     async def call() -> None:
         try:
-            await WatchService(member.hub, permit).watch(client.stream)
+            await WatchService(member.hub, permit, trio.lowlevel.checkpoint).watch(client.stream)
         except EtcdError as error:
             client.ended = error
 

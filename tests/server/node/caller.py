@@ -143,6 +143,10 @@ class FakeStream:
         await trio.lowlevel.checkpoint()
         return self._messages.popleft() if self._messages else None
 
+    @property
+    def unread(self) -> int:
+        return len(self._messages)
+
     async def send(self, message: bytes) -> None:
         await trio.lowlevel.checkpoint()
         self.sent.append(message)

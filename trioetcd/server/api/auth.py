@@ -35,8 +35,7 @@ from trioetcd.wire.support.log import Log
 
 _SERVICE = "/etcdserverpb.Auth"
 MOST_TRIES = 100  # for one token, while users and roles change
-INTRODUCTION_LOOKS = 40  # while other members have not told their format versions
-INTRODUCTION_PAUSE = 0.05  # seconds between them
+FORMATS_POLL_SECONDS = 0.05  # while other members have not reported their format versions
 # By log entry: its field, and the type of the request.
 _PLAIN: dict[str, tuple[str, type[Message]]] = {
     "AuthEnable": ("auth_enable", etcdserverpb.AuthEnableRequest),
@@ -138,10 +137,9 @@ class AuthService:
             raise Refused(Status.INVALID_ARGUMENT, words)
         if not is_long(name):
             return
-        for _ in range(INTRODUCTION_LOOKS):
-            if self._formats.are_known(self._others()):
-                break
-            await trio.sleep(INTRODUCTION_PAUSE)
+        with trio.move_on_after(self._proposals.timeout / 2):  # a slow link takes time to connect
+            while not self._formats.are_known(self._others()):  # noqa: ASYNC110 - no event for it
+                await trio.sleep(FORMATS_POLL_SECONDS)
         if self._formats.common(self._others()) < LONG_NAMES:
             raise Refused(
                 Status.FAILED_PRECONDITION,

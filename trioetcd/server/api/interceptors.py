@@ -154,6 +154,10 @@ class _Stream:
     async def drained(self, below: int) -> None:
         await self._stream.drained(below)
 
+    @property
+    def unread(self) -> int:
+        return self._stream.unread
+
     async def consume(self, consumer: Callable[[bytes], None]) -> None:
         await self._stream.consume(consumer)
 

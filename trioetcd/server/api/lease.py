@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar
 
+import trio
+
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.lease.actor import TimeLeft
 from trioetcd.actors.lease.ids import IDGenerator
@@ -18,12 +20,13 @@ from trioetcd.actors.mvcc.size_estimate import LEASE_BYTES
 from trioetcd.server.api.permissions import Permissions
 from trioetcd.server.api.quota import Quota
 from trioetcd.server.api.request_parser import parse, parse_streamed
-from trioetcd.wire.errors import LeaseNotFound, Stopped
+from trioetcd.wire.errors import EtcdError, LeaseNotFound, Stopped
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import encode, encode_signed
 
 _SERVICE = "/etcdserverpb.Lease"
+CONCURRENT_RENEWALS = 128  # of one stream
 
 T = TypeVar("T")
 
@@ -108,6 +111,8 @@ class LeaseService:
             response.keys.extend(left.keys)
         if request.keys:
             self._permissions.unchanged_since(checked_at)
+            # The leader may know keys of the lease that this member has not applied yet.
+            self._permissions.auth.require_all(who, response.keys, write=False)
         return self._header(self._revision()) + response.SerializeToString()
 
     async def leases(self, call: UnaryCall) -> bytes:
@@ -120,21 +125,56 @@ class LeaseService:
         return self._header(self._revision()) + b"".join(statuses)
 
     async def keep_alive(self, stream: ServerStream) -> None:
-        """Renew leases: one response for each request, in order, with TTL 0 for a missing lease."""
-        while (message := await stream.receive()) is not None:
-            lease_id = parse_streamed(etcdserverpb.LeaseKeepAliveRequest, message).ID
-            # The header is made before the renewal, which may wait for the log.  A later
-            # revision could be one at which the lease is already revoked, beside a TTL.
-            header = self._header(self._revision())
-            if self._permissions.auth.enabled:
-                who = await self._permissions.require_known(stream.context)
-                self._permissions.checks.lease_write(who, lease_id)
+        """Renew leases: one response for each request, in order, with TTL 0 for a missing lease.
+
+        A renewal takes a round trip between members.  Requests that wait together are served
+        concurrently, so that a client with many leases is not limited to one per round trip.
+        """
+        while (first := await stream.receive()) is not None:
+            requests = [first]
+            for _ in range(min(stream.unread, CONCURRENT_RENEWALS - 1)):
+                requests.append(await stream.receive() or b"")
+            for response in await self._renew_all(requests, stream.context):
+                if isinstance(response, EtcdError):
+                    raise response
+                await stream.send(response)
+
+    async def _renew_all(self, requests: list[bytes], context: Context) -> list[bytes | EtcdError]:
+        responses: list[bytes | EtcdError] = [b""] * len(requests)
+
+        async def renew(position: int) -> None:
             try:
-                ttl = await _answered(self._lessors.renew(lease_id))
-            except LeaseNotFound:
-                ttl = 0
-            response = etcdserverpb.LeaseKeepAliveResponse(ID=lease_id, TTL=ttl)
-            await stream.send(header + response.SerializeToString())
+                responses[position] = await self._renew(requests[position], context)
+            except EtcdError as error:
+                responses[position] = error
+
+        if len(requests) == 1:  # the usual case, in which a nursery would double the cost
+            await renew(0)
+            return responses
+        async with trio.open_nursery() as nursery:
+            for position in range(len(requests)):
+                nursery.start_soon(renew, position)
+        return responses
+
+    async def _renew(self, request: bytes, context: Context) -> bytes:
+        lease_id = parse_streamed(etcdserverpb.LeaseKeepAliveRequest, request).ID
+        # The header is made first: the lease may be revoked at a later revision, and a response
+        # with that revision must not carry a TTL.
+        header = self._header(self._revision())
+        await self._require_renewable(lease_id, context)
+        try:
+            ttl = await _answered(self._lessors.renew(lease_id))
+        except LeaseNotFound:
+            ttl = 0
+        await self._require_renewable(lease_id, context)  # this member may have caught up since
+        return (
+            header + etcdserverpb.LeaseKeepAliveResponse(ID=lease_id, TTL=ttl).SerializeToString()
+        )
+
+    async def _require_renewable(self, lease_id: LeaseID, context: Context) -> None:
+        if self._permissions.auth.enabled:
+            who = await self._permissions.require_known(context)
+            self._permissions.checks.lease_write(who, lease_id)
 
 
 async def _answered(question: Awaitable[T]) -> T:

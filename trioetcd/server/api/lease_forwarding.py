@@ -1,11 +1,15 @@
 """Forwards renewals of leases, and questions about their remaining time, to the leader's lessor.
 
+The leader responds only after a read index.  Its own state alone proves nothing: a follower may
+have applied and acknowledged a revoke that the leader has yet to apply, and a leader that is cut
+off or was suspended does not know that its successor has revoked the lease.
 Source: etcd server/etcdserver/v3_server.go (LeaseRenew, LeaseTimeToLive).
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import TypeVar
 
 import trio
@@ -33,6 +37,7 @@ class PrimaryLessor:
         self, local: Lessor, raft: RaftActor, reads: Reads, links: Links, timeout: float
     ) -> None:
         self.local = local
+        self.renewed_total = 0
         self._raft = raft
         self._reads = reads
         self._links = links
@@ -54,27 +59,30 @@ class PrimaryLessor:
     async def renew_here(self, lease_id: LeaseID) -> int:
         """`renew`, if this member leads.  Raises NotPrimaryLessor.
 
-        A leader whose process was suspended first asks the others whether it still leads: a new
-        leader may have revoked the lease, and another client may hold its lock.
+        The lease is renewed on arrival, so that it cannot expire during the wait for the read
+        index, and again afterwards, which shows that it still exists.
         """
-        if self._raft.status.may_be_deposed(trio.current_time()):
-            await self._catch_up()
-        return await self._known_here(lambda: self.local.renew(lease_id))
+        if not self._raft.status.reads_open:
+            with suppress(LeaseNotFound):  # its grant may not be applied yet
+                await self.local.renew(lease_id)
+        await self._confirm_leadership()
+        ttl = await self.local.renew(lease_id)
+        self.renewed_total += 1
+        return ttl
 
     async def time_to_live_here(self, lease_id: LeaseID, *, keys: bool) -> TimeLeft:
         """`time_to_live`, if this member leads.  Raises NotPrimaryLessor."""
-        return await self._known_here(lambda: self.local.time_to_live(lease_id, keys=keys))
+        await self._confirm_leadership()
+        return await self.local.time_to_live(lease_id, keys=keys)
 
-    async def _known_here(self, ask: Callable[[], Awaitable[T]]) -> T:
-        """Ask the lessor; a lease that it lacks may be committed and not applied yet."""
-        try:
-            return await ask()
-        except LeaseNotFound:
-            await self._catch_up()
-            return await ask()
+    async def _confirm_leadership(self) -> None:
+        """Wait until a quorum has confirmed this leader, and it has applied all that is committed.
 
-    async def _catch_up(self) -> None:
-        """Wait until all committed entries are applied here.  Raises NotPrimaryLessor."""
+        Raises:
+            NotPrimaryLessor: this member does not lead, or cannot prove it.
+        """
+        if not self._raft.status.is_leader:
+            raise NotPrimaryLessor
         try:
             await self._reads.current()
         except EtcdError as error:
@@ -97,6 +105,9 @@ class PrimaryLessor:
         )
 
     async def leases(self) -> list[LeaseID]:
+        """All leases: current ones at a leader, and as in etcd the locally known ones elsewhere."""
+        if self._raft.status.is_leader:
+            await self._reads.current()
         return await self.local.leases()
 
     async def _at_leader(

@@ -104,6 +104,10 @@ class LocalStream:
         await trio.lowlevel.checkpoint()
         return self._requests.popleft() if self._requests else None
 
+    @property
+    def unread(self) -> int:
+        return len(self._requests)
+
     async def consume(self, consumer: Callable[[bytes], None]) -> None:
         await trio.lowlevel.checkpoint()
         while self._requests:

@@ -23,6 +23,7 @@ from trioetcd.server.api.leadership_transfer import transfer_leadership
 from trioetcd.server.api.permissions import Permissions
 from trioetcd.server.api.proposals import Proposals
 from trioetcd.server.api.quota import Quota
+from trioetcd.server.api.reads import Reads
 from trioetcd.server.api.request_parser import parse
 from trioetcd.server.api.sliced_work import read_through
 from trioetcd.wire.errors import (
@@ -55,6 +56,7 @@ class MaintenanceService:
         membership: Membership,
         alarms: Alarms,
         proposals: Proposals,
+        reads: Reads,
         headers: HeaderWriter,
         quota: Quota,
         permissions: Permissions,
@@ -70,6 +72,7 @@ class MaintenanceService:
         self._membership = membership
         self._alarms = alarms
         self._proposals = proposals
+        self._reads = reads
         self._headers = headers
         self._quota = quota
         self._permissions = permissions
@@ -145,6 +148,7 @@ class MaintenanceService:
 
     async def hash_kv(self, call: UnaryCall) -> bytes:
         parse(etcdserverpb.HashKVRequest, call)
+        await self._reads.leader_applied()
         return await self.hash_kv_of(call.payload)
 
     async def hash_kv_of(self, payload: bytes) -> bytes:

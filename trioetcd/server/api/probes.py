@@ -21,7 +21,6 @@ from trioetcd.wire.http import HTTPRequest, HTTPResponse
 
 LIVEZ = ("serializable_read",)
 READYZ = ("data_corruption", "serializable_read", "linearizable_read", "non_learner")
-READ_SECONDS = 5.0  # for a linearizable read
 _HEADERS = [
     (b"content-type", b"text/plain; charset=utf-8"),
     (b"x-content-type-options", b"nosniff"),
@@ -95,13 +94,11 @@ class Probes:
     async def _linearizable_read(self) -> str:
         if not self._status.leader:
             return "etcdserver: no leader"
-        with trio.move_on_after(READ_SECONDS):
-            try:
-                await self._reads.current()
-            except EtcdError as refusal:
-                return str(refusal)
-            return ""
-        return "context deadline exceeded"
+        try:
+            await self._reads.current()
+        except EtcdError as refusal:
+            return str(refusal)
+        return ""
 
     async def _non_learner(self) -> str:
         await trio.lowlevel.checkpoint()

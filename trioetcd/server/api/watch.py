@@ -24,12 +24,12 @@ Permit = Callable[[Context, bytes, bytes], Awaitable[object]]
 """Raises an EtcdError if the caller may not read [key, range_end)."""
 
 
-async def permit_all(context: Context, key: bytes, range_end: bytes) -> None:
-    """The check without authentication: every watch is allowed."""
-
-
 class WatchService:
-    def __init__(self, hub: WatchHub, permit: Permit = permit_all) -> None:
+    def __init__(
+        self, hub: WatchHub, permit: Permit, catch_up: Callable[[], Awaitable[None]]
+    ) -> None:
+        """`catch_up` waits for changes of permissions that are committed and not applied yet."""
+        self._catch_up = catch_up
         self._hub = hub
         self._permit = permit
 
@@ -81,6 +81,7 @@ class WatchService:
         watching: Stream,
         request: etcdserverpb.WatchCreateRequest,
     ) -> None:
+        await self._catch_up()  # an error closes the stream, which the client then reopens
         try:
             await self._permit(stream.context, request.key or b"\0", request.range_end)
         except EtcdError as refusal:

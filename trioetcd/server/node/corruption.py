@@ -25,8 +25,7 @@ from trioetcd.wire.go import show_duration
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
-ANSWER_SECONDS = 30.0  # for one member's hash
-REACH_SECONDS = 5.0  # for the other members to be reached before the first check
+HASH_SECONDS = 30.0  # for a member to compute its hash; the request timeout is added for the link
 
 Hash = etcdserverpb.HashKVResponse
 LocalHash = Callable[[bytes], Awaitable[bytes]]
@@ -57,6 +56,7 @@ class CorruptionChecks:
         self._reads = reads
         self._proposals = proposals
         self._log = log
+        self._timeout = HASH_SECONDS + proposals.timeout
 
     # -- Before serving
 
@@ -66,8 +66,8 @@ class CorruptionChecks:
         Raises:
             Inconsistent: a member has different data.
         """
-        self._log.info("starting initial corruption check", timeout=show_duration(ANSWER_SECONDS))
-        with trio.move_on_after(REACH_SECONDS):
+        self._log.info("starting initial corruption check", timeout=show_duration(self._timeout))
+        with trio.move_on_after(self._proposals.timeout):
             await self._links.until_active()
         own, is_same = await self._hash(0), True
         for other, theirs in (await self._ask(own.hash_revision, self._others())).items():
@@ -112,7 +112,7 @@ class CorruptionChecks:
                 await trio.sleep(seconds)
                 if revision != self._store.finished_compaction:
                     revision, hashes = self._store.finished_compaction, {}
-                self._log.info("starting compact hash check", timeout=show_duration(ANSWER_SECONDS))
+                self._log.info("starting compact hash check", timeout=show_duration(self._timeout))
                 is_new = revision > 0 and not self._membership.members.keys() <= hashes.keys()
                 if is_new:
                     await self._guarded(partial(self._check_at, revision, hashes))
@@ -240,12 +240,10 @@ class CorruptionChecks:
             introduction = self._links.introduction(other)
             try:
                 answer = await channel.unary(
-                    HASH_KV, request, metadata=introduction, timeout=ANSWER_SECONDS
+                    HASH_KV, request, metadata=introduction, timeout=self._timeout
                 )
                 answers[other] = Hash.FromString(answer)
-            except (
-                EtcdError
-            ) as error:  # the member has not reached the revision, or has compacted it
+            except EtcdError as error:  # it has not reached the revision, or has compacted it
                 self._log.debug("no hash of a member", peer_id=f"{other:x}", error=str(error))
 
         async with trio.open_nursery() as nursery:

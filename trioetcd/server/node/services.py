@@ -35,9 +35,13 @@ def register_all(parts: Components) -> FilteredRegistry:
     def in_the_name_of(context: Context) -> Caller:
         return Caller(registry, context)
 
+    async def permissions_applied() -> None:
+        if parts.auth.enabled:
+            await parts.reads.leader_applied()
+
     services = (
         parts.kv,
-        WatchService(parts.hub, parts.permissions.require_read),
+        WatchService(parts.hub, parts.permissions.require_read, permissions_applied),
         LeaseService(
             parts.lessors,
             parts.proposals,
@@ -110,6 +114,7 @@ def make_maintenance(parts: Components) -> MaintenanceService:
         parts.membership,
         parts.alarms,
         parts.proposals,
+        parts.reads,
         parts.headers,
         parts.quota,
         parts.permissions,

@@ -143,6 +143,11 @@ class ServerStream(Protocol):
         """Return the next request message; None after the client's last one."""
         ...
 
+    @property
+    def unread(self) -> int:
+        """Number of messages that `receive` can return without waiting for the client."""
+        ...
+
     async def consume(self, consumer: Callable[[bytes], None]) -> None:
         """Call `consumer` with each message as soon as it comes in, without a task switch.
 

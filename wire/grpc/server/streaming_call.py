@@ -72,6 +72,10 @@ class StreamingCall(StreamOutput):
         self._give_back(owed)
         return message
 
+    @property
+    def unread(self) -> int:
+        return len(self._messages)
+
     async def consume(self, consumer: Callable[[bytes], None]) -> None:
         """Give each message to `consumer` as it comes in; see `ServerStream.consume`."""
         self._consumer = consumer
