@@ -8,30 +8,30 @@
 # Member
 #name: default  # Human-readable name for this member.
 #data-dir: ''  # Path to the data directory; ${name}.etcd unless given.
-#wal-dir: ''  # Path to a directory for the log alone.
+#wal-dir: ''  # Path to a dedicated directory for the write-ahead log.
 #snapshot-count: 10000  # Applied entries between snapshots of the log position.
-#snapshot-catchup-entries: 5000  # Entries kept for members that are a little behind.
+#snapshot-catchup-entries: 5000  # Log entries kept after a snapshot, for followers that lag.
 #max-wals: 5  # Log segments to keep (0 is unlimited).
 #max-snapshots: 5  # Snapshot files to keep (0 is unlimited).
 #heartbeat-interval: 100  # Time of a heartbeat interval (in milliseconds).
 #election-timeout: 1000  # Time for an election to time out (in milliseconds).
-#initial-election-tick-advance: true  # Whether to hasten the first election.
+#initial-election-tick-advance: true  # Start the first election early.
 #listen-peer-urls: http://localhost:2380  # URLs to listen on for other members.
 #listen-client-urls: http://localhost:2379  # URLs to listen on for clients.
-#listen-client-http-urls: ''  # URLs to listen on for clients' plain HTTP alone.
+#listen-client-http-urls: ''  # URLs to listen on for HTTP requests only.
 #quota-backend-bytes: 0  # Size at which the NOSPACE alarm is raised (0: 2 GiB).
-#backend-batch-interval: 0  # Longest time between backend commits (0: 1s).
-#backend-batch-limit: 0  # Most changes between backend commits (0: 10000).
-#max-txn-ops: 128  # Most operations in a transaction.
+#backend-batch-interval: 0  # Maximum time between backend commits (0: 1s).
+#backend-batch-limit: 0  # Maximum changes between backend commits (0: 10000).
+#max-txn-ops: 128  # Maximum number of operations in a transaction.
 #max-request-bytes: 1572864  # Largest request, in bytes.
-#max-concurrent-streams: 4294967295  # Most streams a client may have open.
+#max-concurrent-streams: 4294967295  # Maximum number of open streams of a client.
 #grpc-keepalive-min-time: 5000000000  # Shortest time between a client's pings.
 #grpc-keepalive-interval: 7200000000000  # Idle time after which the server pings (0: never).
-#grpc-keepalive-timeout: 20000000000  # Time for the answer to a ping.
+#grpc-keepalive-timeout: 20000000000  # Time to wait for the response to a ping.
 #enable-grpc-gateway: true  # Serve the JSON gateway.
-#max-learners: 1  # Most learners in the cluster.
+#max-learners: 1  # Maximum number of learners.
 #feature-gates: ''  # Name=true|false pairs, comma separated.
-#reported-version: 3.6.0  # Release of etcd that clients are told, 3.4.0 to 3.7.99 (ours).
+#reported-version: 3.6.0  # etcd release to report and follow, 3.4.0 to 3.7.99 (trioetcd only).
 
 # Clustering
 #initial-advertise-peer-urls: http://localhost:2380  # Peer URLs to advertise.
@@ -54,7 +54,7 @@
 #tls-min-version: TLS1.2  # Lowest TLS version allowed.
 #tls-max-version: ''  # Highest TLS version allowed.
 #cors: '*'  # Origins allowed to call the JSON gateway.
-#host-whitelist: '*'  # Host names that plain HTTP may be asked for by.
+#host-whitelist: '*'  # Host headers accepted on plain HTTP.
 
 # Auth
 #auth-token: simple  # How tokens are made: 'simple' or 'jwt,…'.
@@ -62,16 +62,16 @@
 #auth-token-ttl: 300  # Seconds a simple token lives after its last use.
 
 # Logging
-#logger: zap  # The only logger there is.
+#logger: zap  # Logger; only zap is supported.
 #log-outputs: default  # stderr, stdout, /dev/null, or files.
 #log-level: info  # debug, info, warn, error, panic, or fatal.
 #log-format: json  # json or console.
 #enable-log-rotation: false  # Rotate the log file.
-#log-rotation-config-json: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}'  # How it is rotated; maxsize in MB.
-#warning-apply-duration: 100000000  # Applying longer than this is logged.
-#warning-unary-request-duration: 300000000  # Requests longer than this are logged.
+#log-rotation-config-json: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}'  # Log rotation settings; maxsize is in MB.
+#warning-apply-duration: 100000000  # Log entries that take longer than this to apply.
+#warning-unary-request-duration: 300000000  # Log requests that take longer than this.
 #debug: false  # Log level debug.
-#audit-log: ''  # A file that gets a line for every call: who, what, and its result.
+#audit-log: ''  # File that records the user, request and result of every call.
 
 # Monitoring
 #metrics: basic  # basic or extensive.
@@ -81,11 +81,11 @@
 # Checks and unsafe features
 #corrupt-check-time: 0  # Time between comparisons of members' data (0: never).
 #compact-hash-check-time: 60000000000  # Time between comparisons of compaction hashes.
-#compaction-batch-limit: 1000  # Keys looked at in one step of a compaction.
+#compaction-batch-limit: 1000  # Keys examined in one step of a compaction.
 #compaction-sleep-interval: 10000000  # Pause between steps of a compaction.
 #watch-progress-notify-interval: 600000000000  # Time between progress notifications.
-#bootstrap-defrag-threshold-megabytes: 0  # Defragment at start if it frees this much.
-#force-new-cluster: false  # Begin a cluster of one from existing data.
+#bootstrap-defrag-threshold-megabytes: 0  # Defragment at startup if it frees this much.
+#force-new-cluster: false  # Start a one-member cluster from existing data.
 #unsafe-no-fsync: false  # Do not wait for the disk: data are lost in a crash.
 #experimental-initial-corrupt-check: false  # Gate InitialCorruptCheck.
 #experimental-compact-hash-check-enabled: false  # Gate CompactHashCheck.
@@ -94,26 +94,26 @@
 
 client-transport-security:
   #cert-file: ''  # Path to the client server TLS certificate.
-  #key-file: ''  # Path to its key.
+  #key-file: ''  # Path to the key of --cert-file.
   #client-cert-file: ''  # Certificate the server uses as a client of itself.
-  #client-key-file: ''  # Its key.
+  #client-key-file: ''  # Key of --client-cert-file.
   #client-cert-auth: false  # Require client certificates.
   #trusted-ca-file: ''  # Path to the CA of client certificates.
   #auto-tls: false  # Make a self-signed certificate for clients.
-  #allowed-cn: ''  # Common names client certificates may have (ours).
+  #allowed-cn: ''  # Common names client certificates may have (trioetcd only).
   #allowed-hostname: ''  # Names a client certificate must have one of.
 
 peer-transport-security:
   #cert-file: ''  # Path to the peer server TLS certificate.
-  #key-file: ''  # Path to its key.
+  #key-file: ''  # Path to the key of --peer-cert-file.
   #client-cert-file: ''  # Certificate used to connect to other members.
-  #client-key-file: ''  # Its key.
+  #client-key-file: ''  # Key of --peer-client-cert-file.
   #client-cert-auth: false  # Require certificates of other members.
   #trusted-ca-file: ''  # Path to the CA of other members' certificates.
   #auto-tls: false  # Make a self-signed certificate for other members.
   #allowed-cn: ''  # Common names other members' certificates may have.
   #allowed-hostname: ''  # Names other members' certificates must have one of.
-  #skip-client-san-verification: false  # Let members in whose certificates are for other addresses than they come from.
+  #skip-client-san-verification: false  # Do not match a connecting member's address against its certificate.
 
 socket-options:
   #reuse-port: false  # Set SO_REUSEPORT on listeners.
@@ -127,7 +127,7 @@ discovery-config:
     #request-timeout: 5000000000  # Request timeout of the v3 discovery service.
     secure:
       #cert: ''  # Client certificate for the discovery service.
-      #key: ''  # Its key.
+      #key: ''  # Key of --discovery-cert.
       #cacert: ''  # CA of the discovery service.
       #insecure-transport: true  # Talk to the discovery service without TLS.
       #insecure-skip-tls-verify: false  # Do not verify the discovery service.

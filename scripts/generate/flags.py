@@ -22,11 +22,14 @@ from trioetcd.cli.ctl import command as ctl  # noqa: E402
 from trioetcd.cli.ctl.flags import GLOBAL  # noqa: E402
 from trioetcd.cli.util import command as util  # noqa: E402
 from trioetcd.server.config import feature_gates  # noqa: E402
+from trioetcd.server.config.checks import NO_EFFECT, REFUSED  # noqa: E402
 from trioetcd.server.config.file import NO_KEYS, SECTIONS  # noqa: E402
-from trioetcd.server.config.flag import Flag, variable  # noqa: E402
+from trioetcd.server.config.flag import (  # noqa: E402
+    Flag,
+    show_value,
+    variable,
+)
 from trioetcd.server.config.flags import ANCIENT, BY_NAME, FLAGS  # noqa: E402
-from trioetcd.server.config.unsupported_flags import NO_EFFECT, REFUSED  # noqa: E402
-from trioetcd.server.config.values import show_value  # noqa: E402
 from trioetcd.wire.go import parse_duration  # noqa: E402
 
 FOLDER = ROOT / "docs" / "reference"

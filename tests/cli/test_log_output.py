@@ -11,7 +11,7 @@ import pytest
 
 from trioetcd.cli.log_output import SAMPLED, BadOutput, LineLog, Sampler, open_log
 from trioetcd.server.config.log import LogSettings, log_settings
-from trioetcd.server.config.sources import ConfigError, Given, read_command_line
+from trioetcd.server.config.sources import ConfigError, read_command_line
 
 
 def lines(text: io.StringIO) -> list[dict[str, object]]:
@@ -114,7 +114,7 @@ def test_a_bad_output_is_said():
 )
 def test_a_log_that_cannot_be_is_said(arguments: list[str], words: str):
     with pytest.raises(ConfigError, match=words):
-        log_settings(Given(read_command_line(arguments)))
+        log_settings(read_command_line(arguments))
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def test_a_log_that_cannot_be_is_said(arguments: list[str], words: str):
     [("INFO", "info"), ("", "info"), ("Warn", "warn"), ("DPanic", "dpanic"), ("debug", "debug")],
 )
 def test_a_level_may_be_in_any_case_or_blank(text: str, level: str):
-    assert log_settings(Given(read_command_line([f"--log-level={text}"]))).level == level
+    assert log_settings(read_command_line([f"--log-level={text}"])).level == level
 
 
 class Terminal(io.StringIO):
@@ -139,5 +139,5 @@ def test_a_terminal_gets_json_only_if_that_was_asked_for(
 ):
     terminal = Terminal()
     monkeypatch.setattr("sys.stderr", terminal)
-    open_log(log_settings(Given(read_command_line(arguments)))).info("x")
+    open_log(log_settings(read_command_line(arguments))).info("x")
     assert terminal.getvalue().startswith("{") == is_json

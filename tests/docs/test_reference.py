@@ -11,7 +11,7 @@ from scripts.generate.flags import FOLDER, GATES, SERVE, pages
 from trioetcd.server.config import feature_gates
 from trioetcd.server.config.file import read_file
 from trioetcd.server.config.flags import BY_NAME
-from trioetcd.server.config.load import load
+from trioetcd.server.config.server import load
 from trioetcd.server.config.sources import ConfigError
 
 

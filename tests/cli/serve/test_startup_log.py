@@ -11,8 +11,7 @@ import pytest
 
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.serve.startup_log import log_command_line, log_settings
-from trioetcd.server.config.load import load
-from trioetcd.server.config.server import ServerConfig
+from trioetcd.server.config.server import ServerConfig, load
 
 
 def no_file(path: str) -> str:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.server.config.load import load
-from trioetcd.server.config.server import ServerConfig
+from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError
 
 HTTPS = ["--listen-client-urls=https://127.0.0.1:1", "--advertise-client-urls=https://h:1"]

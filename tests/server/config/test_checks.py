@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 
 from trioetcd.server.config.feature_gates import DEFAULTS, all_gates
-from trioetcd.server.config.load import load
-from trioetcd.server.config.server import ServerConfig
-from trioetcd.server.config.sources import ConfigError
+from trioetcd.server.config.server import ServerConfig, load
+from trioetcd.server.config.sources import ConfigError, UsageError
 
 
 def no_file(path: str) -> str:
@@ -202,3 +201,53 @@ def test_a_group_of_gates_sets_those_that_are_not_named():
     assert not gates["InitialCorruptCheck"]
     assert not gates["FastLeaseKeepAlive"]
     assert all_gates({}) == DEFAULTS
+
+
+def warnings_of(*arguments: str, environment=None, file="") -> list[str]:
+    config = load(["--data-dir=d", *arguments], environment or {}, lambda path: file)
+    return [one.message for one in config.remarks if "deprecated" in one.message]
+
+
+@pytest.mark.parametrize(
+    ("argument", "notice"),
+    [  # from the log of etcd 3.6.14
+        ("--max-snapshots=3", "in 3.6 and will be decommissioned in 3.8."),
+        (
+            "--v2-deprecation=gone",
+            "and scheduled for removal in v3.8. The default value is enforced, ignoring user "
+            "input.",
+        ),
+        (
+            "--experimental-corrupt-check-time=1s",
+            "in v3.6 and will be decommissioned in v3.7. Use '--corrupt-check-time' instead.",
+        ),
+        (
+            "--experimental-compact-hash-check-enabled=true",
+            "in 3.6 and will be decommissioned in 3.7. Use "
+            "'--feature-gates=CompactHashCheck=true' instead.",
+        ),
+        (
+            "--experimental-distributed-tracing-address=h:1",
+            "in 3.6 and will be decommissioned in 3.7. Use --distributed-tracing-address instead.",
+        ),
+    ],
+)
+def test_deprecated_flags_get_etcds_warning(argument: str, notice: str):
+    assert warnings_of(argument) == [f"{argument.partition('=')[0]} is deprecated {notice}"]
+    assert warnings_of(argument, "--reported-version=3.5.0") == []
+
+
+def test_deprecated_variables_and_keys_get_the_warning_of_their_flag():
+    expected = warnings_of("--experimental-memory-mlock")
+    assert warnings_of(environment={"ETCD_EXPERIMENTAL_MEMORY_MLOCK": "true"}) == expected
+    assert warnings_of("--config-file=f", file="experimental-memory-mlock: true") == expected
+    assert warnings_of("--memory-mlock") == []
+
+
+def test_v2_deprecation_not_yet_is_rejected_from_3_6_on():
+    with pytest.raises(UsageError, match='for flag -v2-deprecation: invalid value "not-yet"'):
+        configured("--v2-deprecation=not-yet")
+    with pytest.raises(ConfigError, match='invalid value "not-yet" for ETCD_V2_DEPRECATION'):
+        warnings_of(environment={"ETCD_V2_DEPRECATION": "not-yet"})
+    assert warnings_of("--v2-deprecation=not-yet", "--reported-version=3.5.0") == []
+    assert len(warnings_of("--config-file=f", file="v2-deprecation: not-yet")) == 1

@@ -8,12 +8,11 @@ import pytest
 
 from trioetcd.actors.cluster.initial_cluster import parse_initial_cluster
 from trioetcd.actors.cluster.urls import BadURL
-from trioetcd.server.config.flags import BY_NAME, FLAGS
-from trioetcd.server.config.help import full_help
-from trioetcd.server.config.load import load
-from trioetcd.server.config.server import ServerConfig
+from trioetcd.server.config.flags import BY_NAME, FLAGS, full_help
+from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import (
     ConfigError,
+    Given,
     HelpAsked,
     UsageError,
     VersionAsked,
@@ -164,7 +163,8 @@ def test_an_experimental_flag_may_be_a_gate():
 
 def test_the_environment_fills_in_what_the_command_line_leaves_out():
     given = read_environment(
-        {"ETCD_NAME": "env", "ETCD_DATA_DIR": "", "ETCD_ROOT_PASSWORD": "x", "PATH": "/bin"}, {}
+        {"ETCD_NAME": "env", "ETCD_DATA_DIR": "", "ETCD_ROOT_PASSWORD": "x", "PATH": "/bin"},
+        Given(),
     )
     assert given.values == {"name": "env"}
     used, unknown = given.remarks
@@ -178,7 +178,7 @@ def test_the_environment_fills_in_what_the_command_line_leaves_out():
 
 def test_a_variable_and_a_flag_conflict():
     with pytest.raises(ConfigError, match='conflicting environment variable "ETCD_NAME" is sha'):
-        read_environment({"ETCD_NAME": "env"}, {"name": "flag"})
+        read_environment({"ETCD_NAME": "env"}, Given({"name": "flag"}))
 
 
 def test_a_file_is_the_only_source():
@@ -229,7 +229,7 @@ def test_every_flag_can_be_given_its_own_default(flag):
         shown = ""
     elif isinstance(shown, float):
         shown = f"{shown}s"
-    assert read_command_line([f"--{flag.name}={shown}"]) in ({flag.name: flag.default}, {})
+    assert read_command_line([f"--{flag.name}={shown}"]).values in ({flag.name: flag.default}, {})
 
 
 DEPLOYED = """name data-dir listen-client-urls advertise-client-urls listen-peer-urls

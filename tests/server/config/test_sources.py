@@ -9,6 +9,7 @@ import pytest
 from trioetcd.server.config.flags import ANCIENT, BY_NAME, FLAGS
 from trioetcd.server.config.sources import (
     ConfigError,
+    Given,
     HelpAsked,
     UsageError,
     read_command_line,
@@ -36,15 +37,15 @@ from trioetcd.server.config.sources import (
     ],
 )
 def test_a_command_line(arguments: list[str], values: dict[str, Any]):
-    assert read_command_line(arguments) == values
+    assert read_command_line(arguments).values == values
 
 
 def test_an_empty_list_of_urls_changes_nothing_and_counts_as_given():
-    assert read_command_line(["--listen-peer-urls="]) == {
+    assert read_command_line(["--listen-peer-urls="]).values == {
         "listen-peer-urls": ("http://localhost:2380",)
     }
     one = ["--listen-peer-urls=http://127.0.0.1:1", "--listen-peer-urls="]
-    assert read_command_line(one) == {"listen-peer-urls": ("http://127.0.0.1:1",)}
+    assert read_command_line(one).values == {"listen-peer-urls": ("http://127.0.0.1:1",)}
 
 
 @pytest.mark.parametrize(
@@ -137,7 +138,7 @@ def test_no_name_stands_for_two_flags():
 def test_what_the_command_line_leaves_out_comes_from_the_environment():
     given = read_environment(
         {"ETCD_NAME": "env", "ETCD_LOG_OUTPUTS": "a,b", "ETCD_DATA_DIR": "", "PATH": "/bin"},
-        {"wal-dir": "w"},
+        Given({"wal-dir": "w"}),
     )
     assert given.values == {"wal-dir": "w", "name": "env", "log-outputs": ("a", "b")}
     assert not given.from_file
@@ -158,7 +159,7 @@ def test_what_the_command_line_leaves_out_comes_from_the_environment():
 )
 def test_a_variable_of_the_wrong_type(variable: str, text: str, words: str):
     with pytest.raises(ConfigError) as caught:
-        read_environment({variable: text}, {})
+        read_environment({variable: text}, Given())
     assert str(caught.value) == f'invalid value "{text}" for {variable}: {words}'
 
 
@@ -168,7 +169,7 @@ def test_a_variable_of_an_old_name_conflicts_with_a_flag_of_the_new_one():
 
 
 def test_variables_of_other_programs_are_named_but_their_values_are_not():
-    given = read_environment({"ETCD_ROOT_PASSWORD": "secret", "ETCDCTL_USER": "u"}, {})
+    given = read_environment({"ETCD_ROOT_PASSWORD": "secret", "ETCDCTL_USER": "u"}, Given())
     assert given.values == {}
     assert [(r.message, r.fields, r.is_warning) for r in given.remarks] == [
         (
@@ -180,14 +181,14 @@ def test_variables_of_other_programs_are_named_but_their_values_are_not():
 
 
 def test_a_password_that_is_a_flag_is_used_and_not_logged():
-    given = read_environment({"ETCD_DISCOVERY_PASSWORD": "secret"}, {})
+    given = read_environment({"ETCD_DISCOVERY_PASSWORD": "secret"}, Given())
     assert given.values == {"discovery-password": "secret"}
     assert given.remarks == []
 
 
 @pytest.mark.parametrize("name", ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH", "ETCD_CONFIG_FILE"])
 def test_variables_with_a_meaning_of_their_own_are_no_flags(name: str):
-    given = read_environment({name: "x"}, {})
+    given = read_environment({name: "x"}, Given())
     assert (given.values, given.remarks) == ({}, [])
 
 
@@ -212,4 +213,4 @@ def test_a_flag_and_its_experimental_twin_are_refused_together():
 def test_two_variables_of_one_flag_are_refused_together():
     names = ("ETCD_EXPERIMENTAL_MAX_LEARNERS", "ETCD_MAX_LEARNERS")
     with pytest.raises(ConfigError, match="Use only --max-learners"):
-        read_environment(dict.fromkeys(names, "1"), {})
+        read_environment(dict.fromkeys(names, "1"), Given())

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.architecture.source import ROOT
+from trioetcd.server.config.checks import GATES_WITHOUT_EFFECT, NO_EFFECT
 from trioetcd.server.config.flags import BY_NAME
-from trioetcd.server.config.unsupported_flags import GATES_WITHOUT_EFFECT, NO_EFFECT
 
 DIFFERENCES = (ROOT / "docs" / "coming-from-etcd.md").read_text(encoding="utf-8")
 

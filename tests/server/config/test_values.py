@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.server.config.values import parse_list, parse_urls
+from trioetcd.server.config.flag import parse_list, parse_urls
 from trioetcd.wire.go import (
     BadValue,
     parse_bool,

@@ -15,8 +15,7 @@ from tests.cli.serve.test_main import DEADLINE, command, flags, refused, serving
 from tests.free_port import free_port
 from tests.interop.processes import clean_environment
 from trioetcd.server.discovery.errors import DiscoveryError
-from trioetcd.server.discovery.registry import Unreachable, open_registry
-from trioetcd.server.discovery.service import Self, find_by_service
+from trioetcd.server.discovery.service import Candidate, Unreachable, find_by_service, open_registry
 from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.net.network import RealNetwork, parse_url
 from trioetcd.wire.pb import etcdserverpb
@@ -59,7 +58,7 @@ class Table:
 
 
 async def find(table: Table, name: str, urls: tuple[str, ...] = ()) -> dict[str, tuple[str, ...]]:
-    own = Self(name, urls or (f"http://{name}:2380",))
+    own = Candidate(name, urls or (f"http://{name}:2380",))
     return await find_by_service(table, own, NullLog(), random.Random(1))
 
 

@@ -24,9 +24,8 @@ from trioetcd.cli.serve.clock import ProcessClock
 from trioetcd.cli.serve.data_dir_check import BadDataDir, check_data_dir, has_log
 from trioetcd.cli.serve.startup_log import log_command_line, log_settings, version_text
 from trioetcd.cli.standard_streams import say
-from trioetcd.server.config.help import USAGE, full_help
-from trioetcd.server.config.load import load
-from trioetcd.server.config.server import ServerConfig
+from trioetcd.server.config.flags import USAGE, full_help
+from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
 from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.node.node import Node, open_node
@@ -74,7 +73,7 @@ def serve(arguments: Sequence[str]) -> int:
     try:
         check_data_dir(config.node.data_dir or Path(), log)
         is_new = not _has_log(config)
-        if is_new and not config.cluster.discovery.is_asked:
+        if is_new and not config.cluster.discovery.is_enabled:
             check_beginning(config)
     except (ConfigError, BadInitialCluster, BadDataDir) as error:
         log.fatal("failed to start etcd", error=str(error))
@@ -86,7 +85,7 @@ def serve(arguments: Sequence[str]) -> int:
 def check_beginning(config: ServerConfig) -> None:
     """Raises BadInitialCluster."""
     node = config.node
-    if node.joins or config.cluster.discovery.is_asked:
+    if node.joins or config.cluster.discovery.is_enabled:
         check_join(node.initial_cluster, node.name)
     else:
         check_bootstrap(node.initial_cluster, node.name, node.peer_urls)
@@ -138,7 +137,7 @@ async def _main(config: ServerConfig, log: LineLog, received: list[signal.Signal
                     nursery.cancel_scope.cancel()
 
             nursery.start_soon(stop_on_signal)
-            if config.cluster.discovery.is_asked and not _has_log(config):
+            if config.cluster.discovery.is_enabled and not _has_log(config):
                 config = await _discover(config, log)
             async with serve_node(config, log, open_node) as node:
                 ready.set()

@@ -1,19 +1,21 @@
-"""Checks of single settings and of combinations, with etcd's messages, in etcd's order.
+"""Validates the settings of `trioetcd serve`, with etcd's messages and in etcd's order.
 
-Source: etcd server/embed/config.go (Validate), server/embed/etcd.go (parseCompactionRetention),
-server/etcdserver/bootstrap.go.
+Source: etcd server/embed/config.go (Validate), server/embed/etcd.go, server/etcdmain/config.go,
+server/etcdserver/bootstrap.go, client/pkg/transport/listener.go.
 """
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Iterator, Mapping
 
 from trioetcd.server.config import feature_gates
-from trioetcd.server.config.certificates import check_tls, tls_remarks
-from trioetcd.server.config.sources import ConfigError, Given, Remark
-from trioetcd.server.config.urls import check_client_urls, check_urls
-from trioetcd.server.config.values import show_value
+from trioetcd.server.config.flag import show_value
+from trioetcd.server.config.flags import BY_NAME
+from trioetcd.server.config.sources import ConfigError, Given, Remark, UsageError
 from trioetcd.wire.go import BadValue, read_duration
+from trioetcd.wire.net.network import Address, BadURL, parse_url
+from trioetcd.wire.tls.cipher_suites import openssl_suites
 
 MAX_ELECTION_MS = 50_000
 MAX_USUAL_REQUEST_BYTES = 10 << 20  # larger ones are allowed, with a warning
@@ -27,7 +29,7 @@ def check(given: Given) -> None:
     check_urls(given)
     _check_bootstrap_flags(given)
     _check_times(given)
-    _check_clients_are_told(given)
+    _check_advertised_with_listen(given)
     retention(given)
     _check_gates(given)
     if given.get("compact-hash-check-time") <= 0:
@@ -79,7 +81,7 @@ def _check_times(given: Given) -> None:
         )
 
 
-def _check_clients_are_told(given: Given) -> None:
+def _check_advertised_with_listen(given: Given) -> None:
     """Listening at new URLs without advertising them is an error, except in a file, as in etcd."""
     listens, advertises = given.is_set("listen-client-urls"), given.is_set("advertise-client-urls")
     if listens and not advertises and not given.from_file:
@@ -167,3 +169,286 @@ def remarks(given: Given, chosen: Mapping[str, bool]) -> Iterator[Remark]:
             "feature gate LeaseCheckpointPersist"
         )
     yield from tls_remarks(given)
+
+
+# -- URLs.  Their syntax was checked when the flag was parsed.
+
+LISTENERS = (
+    "listen-peer-urls",
+    "listen-client-urls",
+    "listen-client-http-urls",
+    "listen-metrics-urls",
+)
+
+
+def check_urls(given: Given) -> None:
+    """Raises ConfigError."""
+    for flag in LISTENERS:
+        for url in given.get(flag):
+            _check_bindable(url)
+    _check_advertised(given, "initial-advertise-peer-urls", '"host:port"')
+    _check_advertised(
+        given,
+        "advertise-client-urls",
+        'in the format "host:port", "unix:/path/to/socket" or "unixs:/path/to/socket"',
+    )
+
+
+def check_client_urls(given: Given) -> None:
+    """Raises ConfigError for an address that two flags use in different ways."""
+    both = {str(_address(url)) for url in given.get("listen-client-urls")}
+    for url in given.get("listen-client-http-urls"):
+        if str(_address(url)) in both:
+            raise ConfigError(
+                "cannot bind both --listen-client-urls and --listen-client-http-urls "
+                f"on the same url {url}"
+            )
+
+
+def _check_bindable(url: str) -> None:
+    """A listener needs an IP address: a host name may resolve to several."""
+    address = _address(url)
+    if address.path or address.host == "localhost":
+        return
+    try:
+        ipaddress.ip_address(address.host.partition("%")[0])
+    except ValueError:
+        raise ConfigError(f"expected IP in URL for binding ({url})") from None
+
+
+def _check_advertised(given: Given, flag: str, form: str) -> None:
+    urls = given.get(flag)
+    for url in urls:
+        address = _address(url)
+        if not address.path and not address.host:
+            raise ConfigError(
+                f'--{flag} "{",".join(urls)}" must be {form} (unexpected empty host ({url}))'
+            )
+
+
+def _address(url: str) -> Address:
+    try:
+        return parse_url(url)
+    except BadURL as error:
+        raise ConfigError(str(error)) from error
+
+
+# -- TLS.  The files themselves are read later, when the TLS contexts are created.
+
+TLS_VERSIONS = ("TLS1.2", "TLS1.3")
+KINDS = (("", "client"), ("peer-", "peer"))  # prefixes of `--…cert-file` and `--listen-…-urls`
+
+
+def check_tls(given: Given) -> None:
+    """Raises ConfigError."""
+    _check_versions(given)
+    try:
+        openssl_suites(given.get("cipher-suites"))
+    except ValueError as error:
+        raise ConfigError(str(error)) from error
+    _check_allowed(given)
+    _check_certificates(given)
+    _check_pairs(given)
+
+
+def _check_allowed(given: Given) -> None:
+    for kind in ("client-", "peer-"):
+        names = ",".join(given.get(f"{kind}cert-allowed-cn"))
+        hosts = ",".join(given.get(f"{kind}cert-allowed-hostname"))
+        if names and hosts:
+            raise ConfigError(
+                "AllowedCN and AllowedHostname are mutually exclusive "
+                f'(cn="{names}", hostname="{hosts}")'
+            )
+
+
+def _check_certificates(given: Given) -> None:
+    """An https URL needs a certificate."""
+    if not has_certificate(given, "peer-"):
+        for url in _secure(given, "listen-peer-urls"):
+            raise ConfigError(
+                f"cannot listen on TLS for {_address(url)}: KeyFile and CertFile are not presented"
+            )
+    if not has_certificate(given, ""):
+        for url in _secure(given, "listen-client-urls", "listen-client-http-urls"):
+            raise ConfigError(
+                "TLS key/cert (--cert-file, --key-file) must be provided for client url "
+                f"{url} with HTTPS scheme"
+            )
+        if _secure(given, "listen-metrics-urls"):
+            raise ConfigError(
+                "client TLS key/cert (--cert-file, --key-file) must be provided for metrics "
+                "secure url"
+            )
+
+
+def _check_pairs(given: Given) -> None:
+    for prefix, is_used in (("", serves_tls(given)), ("peer-", True)):
+        cert, key = given.get(f"{prefix}cert-file"), given.get(f"{prefix}key-file")
+        if is_used and bool(cert) != bool(key):
+            raise ConfigError(
+                f"KeyFile and CertFile must both be present[key: {key}, cert: {cert}]"
+            )
+
+
+def _check_versions(given: Given) -> None:
+    lowest, highest = given.get("tls-min-version"), given.get("tls-max-version")
+    for version in (lowest, highest):
+        if version and version not in TLS_VERSIONS:
+            raise ConfigError(
+                f'unexpected TLS version "{version}" (must be one of: {", ".join(TLS_VERSIONS)})'
+            )
+    if highest and lowest > highest:
+        raise ConfigError(f"min version ({lowest}) is greater than max version ({highest})")
+    if lowest == "TLS1.3" and given.get("cipher-suites"):
+        raise ConfigError("cipher suites cannot be configured when only TLS1.3 is enabled")
+
+
+def serves_tls(given: Given) -> bool:
+    """Whether any URL for clients or metrics is https."""
+    return bool(
+        _secure(given, "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls")
+    )
+
+
+def has_certificate(given: Given, prefix: str) -> bool:
+    """Whether a certificate or a key is given; `_check_pairs` reports the missing half."""
+    return bool(
+        given.get(f"{prefix}cert-file")
+        or given.get(f"{prefix}key-file")
+        or given.get(f"{prefix}auto-tls")
+    )
+
+
+def _secure(given: Given, *flags: str) -> list[str]:
+    return [url for flag in flags for url in given.get(flag) if _address(url).secure]
+
+
+def tls_remarks(given: Given) -> Iterator[Remark]:
+    """Warnings about TLS flags that have no effect at the given URLs."""
+    for prefix, kind in KINDS:
+        if given.get(f"{prefix}auto-tls") and given.get(f"{prefix}cert-file"):
+            yield Remark(f"ignoring {kind} auto TLS since certs given")
+        for url in given.get(f"listen-{kind}-urls"):
+            if _address(url).secure:
+                continue
+            if has_certificate(given, prefix):
+                yield Remark(
+                    "scheme is HTTP while key and cert files are present; "
+                    "ignoring key and cert files",
+                    {f"{kind}_url": url},
+                )
+            if given.get(f"{prefix}client-cert-auth"):
+                yield Remark(
+                    f"scheme is HTTP while --{prefix}client-cert-auth is enabled; "
+                    "ignoring client cert auth for this URL",
+                    {f"{kind}_url": url},
+                )
+
+
+# -- Unsupported flags: rejected, or accepted with a warning.  A flag is ignored silently only if it
+# has no effect in etcd either, or selects an implementation detail (`ignored` in `flags.py`).
+
+# Accepted with a warning that they have no effect: see docs/coming-from-etcd.md.
+NO_EFFECT = (
+    "downgrade-check-time",
+    "enable-distributed-tracing",
+    "raft-read-timeout",
+    "raft-write-timeout",
+)
+REFUSED = ("proxy", "discovery", "discovery-proxy")
+GATES_WITHOUT_EFFECT = (
+    "StopGRPCServiceOnDefrag",
+    "SetMemberLocalAddr",
+)
+
+
+def check_supported(given: Given) -> None:
+    """Raises ConfigError for a flag whose function trioetcd does not have."""
+    if given.get("proxy") != "off":
+        raise ConfigError("--proxy is not offered: this server has no v2 proxy")
+    # etcd accepts this in a file without a check, and its own sample file has it.
+    if given.get("discovery-fallback") == "proxy" and not given.from_file:
+        raise ConfigError(
+            'v2 proxy is deprecated, and --discovery-fallback can\'t be configured as "proxy"'
+        )
+    for flag in REFUSED[1:]:
+        if given.get(flag):
+            raise ConfigError(f"--{flag} is not offered: the v2 discovery service is gone")
+
+
+def without_effect(given: Given) -> list[Remark]:
+    """Warnings about flags that were given and have no effect."""
+    ineffective = [
+        f"--{flag}"
+        for flag in NO_EFFECT
+        if given.is_set(flag) and given.get(flag) != BY_NAME[flag].default
+    ]
+    named = named_gates(given)
+    ineffective += [f"--feature-gates={gate}" for gate in GATES_WITHOUT_EFFECT if named.get(gate)]
+    remarks = (
+        [Remark("flags without effect in this release", {"flags": ineffective})]
+        if ineffective
+        else []
+    )
+    if given.get("enable-v2"):  # many installations pass it and use only the v3 API
+        remarks.append(Remark("--enable-v2 has no effect: this server has no v2 API"))
+    return remarks
+
+
+# -- Deprecated flags.  Tools search the log for these lines, so they are etcd 3.6's to the letter.
+
+_DEPRECATED = {
+    "max-snapshots": "is deprecated in 3.6 and will be decommissioned in 3.8.",
+    "v2-deprecation": "is deprecated and scheduled for removal in v3.8. The default value is "
+    "enforced, ignoring user input.",
+    "experimental-warning-unary-request-duration": "is deprecated, and will be decommissioned in "
+    "v3.7. Use --warning-unary-request-duration instead.",
+}
+
+
+def deprecation_remarks(given: Given) -> list[Remark]:
+    """A warning for each deprecated flag, if the reported release deprecates it."""
+    if not _reports_3_6(given):
+        return []
+    notices = ((name, _deprecation(name)) for name in given.names)
+    return [Remark(f"--{name} {notice}") for name, notice in notices if notice]
+
+
+def _deprecation(name: str) -> str | None:
+    """The text that follows the flag's name in its warning; None if it is not deprecated."""
+    if name in _DEPRECATED:
+        return _DEPRECATED[name]
+    stable = name.removeprefix("experimental-")
+    has_successor = name in feature_gates.FLAGS or BY_NAME[name].name != name
+    if stable == name or not has_successor:
+        return None
+    v = "" if "tracing" in name or "compact-hash" in name else "v"
+    if name in feature_gates.FLAGS:
+        successor = f"'--feature-gates={feature_gates.FLAGS[name]}=true'"
+    elif "tracing" in name:
+        successor = f"--{stable}"
+    elif stable == "compaction-sleep-interval":
+        successor = f"'{stable}'"
+    else:
+        successor = f"'--{BY_NAME[name].name}'"
+    return f"is deprecated in {v}3.6 and will be decommissioned in {v}3.7. Use {successor} instead."
+
+
+def check_v2_deprecation(given: Given, command_line: Given) -> None:
+    """Reject `not-yet` where etcd does: from 3.6 on, and not in a configuration file.
+
+    Raises:
+        UsageError, ConfigError: it was given as a flag, or as a variable.
+    """
+    if given.get("v2-deprecation") != "not-yet" or given.from_file or not _reports_3_6(given):
+        return
+    invalid = 'invalid value "not-yet"'
+    if command_line.is_set("v2-deprecation"):
+        raise UsageError(f"{invalid} for flag -v2-deprecation: {invalid}")
+    raise ConfigError(f"{invalid} for ETCD_V2_DEPRECATION: {invalid}")
+
+
+def _reports_3_6(given: Given) -> bool:
+    """Whether the reported release is 3.6 or later."""
+    return not given.get("reported-version").startswith(("3.4.", "3.5."))

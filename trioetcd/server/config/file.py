@@ -9,16 +9,15 @@ Source: etcd server/embed/config.go (configFromFile, configJSON).
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from difflib import get_close_matches
 from typing import Any
 
 import yaml
 
+from trioetcd.server.config.flag import parse_endpoints, parse_list, parse_text
 from trioetcd.server.config.flags import ANCIENT, BY_NAME
 from trioetcd.server.config.sources import ConfigError, Given, Names, Remark
-from trioetcd.server.config.values import parse_endpoints, parse_list, parse_text
-from trioetcd.server.config.yaml_reader import as_bool, as_number, read_yaml
 from trioetcd.wire.go import (
     BadValue,
     parse_bool,
@@ -103,7 +102,7 @@ def read_file(contents: str | bytes, path: str) -> Given:
     names = Names()
     for key, value in top.items():
         flag = BY_NAME.get(key)
-        if flag is not None and flag.name not in NO_KEYS and _says_something(flag.name, value):
+        if flag is not None and flag.name not in NO_KEYS and _is_given(flag.name, value):
             names.use(key)
             values[flag.name] = _convert(flag.name, value, f"{path}: {key}")
     remarks = _unknown(top, _TOP_KEYS, "")
@@ -115,7 +114,7 @@ def read_file(contents: str | bytes, path: str) -> Given:
             inner = _mapping(inner.get(step), f"{path}: {'.'.join(section)}")
         remarks += _unknown(inner, keys.keys() | _inner_sections(section), ".".join(section))
         for key, name in keys.items():
-            if _says_something(name, inner.get(key)):
+            if _is_given(name, inner.get(key)):
                 where = f"{path}: {'.'.join((*section, key))}"
                 values[name] = _convert(name, inner[key], where)
     remark = Remark(
@@ -124,7 +123,7 @@ def read_file(contents: str | bytes, path: str) -> Given:
         {"path": path},
         is_warning=False,
     )
-    return Given(values, [remark, *remarks], from_file=True)
+    return Given(values, [remark, *remarks], names, from_file=True)
 
 
 def _inner_sections(section: tuple[str, ...]) -> set[str]:
@@ -154,7 +153,7 @@ def _mapping(contents: Any, where: str) -> Mapping[str, Any]:
     return {str(key).lower(): value for key, value in contents.items()}
 
 
-def _says_something(name: str, value: Any) -> bool:
+def _is_given(name: str, value: Any) -> bool:
     """Whether a value counts as given: empty text does so only for flags that take any text."""
     return value is not None and (value != "" or BY_NAME[name].parse is parse_text)
 
@@ -186,3 +185,78 @@ def _number(value: Any, what: str) -> int:
     if number is None or number != number // 1:  # infinity and NaN are not whole either
         raise BadValue(f"must be {what}")
     return int(number)
+
+
+# -- YAML as Go's library reads it (gopkg.in/yaml.v2), where PyYAML follows YAML 1.1 to the letter.
+# Dates and times of day are text, and a tab may follow a colon.  `8e9` and `y` are text to PyYAML,
+# but a number and a boolean to Go: they become `PlainText`, for `as_number` and `as_bool`.
+
+_TAG = "tag:yaml.org,2002:"
+_OCTAL = re.compile(r"[-+]?0[oO][0-7]+")
+_FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
+_BOOLS = {"y": True, "Y": True, "n": False, "N": False}
+
+
+class PlainText(str):
+    """Text that was written without quotes."""
+
+    __slots__ = ()
+
+
+def read_yaml(contents: str | bytes) -> list[Any]:
+    """The documents in a file.  Bytes are UTF-8, or UTF-16 with a byte order mark.
+
+    Raises yaml.YAMLError.
+    """
+    return list(yaml.load_all(contents, _Loader))
+
+
+def as_number(value: Any) -> int | float | None:
+    """The number that Go's library reads from a value, or None."""
+    if isinstance(value, int | float) and not isinstance(value, bool):
+        return value
+    if not isinstance(value, PlainText):
+        return None
+    digits = value.replace("_", "")
+    if _OCTAL.fullmatch(digits):
+        return int(digits, 8)
+    return float(digits) if _FLOAT.fullmatch(digits) else None
+
+
+def as_bool(value: Any) -> bool | None:
+    """The boolean that Go's library reads from a value, or None."""
+    if isinstance(value, bool):
+        return value
+    return _BOOLS.get(value) if isinstance(value, PlainText) else None
+
+
+class _Loader(yaml.SafeLoader):
+    yaml_implicit_resolvers = {  # noqa: RUF012
+        first: [(tag, shape) for tag, shape in known if tag != f"{_TAG}timestamp"]
+        for first, known in yaml.SafeLoader.yaml_implicit_resolvers.items()
+    }
+
+    def scan_to_next_token(self) -> None:
+        """Skip tabs too, except where they would be indentation."""
+        super().scan_to_next_token()
+        while self.peek() == "\t" and (self.flow_level or not self.allow_simple_key):
+            self.forward()
+            super().scan_to_next_token()
+
+
+def _text(loader: yaml.SafeLoader, node: yaml.ScalarNode) -> str:
+    text = str(loader.construct_scalar(node))
+    return PlainText(text) if node.style is None else text
+
+
+def _unless_time(
+    construct: Callable[[yaml.SafeLoader, yaml.ScalarNode], Any],
+) -> Callable[[yaml.SafeLoader, yaml.ScalarNode], Any]:
+    """YAML 1.1 reads 12:30 as a number in base 60."""
+    return lambda loader, node: (_text if ":" in node.value else construct)(loader, node)
+
+
+_Loader.add_constructor(f"{_TAG}int", _unless_time(yaml.SafeLoader.construct_yaml_int))
+_Loader.add_constructor(f"{_TAG}float", _unless_time(yaml.SafeLoader.construct_yaml_float))
+for _kind in ("str", "value", "merge"):  # as values, `=` and `<<` are text
+    _Loader.add_constructor(f"{_TAG}{_kind}", _text)

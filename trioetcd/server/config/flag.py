@@ -1,18 +1,26 @@
-"""What a flag of `trioetcd serve` is, and how those of each type are written down."""
+"""The `Flag` type of `trioetcd serve`, its constructors, and parsers for flag values.
+
+Go's own types are parsed in `wire/go.py`.  Source: etcd pkg/flags.
+"""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from trioetcd.server.config.values import (
-    Parser,
-    parse_anything,
-    parse_list,
-    parse_text,
-    parse_urls,
+from trioetcd.actors.cluster.urls import BadURL, check_urls
+from trioetcd.wire.go import (
+    BadValue,
+    parse_bool,
+    parse_duration,
+    parse_int,
+    parse_uint,
+    show_duration,
 )
-from trioetcd.wire.go import parse_bool, parse_duration, parse_int, parse_uint
+
+Parser = Callable[[str], Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +40,7 @@ class Flag:
 
 
 def variable(name: str) -> str:
-    """The environment variable that stands for a flag."""
+    """The name of a flag's environment variable."""
     return "ETCD_" + name.upper().replace("-", "_")
 
 
@@ -74,5 +82,74 @@ def ignored(name: str, parse: Parser, default: Any, why: str, *aliases: str) -> 
     return Flag(name, parse, default, why, aliases=aliases, ignored=True)
 
 
-def old(name: str) -> str:
+def experimental(name: str) -> str:
+    """The name that a flag had before it became stable."""
     return f"experimental-{name}"
+
+
+# -- Values
+
+
+def parse_anything(text: str) -> str:
+    """Any text, for flags that are ignored; on the command line they need no value."""
+    return text
+
+
+def parse_list(text: str) -> tuple[str, ...]:
+    """Comma separated; empty text is no items."""
+    return tuple(item.strip() for item in text.split(",") if item.strip())
+
+
+def parse_endpoints(text: str) -> tuple[str, ...]:
+    """Comma separated.  Blank items are kept, so that validation can reject them."""
+    return tuple(item.strip() for item in text.split(",")) if text.strip() else ()
+
+
+def parse_urls(text: str) -> tuple[str, ...]:
+    """Comma separated, without repetition, sorted; empty text is no URLs."""
+    return _checked_urls(text) if text else ()
+
+
+def parse_origins(text: str) -> tuple[str, ...]:
+    """URLs, or `*` for every origin.  Empty text is an error."""
+    return ("*",) if text == "*" else _checked_urls(text)
+
+
+def _checked_urls(text: str) -> tuple[str, ...]:
+    try:
+        return tuple(sorted(set(check_urls(text.split(",")))))
+    except BadURL as error:
+        raise BadValue(str(error)) from error
+
+
+def parse_choice(*allowed: str) -> Parser:
+    """A parser that accepts only the given words."""
+
+    def parse(text: str) -> str:
+        if text not in allowed:
+            raise BadValue("invalid value")
+        return text
+
+    return parse
+
+
+def parse_release(text: str) -> str:
+    """A release of etcd that this server can report as its own."""
+    if not re.fullmatch(r"3\.[4-7]\.[0-9]{1,2}", text):
+        raise BadValue("must be a release of etcd from 3.4.0 to 3.7.99")
+    return text
+
+
+def parse_text(text: str) -> str:
+    return text
+
+
+def show_value(value: Any) -> str:
+    """A flag's value as it would be written on the command line."""
+    if isinstance(value, bool):
+        return str(value).lower()
+    if isinstance(value, tuple):
+        return ",".join(value)
+    if isinstance(value, float):
+        return show_duration(value)
+    return str(value)

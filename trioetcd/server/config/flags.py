@@ -1,4 +1,4 @@
-"""All flags of `trioetcd serve`.
+"""All flags of `trioetcd serve`, and the text of `--help`.
 
 Names, defaults and meanings are etcd's; the names of older releases are aliases.  `ignored` flags
 are accepted without effect, with the reason in their meaning.
@@ -11,23 +11,22 @@ from trioetcd.server.config.feature_gates import parse_gates
 from trioetcd.server.config.flag import (
     Flag,
     count,
+    experimental,
     ignored,
     integer,
-    old,
-    seconds,
-    section,
-    switch,
-    text,
-    urls,
-    words,
-)
-from trioetcd.server.config.values import (
     parse_anything,
     parse_choice,
     parse_endpoints,
     parse_origins,
     parse_release,
     parse_text,
+    seconds,
+    section,
+    show_value,
+    switch,
+    text,
+    urls,
+    words,
 )
 from trioetcd.wire.go import parse_bool, parse_duration, parse_uint, parse_uint32
 from trioetcd.wire.version import ETCD_VERSION
@@ -36,46 +35,46 @@ MEMBER = section(
     "Member",
     text("name", "default", "Human-readable name for this member."),
     text("data-dir", "", "Path to the data directory; ${name}.etcd unless given."),
-    text("wal-dir", "", "Path to a directory for the log alone."),
+    text("wal-dir", "", "Path to a dedicated directory for the write-ahead log."),
     count("snapshot-count", 10_000, "Applied entries between snapshots of the log position."),
     count(
         "snapshot-catchup-entries",
         5000,
-        "Entries kept for members that are a little behind.",
-        old("snapshot-catchup-entries"),
-        old("snapshot-catch-up-entries"),  # in a configuration file
+        "Log entries kept after a snapshot, for followers that lag.",
+        experimental("snapshot-catchup-entries"),
+        experimental("snapshot-catch-up-entries"),  # in a configuration file
     ),
     count("max-wals", 5, "Log segments to keep (0 is unlimited)."),
     count("max-snapshots", 5, "Snapshot files to keep (0 is unlimited)."),
     count("heartbeat-interval", 100, "Time of a heartbeat interval (in milliseconds)."),
     count("election-timeout", 1000, "Time for an election to time out (in milliseconds)."),
-    switch("initial-election-tick-advance", True, "Whether to hasten the first election."),
+    switch("initial-election-tick-advance", True, "Start the first election early."),
     urls("listen-peer-urls", "http://localhost:2380", "URLs to listen on for other members."),
     urls("listen-client-urls", "http://localhost:2379", "URLs to listen on for clients."),
-    urls("listen-client-http-urls", "", "URLs to listen on for clients' plain HTTP alone."),
+    urls("listen-client-http-urls", "", "URLs to listen on for HTTP requests only."),
     integer("quota-backend-bytes", 0, "Size at which the NOSPACE alarm is raised (0: 2 GiB)."),
     ignored(
         "backend-bbolt-freelist-type",
         parse_text,
         "map",
         "The database is not bbolt.",
-        old("backend-bbolt-freelist-type"),
+        experimental("backend-bbolt-freelist-type"),
     ),
-    seconds("backend-batch-interval", 0.0, "Longest time between backend commits (0: 1s)."),
-    integer("backend-batch-limit", 0, "Most changes between backend commits (0: 10000)."),
-    count("max-txn-ops", 128, "Most operations in a transaction."),
+    seconds("backend-batch-interval", 0.0, "Maximum time between backend commits (0: 1s)."),
+    integer("backend-batch-limit", 0, "Maximum changes between backend commits (0: 10000)."),
+    count("max-txn-ops", 128, "Maximum number of operations in a transaction."),
     count("max-request-bytes", 1_572_864, "Largest request, in bytes."),
     Flag(
         "max-concurrent-streams",
         parse_uint32,
         4_294_967_295,
-        "Most streams a client may have open.",
+        "Maximum number of open streams of a client.",
     ),
     seconds("grpc-keepalive-min-time", 5.0, "Shortest time between a client's pings."),
     seconds(
         "grpc-keepalive-interval", 7200.0, "Idle time after which the server pings (0: never)."
     ),
-    seconds("grpc-keepalive-timeout", 20.0, "Time for the answer to a ping."),
+    seconds("grpc-keepalive-timeout", 20.0, "Time to wait for the response to a ping."),
     switch("socket-reuse-port", False, "Set SO_REUSEPORT on listeners."),
     switch("socket-reuse-address", False, "Set SO_REUSEADDR on listeners."),
     switch("enable-grpc-gateway", True, "Serve the JSON gateway."),
@@ -85,18 +84,22 @@ MEMBER = section(
         "memory-mlock",
         parse_bool,
         False,
-        "Memory is the interpreter's to lay out.",
-        old("memory-mlock"),
+        "The interpreter manages memory.",
+        experimental("memory-mlock"),
     ),
-    count("max-learners", 1, "Most learners in the cluster.", old("max-learners")),
+    count("max-learners", 1, "Maximum number of learners.", experimental("max-learners")),
     Flag("feature-gates", parse_gates, {}, "Name=true|false pairs, comma separated."),
     Flag(
         "reported-version",
         parse_release,
         ETCD_VERSION,
-        "Release of etcd that clients are told, 3.4.0 to 3.7.99 (ours).",
+        "etcd release to report and follow, 3.4.0 to 3.7.99 (trioetcd only).",
     ),
-    text("config-file", "", "Path to a configuration file; then all else is ignored."),
+    text(
+        "config-file",
+        "",
+        "Path to a configuration file; other flags and variables are then ignored.",
+    ),
     switch("version", False, "Print the version and exit."),
 )
 
@@ -112,7 +115,7 @@ CLUSTERING = section(
     ),
     text("initial-cluster-token", "etcd-cluster", "Keeps clusters with the same URLs apart."),
     urls("advertise-client-urls", "http://localhost:2379", "Client URLs to advertise."),
-    text("discovery", "", "URL of the v2 discovery service; no longer offered."),
+    text("discovery", "", "URL of the v2 discovery service; not supported."),
     text("discovery-proxy", "", "HTTP proxy for the v2 discovery service."),
     Flag(
         "discovery-fallback",
@@ -131,7 +134,7 @@ CLUSTERING = section(
     switch("discovery-insecure-transport", True, "Talk to the discovery service without TLS."),
     switch("discovery-insecure-skip-tls-verify", False, "Do not verify the discovery service."),
     text("discovery-cert", "", "Client certificate for the discovery service."),
-    text("discovery-key", "", "Its key."),
+    text("discovery-key", "", "Key of --discovery-cert."),
     text("discovery-cacert", "", "CA of the discovery service."),
     text("discovery-user", "", "User of the discovery service."),
     text("discovery-password", "", "Password of the discovery service."),
@@ -139,7 +142,7 @@ CLUSTERING = section(
     switch("pre-vote", True, "Ask whether an election could be won before starting one."),
     text("auto-compaction-retention", "0", "History to keep (0: all)."),
     text("auto-compaction-mode", "periodic", "What the retention counts: 'periodic', 'revision'."),
-    switch("enable-v2", False, "The v2 API; not offered."),
+    switch("enable-v2", False, "The v2 API; not supported."),
     ignored(
         "v2-deprecation",
         parse_choice(
@@ -147,9 +150,9 @@ CLUSTERING = section(
         ),
         "write-only",
         "There is no v2 store.",
-        old("v2-deprecation"),
+        experimental("v2-deprecation"),
     ),
-    text("proxy", "off", "The v2 proxy; not offered."),
+    text("proxy", "off", "The v2 proxy; not supported."),
     ignored(
         "next-cluster-version-compatible",
         parse_bool,
@@ -166,19 +169,21 @@ CLUSTERING = section(
 SECURITY = section(
     "Security",
     text("cert-file", "", "Path to the client server TLS certificate."),
-    text("key-file", "", "Path to its key."),
+    text("key-file", "", "Path to the key of --cert-file."),
     text("client-cert-file", "", "Certificate the server uses as a client of itself."),
-    text("client-key-file", "", "Its key."),
+    text("client-key-file", "", "Key of --client-cert-file."),
     switch("client-cert-auth", False, "Require client certificates."),
     text("client-crl-file", "", "Path to the certificate revocation list."),
-    words("client-cert-allowed-cn", "", "Common names client certificates may have (ours)."),
+    words(
+        "client-cert-allowed-cn", "", "Common names client certificates may have (trioetcd only)."
+    ),
     words("client-cert-allowed-hostname", "", "Names a client certificate must have one of."),
     text("trusted-ca-file", "", "Path to the CA of client certificates."),
     switch("auto-tls", False, "Make a self-signed certificate for clients."),
     text("peer-cert-file", "", "Path to the peer server TLS certificate."),
-    text("peer-key-file", "", "Path to its key."),
+    text("peer-key-file", "", "Path to the key of --peer-cert-file."),
     text("peer-client-cert-file", "", "Certificate used to connect to other members."),
-    text("peer-client-key-file", "", "Its key."),
+    text("peer-client-key-file", "", "Key of --peer-client-cert-file."),
     switch("peer-client-cert-auth", False, "Require certificates of other members."),
     text("peer-trusted-ca-file", "", "Path to the CA of other members' certificates."),
     words("peer-cert-allowed-cn", "", "Common names other members' certificates may have."),
@@ -189,14 +194,14 @@ SECURITY = section(
     switch(
         "peer-skip-client-san-verification",
         False,
-        "Let members in whose certificates are for other addresses than they come from.",
-        old("peer-skip-client-san-verification"),
+        "Do not match a connecting member's address against its certificate.",
+        experimental("peer-skip-client-san-verification"),
     ),
     words("cipher-suites", "", "TLS cipher suites allowed, by Go's names."),
     text("tls-min-version", "TLS1.2", "Lowest TLS version allowed."),
     text("tls-max-version", "", "Highest TLS version allowed."),
     Flag("cors", parse_origins, ("*",), "Origins allowed to call the JSON gateway."),
-    words("host-whitelist", "*", "Host names that plain HTTP may be asked for by."),
+    words("host-whitelist", "*", "Host headers accepted on plain HTTP."),
     ignored("ca-file", parse_text, "", "Deprecated by trusted-ca-file."),
     ignored("peer-ca-file", parse_text, "", "Deprecated by peer-trusted-ca-file."),
 )
@@ -210,7 +215,7 @@ AUTH = section(
 
 LOGGING = section(
     "Logging",
-    text("logger", "zap", "The only logger there is."),
+    text("logger", "zap", "Logger; only zap is supported."),
     words("log-outputs", "default", "stderr, stdout, /dev/null, or files.", "log-output"),
     text("log-level", "info", "debug, info, warn, error, panic, or fatal."),
     text("log-format", "json", "json or console."),
@@ -218,22 +223,22 @@ LOGGING = section(
     text(
         "log-rotation-config-json",
         '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
-        "How it is rotated; maxsize in MB.",
+        "Log rotation settings; maxsize is in MB.",
     ),
     seconds(
         "warning-apply-duration",
         0.1,
-        "Applying longer than this is logged.",
-        old("warning-apply-duration"),
+        "Log entries that take longer than this to apply.",
+        experimental("warning-apply-duration"),
     ),
     seconds(
         "warning-unary-request-duration",
         0.3,
-        "Requests longer than this are logged.",
-        old("warning-unary-request-duration"),
+        "Log requests that take longer than this.",
+        experimental("warning-unary-request-duration"),
     ),
     switch("debug", False, "Log level debug."),
-    text("audit-log", "", "A file that gets a line for every call: who, what, and its result."),
+    text("audit-log", "", "File that records the user, request and result of every call."),
     ignored("log-package-levels", parse_text, "", "Levels are not by package."),
 )
 
@@ -246,35 +251,35 @@ MONITORING = section(
         "enable-distributed-tracing",
         False,
         "Traces; not offered.",
-        old("enable-distributed-tracing"),
+        experimental("enable-distributed-tracing"),
     ),
     ignored(
         "distributed-tracing-address",
         parse_text,
         "localhost:4317",
         "No traces.",
-        old("distributed-tracing-address"),
+        experimental("distributed-tracing-address"),
     ),
     ignored(
         "distributed-tracing-service-name",
         parse_text,
         "etcd",
         "No traces.",
-        old("distributed-tracing-service-name"),
+        experimental("distributed-tracing-service-name"),
     ),
     ignored(
         "distributed-tracing-instance-id",
         parse_text,
         "",
         "No traces.",
-        old("distributed-tracing-instance-id"),
+        experimental("distributed-tracing-instance-id"),
     ),
     ignored(
         "distributed-tracing-sampling-rate",
         parse_uint,
         0,
         "No traces.",
-        old("distributed-tracing-sampling-rate"),
+        experimental("distributed-tracing-sampling-rate"),
     ),
 )
 
@@ -284,45 +289,45 @@ CHECKS = section(
         "corrupt-check-time",
         0.0,
         "Time between comparisons of members' data (0: never).",
-        old("corrupt-check-time"),
+        experimental("corrupt-check-time"),
     ),
     seconds(
         "compact-hash-check-time",
         60.0,
         "Time between comparisons of compaction hashes.",
-        old("compact-hash-check-time"),
+        experimental("compact-hash-check-time"),
     ),
     count(
         "compaction-batch-limit",
         1000,
-        "Keys looked at in one step of a compaction.",
-        old("compaction-batch-limit"),
+        "Keys examined in one step of a compaction.",
+        experimental("compaction-batch-limit"),
     ),
     seconds(
         "compaction-sleep-interval",
         0.01,
         "Pause between steps of a compaction.",
-        old("compaction-sleep-interval"),
+        experimental("compaction-sleep-interval"),
     ),
     seconds(
         "watch-progress-notify-interval",
         600.0,
         "Time between progress notifications.",
-        old("watch-progress-notify-interval"),
+        experimental("watch-progress-notify-interval"),
     ),
     seconds(
         "downgrade-check-time",
         5.0,
-        "Time between looks at a downgrade.",
-        old("downgrade-check-time"),
+        "Time between downgrade checks.",
+        experimental("downgrade-check-time"),
     ),
     count(
         "bootstrap-defrag-threshold-megabytes",
         0,
-        "Defragment at start if it frees this much.",
-        old("bootstrap-defrag-threshold-megabytes"),
+        "Defragment at startup if it frees this much.",
+        experimental("bootstrap-defrag-threshold-megabytes"),
     ),
-    switch("force-new-cluster", False, "Begin a cluster of one from existing data."),
+    switch("force-new-cluster", False, "Start a one-member cluster from existing data."),
     switch("unsafe-no-fsync", False, "Do not wait for the disk: data are lost in a crash."),
     switch("experimental-initial-corrupt-check", False, "Gate InitialCorruptCheck."),
     switch("experimental-compact-hash-check-enabled", False, "Gate CompactHashCheck."),
@@ -369,3 +374,42 @@ FLAGS: tuple[Flag, ...] = (
 BY_NAME: dict[str, Flag] = {flag.name: flag for flag in FLAGS} | {
     alias: flag for flag in FLAGS for alias in flag.aliases
 }
+
+
+# -- Help
+
+USAGE = """Usage:
+
+  trioetcd serve [flags]
+    Start an etcd server.
+
+  trioetcd serve --version
+    Show the version of etcd.
+
+  trioetcd serve -h | --help
+    Show the help information about etcd.
+
+  trioetcd serve --config-file PATH
+    Read the configuration from a YAML or JSON file, ignoring other flags and
+    environment variables.  Durations are whole nanoseconds in the file.
+"""
+
+
+def full_help() -> str:
+    """All flags, section by section, with their defaults."""
+    lines = [USAGE.rstrip()]
+    section = ""
+    for flag in FLAGS:
+        if flag.section == "Ignored":
+            break
+        if flag.section != section:
+            section = flag.section
+            lines.append(f"\n{section}:")
+        lines.append(f"  --{flag.name} '{_default(flag)}'\n    {flag.meaning}")
+    return "\n".join(lines) + "\n"
+
+
+def _default(flag: Flag) -> str:
+    if flag.name == "data-dir":
+        return "${name}.etcd"
+    return "" if flag.default == {} else show_value(flag.default)

@@ -27,7 +27,7 @@ class SimpleTokenSettings:
 
 
 TokenSettings = SimpleTokenSettings | JWTSettings | None
-"""None: no tokens are given out."""
+"""None: no tokens are issued."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,14 +56,14 @@ class NodeSettings:
     initial_cluster: dict[str, tuple[str, ...]] = field(default_factory=dict)
     cluster_token: str = DEFAULT_TOKEN
     joins: bool = False  # the running cluster that `initial_cluster` describes
-    force_new_cluster: bool = False  # go on as the only member, with the data in `data_dir`
+    force_new_cluster: bool = False  # continue as the only member, with the data in `data_dir`
 
     heartbeat_interval: float = 0.1
     election_timeout: float = 1.0
     pre_vote: bool = True
-    hasten_first_election: bool = True  # do not wait a whole election timeout at the start
+    hasten_first_election: bool = True  # do not wait a whole election timeout at startup
 
-    fsync: bool = True  # False: writes may be lost with the machine, for tests alone
+    fsync: bool = True  # False: a power failure loses writes; for tests only
     batch_interval: float = 1.0  # longest time between backend commits
     batch_rows: int = 10_000  # changes after which the backend commits earlier
     quota_bytes: int = 0  # 0: etcd's default; negative: none

@@ -1,12 +1,12 @@
-"""Configuration of a server: the values of all flags, grouped by the part that uses them.
+"""Loads a server's configuration: the values of all flags, grouped by the part that uses them.
 
-Times in seconds, sizes in bytes.  `build` checks the given settings as etcd does.
+Times in seconds, sizes in bytes.  Pure: callers pass the environment and a way to read a file.
 Source: etcd server/embed/config.go, server/etcdmain/etcd.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -16,10 +16,18 @@ from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.api.proposals import REQUEST_OVERHEAD_BYTES
 from trioetcd.server.config import checks, feature_gates
-from trioetcd.server.config.certificates import serves_tls
+from trioetcd.server.config.flag import variable
+from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.log import LogSettings, log_settings
 from trioetcd.server.config.node_settings import CompactionSettings, NodeSettings
-from trioetcd.server.config.sources import ConfigError, Given, Remark
+from trioetcd.server.config.sources import (
+    ConfigError,
+    Given,
+    Remark,
+    VersionAsked,
+    read_command_line,
+    read_environment,
+)
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import MAX_STREAMS, Limits
 from trioetcd.wire.tls.factory import TLSSettings
@@ -49,7 +57,7 @@ class ListenSettings:
 
 @dataclass(frozen=True)
 class HTTPSettings:
-    """What is served over HTTP beside gRPC; `*` in a list of names means all."""
+    """The HTTP endpoints next to gRPC; `*` in a list of names means all."""
 
     gateway: bool  # JSON
     cors: tuple[str, ...]
@@ -77,7 +85,7 @@ class DiscoverySettings:
     srv_name: str
 
     @property
-    def is_asked(self) -> bool:
+    def is_enabled(self) -> bool:
         """Whether the first members are to be found by discovery."""
         return bool(self.srv_domain or self.endpoints)
 
@@ -111,6 +119,58 @@ class ServerConfig:
     log: LogSettings
     gates: Mapping[str, bool]
     remarks: tuple[Remark, ...] = ()
+
+
+def load(
+    arguments: Sequence[str],
+    environment: Mapping[str, str],
+    read_contents: Callable[[str], str | bytes],
+) -> ServerConfig:
+    """The configuration of `trioetcd serve`.  `read_contents` gets a path and may raise OSError.
+
+    Raises:
+        UsageError: the command line cannot be parsed.
+        ConfigError: a setting is wrong.
+        HelpAsked, VersionAsked: no member is to be started.
+    """
+    command_line = read_command_line(arguments)
+    values = command_line.values
+    if values.get("version"):
+        raise VersionAsked
+    path = values.get("config-file") or environment.get(variable("config-file"))
+    if path:
+        given = _from_file(path, read_contents)
+        given.remarks += _overridden(path, values, environment)
+    else:
+        given = read_environment(environment, command_line)
+    checks.check_supported(given)
+    checks.check_v2_deprecation(given, command_line)
+    given.remarks += checks.deprecation_remarks(given) + checks.without_effect(given)
+    return build(given)
+
+
+def _from_file(path: str, read_contents: Callable[[str], str | bytes]) -> Given:
+    from trioetcd.server.config.file import read_file  # YAML takes long to load
+
+    try:
+        return read_file(read_contents(path), path)
+    except OSError as error:
+        why = (error.strerror or str(error)).lower()
+        raise ConfigError(f"open {path}: {why}") from error
+
+
+def _overridden(
+    path: str, values: Mapping[str, Any], environment: Mapping[str, str]
+) -> list[Remark]:
+    """A warning that names the flags and variables that a configuration file overrides."""
+    names = {variable(name): f"--{name}" for name in BY_NAME}
+    ignored = [f"--{name}" for name in values]
+    ignored += [name for name, text in sorted(environment.items()) if text and name in names]
+    ignored = [name for name in ignored if name not in ("--config-file", variable("config-file"))]
+    if not ignored:
+        return []
+    message = "ignored settings beside the configuration file; write them into it"
+    return [Remark(message, {"path": path, "ignored": ignored})]
 
 
 def build(given: Given) -> ServerConfig:
@@ -217,9 +277,9 @@ def _listen(given: Given) -> ListenSettings:
         metrics_urls=given.get("listen-metrics-urls"),
         # Certificates for clients are read only if a URL needs them; those for members always,
         # because this member is also their client.
-        client_tls=_tls(given, "", "client-") if serves_tls(given) else TLSSettings(),
+        client_tls=_tls(given, "", "client-") if checks.serves_tls(given) else TLSSettings(),
         peer_tls=_tls(given, "peer-", "peer-"),
-        client_auto_tls=given.get("auto-tls") and serves_tls(given),
+        client_auto_tls=given.get("auto-tls") and checks.serves_tls(given),
         peer_auto_tls=given.get("peer-auto-tls"),
         certificate_years=given.get("self-signed-cert-validity") or 1,
         reuse_port=given.get("socket-reuse-port"),
@@ -239,7 +299,7 @@ def _listen(given: Given) -> ListenSettings:
 
 
 def _tls(given: Given, prefix: str, kind: str) -> TLSSettings:
-    """`prefix` stands before names like `cert-file`, `kind` before names like `cert-allowed-cn`."""
+    """`prefix` comes before names like `cert-file`, `kind` before names like `cert-allowed-cn`."""
     return TLSSettings(
         cert_file=given.get(f"{prefix}cert-file"),
         key_file=given.get(f"{prefix}key-file"),

@@ -7,13 +7,13 @@ Source: Go's package flag; etcd server/etcdmain/config.go, pkg/flags.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any
 
-from trioetcd.server.config.flag import variable
+from trioetcd.server.config.flag import parse_urls, variable
 from trioetcd.server.config.flags import BY_NAME
-from trioetcd.server.config.values import parse_urls
 from trioetcd.wire.go import BadValue, parse_bool
 
 NOT_FLAGS = frozenset({"ETCD_UNSUPPORTED_ARCH", "ETCD_VERSION", "ETCD_CONFIG_FILE"})
@@ -44,27 +44,14 @@ class Remark:
     is_warning: bool = True
 
 
-@dataclass
-class Given:
-    """The settings that were given, by the names of their flags, and remarks about them."""
-
-    values: dict[str, Any] = field(default_factory=dict)
-    remarks: list[Remark] = field(default_factory=list)
-    from_file: bool = False
-
-    def get(self, name: str) -> Any:
-        """The value of a flag, or its default."""
-        return self.values.get(name, BY_NAME[name].default)
-
-    def is_set(self, name: str) -> bool:
-        return name in self.values
-
-
 class Names:
-    """The names by which one source gives its flags, to find flags that are given twice."""
+    """The names by which flags were given, which may be aliases."""
 
     def __init__(self) -> None:
         self._used: dict[str, str] = {}  # flag's name -> the name it was given by
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._used.values())
 
     def use(self, name: str) -> None:
         """Raises ConfigError: the flag was given by its experimental name and its final one."""
@@ -77,7 +64,24 @@ class Names:
             )
 
 
-def read_command_line(arguments: Sequence[str]) -> dict[str, Any]:
+@dataclass
+class Given:
+    """The settings that were given, by the names of their flags, and remarks about them."""
+
+    values: dict[str, Any] = field(default_factory=dict)
+    remarks: list[Remark] = field(default_factory=list)
+    names: Names = field(default_factory=Names)
+    from_file: bool = False
+
+    def get(self, name: str) -> Any:
+        """The value of a flag, or its default."""
+        return self.values.get(name, BY_NAME[name].default)
+
+    def is_set(self, name: str) -> bool:
+        return name in self.values
+
+
+def read_command_line(arguments: Sequence[str]) -> Given:
     """Parse the command line.  Raises UsageError, HelpAsked, or ConfigError for a stray word."""
     values: dict[str, Any] = {}
     names = Names()
@@ -94,7 +98,7 @@ def read_command_line(arguments: Sequence[str]) -> dict[str, Any]:
         del rest[0]
     if rest:
         raise ConfigError(f"'{rest[0]}' is not a valid flag")
-    return values
+    return Given(values, names=names)
 
 
 def _next_flag(rest: list[str]) -> tuple[str, str]:
@@ -128,15 +132,14 @@ def _parse(name: str, text: str) -> Any:
         raise UsageError(message) from error
 
 
-def read_environment(environment: Mapping[str, str], given: Mapping[str, Any]) -> Given:
+def read_environment(environment: Mapping[str, str], command_line: Given) -> Given:
     """The command line's flags and ETCD_* variables together; empty variables do not count.
 
     Raises:
         ConfigError: a setting is given by both, or a variable does not have its flag's type.
     """
     by_variable = {variable(name): name for name in BY_NAME}
-    found = Given(dict(given))
-    names = Names()
+    found = Given(dict(command_line.values), names=deepcopy(command_line.names))
     for name, text in sorted(environment.items()):
         if not name.startswith("ETCD_") or not text or name in NOT_FLAGS:
             continue
@@ -148,12 +151,12 @@ def read_environment(environment: Mapping[str, str], given: Mapping[str, Any]) -
             )
             continue
         flag = BY_NAME[flag_name]
-        if flag.name in given:
+        if command_line.is_set(flag.name):
             raise ConfigError(
                 f'conflicting environment variable "{name}" is shadowed by corresponding '
                 "command-line flag (either unset environment variable or disable flag)"
             )
-        names.use(flag_name)
+        found.names.use(flag_name)
         try:
             found.values[flag.name] = flag.parse(text)
         except BadValue as error:

@@ -11,8 +11,7 @@ from dataclasses import replace
 from trioetcd.server.config.server import DiscoverySettings, ServerConfig
 from trioetcd.server.discovery.dns import find_in_dns
 from trioetcd.server.discovery.errors import DiscoveryError
-from trioetcd.server.discovery.registry import open_registry
-from trioetcd.server.discovery.service import Self, find_by_service
+from trioetcd.server.discovery.service import Candidate, find_by_service, open_registry
 from trioetcd.wire.net.dns import NameService
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support.log import Log
@@ -47,7 +46,7 @@ async def discover(
         user=settings.user,
         password=settings.password,
     ) as registry:
-        found = await find_by_service(registry, Self(node.name, node.peer_urls), log, rng)
+        found = await find_by_service(registry, Candidate(node.name, node.peer_urls), log, rng)
     known = replace(node, initial_cluster=found, cluster_token=settings.token)
     return replace(config, node=known)
 

@@ -31,8 +31,7 @@ from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
 from trioetcd.cli.ctl.output.answer import Answer
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.server.config.load import load
-from trioetcd.server.config.server import ServerConfig
+from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
 from trioetcd.server.node.certificate_check import warn_of_certificates
 from trioetcd.wire.support.log import NullLog
