@@ -14,7 +14,7 @@ VENV=.venv
 LOCK=scripts/requirements.txt # exact versions; ./scripts/lock.sh renews them
 ETCD_VENV=.venv-etcd # apart, so that its programs are not taken for ours
 ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/client/test_kv.py
-    tests/server/node/test_{collector,embedded_node}.py tests/server/api/test_gogo_decoding.py
+    tests/server/node/test_{collector,embedded_node}.py tests/server/api/pipeline/test_gogo_decoding.py
     tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_{disk,log}.py
     tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)

@@ -86,7 +86,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/ctl/ui/kubernetes.py": "words for a time in an object",
         "trioetcd/cli/ctl/doctor/examination.py": "certificates end at some time from now",
         "trioetcd/cli/ctl/doctor/migrate.py": "certificates end at some time from now",
-        "trioetcd/server/api/slow_requests.py": "words for a time handed in",
+        "trioetcd/server/api/observe/slow_requests.py": "words for a time handed in",
         "trioetcd/server/audit/audit.py": "words for a time handed in",
         "trioetcd/server/peer/rafthttp/handlers.py": "words for a time handed in",
         "wire/tls/self_signed.py": "the type of a time handed in",

@@ -14,7 +14,7 @@ from tests.sim.checker import Violation
 from tests.sim.simulation import Scenario, simulate
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.server.api.watch import StreamSink
+from trioetcd.server.api.services.watch import StreamSink
 from trioetcd.testing.disk import _File
 from trioetcd.testing.trace import Trace
 

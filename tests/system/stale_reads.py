@@ -8,7 +8,7 @@ from __future__ import annotations
 import runpy
 from unittest.mock import patch
 
-from trioetcd.server.api.reads import Reads
+from trioetcd.server.api.pipeline.reads import Reads
 
 if __name__ == "__main__":
     with patch.object(Reads, "ask", lambda reads, reply: reply.answer(None)):

@@ -18,7 +18,7 @@ NAMES = [f"k{number:03}" for number in range(KEYS)]
 @pytest.fixture(autouse=True)
 def small_slices(monkeypatch):
     monkeypatch.setattr(RangeCursor.step, "__defaults__", (SLICE,))
-    monkeypatch.setattr("trioetcd.server.api.kv.SLICE_KEYS", SLICE)
+    monkeypatch.setattr("trioetcd.server.api.services.kv.SLICE_KEYS", SLICE)
     monkeypatch.setattr("trioetcd.actors.apply.actor.SLICE_KEYS", SLICE)
     monkeypatch.setattr("trioetcd.actors.mvcc.store.DELETED_KEYS", 1)
 

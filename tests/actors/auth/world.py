@@ -11,7 +11,7 @@ from trioetcd.actors.auth.identity import Identity
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.store import READ, ROOT, WRITE, AuthStore
 from trioetcd.actors.lease.table import LeaseTable
-from trioetcd.server.api.permissions import Permissions
+from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.wire.pb import authpb, etcdserverpb
 
 HASH = b"$2a$10$abc"

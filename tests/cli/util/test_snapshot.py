@@ -20,7 +20,7 @@ from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.main import main
 from trioetcd.cli.util import read_progress
 from trioetcd.cli.util.commands.snapshot import show_size
-from trioetcd.server.api.snapshot import PATH
+from trioetcd.server.api.services.snapshot import PATH
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import open_node
 from trioetcd.wire.pb import etcdserverpb

@@ -14,7 +14,7 @@ from tests.server.api.authentic import done, enable, log_in
 from tests.server.node.caller import Caller
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal.disk import DiskFull, RealDisk
-from trioetcd.server.api.interceptors import Ended
+from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.audit.audit import MOST_RECORDS, Audit, AuditFile, run_audit
 from trioetcd.server.audit.records import MOST_KEY_BYTES, Record, line_of
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings

@@ -43,7 +43,7 @@ HTTP1 = (
     "email.utils",
     "trioetcd.server.metrics.page",
     "trioetcd.wire.http1.server",
-    "trioetcd.server.api.gateway.gateway",
+    "trioetcd.server.api.gateway.handler",
     "trioetcd.server.api.gateway.websocket_calls",
     "trioetcd.server.peer.rafthttp.handlers",
     "trioetcd.server.peer.rafthttp.snapshot_receiver",

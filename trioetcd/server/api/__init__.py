@@ -1,0 +1,1 @@
+"""The client API: etcd's gRPC services and HTTP endpoints."""

@@ -21,8 +21,8 @@ import trio
 
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.wal.disk import Disk, WritableFile
-from trioetcd.server.api.interceptors import Ended
-from trioetcd.server.api.permissions import NotYetApplied, Permissions
+from trioetcd.server.api.observe.interceptors import Ended
+from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
 from trioetcd.server.audit.records import Record, line_of
 from trioetcd.wire.errors import EtcdError, code_name
 from trioetcd.wire.grpc.server.service import Context, Method

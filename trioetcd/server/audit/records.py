@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.server.api.request_summary import message_words, request_of
+from trioetcd.server.api.observe.request_summary import message_words, request_of
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb
 

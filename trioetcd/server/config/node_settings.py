@@ -11,8 +11,8 @@ from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
 from trioetcd.actors.auth.token_settings import JWTSettings
 from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.server.api.proposals import DEFAULT_MAX_REQUEST_BYTES
-from trioetcd.server.api.slow_requests import APPLY_SECONDS, REQUEST_SECONDS
+from trioetcd.server.api.observe.slow_requests import APPLY_SECONDS, REQUEST_SECONDS
+from trioetcd.server.api.pipeline.proposals import DEFAULT_MAX_REQUEST_BYTES
 from trioetcd.server.config.feature_gates import all_gates
 from trioetcd.wire.version import ETCD_VERSION
 

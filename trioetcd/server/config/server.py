@@ -14,7 +14,7 @@ from typing import Any
 from trioetcd.actors.cluster.initial_cluster import parse_initial_cluster
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.server.api.proposals import REQUEST_OVERHEAD_BYTES
+from trioetcd.server.api.pipeline.proposals import REQUEST_OVERHEAD_BYTES
 from trioetcd.server.config import checks, feature_gates
 from trioetcd.server.config.flag import variable
 from trioetcd.server.config.flags import BY_NAME

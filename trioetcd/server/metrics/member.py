@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Protocol
 
 from trioetcd.actors.apply.applier import operation_name
-from trioetcd.server.api.probes import Probes
+from trioetcd.server.api.pages.endpoints import Probes
 from trioetcd.server.config.feature_gates import stage_of
 from trioetcd.server.metrics.families import Family, counter, gauge, histogram
 from trioetcd.wire.pb import etcdserverpb

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cache
 
-from trioetcd.server.api.handling_times import HandlingTimes
+from trioetcd.server.api.observe.interceptors import HandlingTimes
 from trioetcd.server.metrics.families import Family, braces, counter, histogram
 from trioetcd.wire.errors import Status, code_name
 from trioetcd.wire.grpc.server.service import Registry

@@ -19,7 +19,7 @@ import trio
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.server.api.proposals import Proposals
+from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.wire.errors import Compacted, EtcdError
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log

@@ -30,16 +30,15 @@ from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.watch.actor import WatchHub
-from trioetcd.server.api.call_filter import CallFilter
-from trioetcd.server.api.handling_times import HandlingTimes
-from trioetcd.server.api.header import HeaderWriter
-from trioetcd.server.api.interceptors import observe
-from trioetcd.server.api.lease_forwarding import PrimaryLessor
-from trioetcd.server.api.permissions import Permissions
-from trioetcd.server.api.proposals import Proposals
-from trioetcd.server.api.quota import CommitTimes, Quota
-from trioetcd.server.api.reads import Reads
-from trioetcd.server.api.slow_requests import SlowRequestLog
+from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
+from trioetcd.server.api.observe.slow_requests import SlowRequestLog
+from trioetcd.server.api.pipeline.call_filter import CallFilter
+from trioetcd.server.api.pipeline.header import HeaderWriter
+from trioetcd.server.api.pipeline.permissions import Permissions
+from trioetcd.server.api.pipeline.proposals import Proposals
+from trioetcd.server.api.pipeline.quota import CommitTimes, Quota
+from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.api.services.lease import PrimaryLessor
 from trioetcd.server.audit.audit import Audit, AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node import services

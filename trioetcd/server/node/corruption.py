@@ -16,8 +16,8 @@ import trio
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.server.api.proposals import Proposals
-from trioetcd.server.api.reads import Reads
+from trioetcd.server.api.pipeline.proposals import Proposals
+from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import HASH_KV
 from trioetcd.wire.errors import EtcdError

@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.server.api.late_gateway import LateGateway
-from trioetcd.server.api.origin_policy import OriginPolicy
-from trioetcd.server.api.proposals import REQUEST_OVERHEAD_BYTES
+from trioetcd.server.api.pages.origin_policy import LateGateway, OriginPolicy
+from trioetcd.server.api.pipeline.proposals import REQUEST_OVERHEAD_BYTES
 from trioetcd.server.node.ports import Answers, make_port
 from trioetcd.server.node.recovery import StartError
 from trioetcd.wire.http2.keepalive import KeepAlive

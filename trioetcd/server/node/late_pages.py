@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from trioetcd.actors.kernel import ThreadWorker
-from trioetcd.server.api.http_pages import ClientPages, Page, made_late
+from trioetcd.server.api.pages.endpoints import ClientPages, Page, made_late
 
 if TYPE_CHECKING:
     from trioetcd.server.node.components import Components
@@ -20,18 +20,18 @@ def add_late_pages(pages: ClientPages, parts: Components) -> None:
         return MetricsPage(parts, pages)
 
     def revisions() -> Page:
-        from trioetcd.server.api.revisions import RevisionsPage
+        from trioetcd.server.api.pages.debug import RevisionsPage
 
         return RevisionsPage(parts.revision_times, parts.unix_seconds)
 
     def variables() -> Page:
-        from trioetcd.server.api.debug_variables import VariablesPage
+        from trioetcd.server.api.pages.debug import VariablesPage
 
         return VariablesPage(parts.core.status)
 
     def profile() -> Page:
         from trioetcd.actors.kernel.sampler import Sampler
-        from trioetcd.server.api.profile import ProfilePage
+        from trioetcd.server.api.pages.debug import ProfilePage
 
         return ProfilePage(ThreadWorker(1), Sampler)
 

@@ -15,7 +15,7 @@ import trio
 
 from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.kernel import Call, Inbox, Reply
-from trioetcd.server.api.proposals import Proposals
+from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log

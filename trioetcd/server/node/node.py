@@ -21,8 +21,8 @@ from trioetcd.actors.kernel import (
     describe,
 )
 from trioetcd.actors.wal.disk import Disk
-from trioetcd.server.api.http_pages import ClientPages
-from trioetcd.server.api.leadership_transfer import transfer_leadership
+from trioetcd.server.api.pages.endpoints import ClientPages
+from trioetcd.server.api.services.maintenance import transfer_leadership
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.bootstrap import refuse_second_beginning
 from trioetcd.server.node.components import Components, Seams

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.server.api.cluster import ClusterService
-from trioetcd.server.api.lease_forwarding import LeaseRPCs, PrimaryLessor
+from trioetcd.server.api.services.cluster import ClusterService
+from trioetcd.server.api.services.lease import LeaseRPCs, PrimaryLessor
 from trioetcd.server.peer.protocol import (
     HASH_KV,
     LEASE_RENEW,

@@ -174,7 +174,7 @@ class _EtcdPages:
 
     @cached_property
     def _made(self) -> EtcdPages:
-        from trioetcd.server.api.http_pages import PeerPages
+        from trioetcd.server.api.pages.endpoints import PeerPages
         from trioetcd.server.peer.rafthttp.handlers import EtcdPages
         from trioetcd.server.peer.rafthttp.snapshot_receiver import SnapshotFiles
 

@@ -12,7 +12,7 @@ from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.kernel import DedicatedThread, InlineWorker, ThreadWorker, Worker
 from trioetcd.actors.wal.disk import Disk, RealDisk
-from trioetcd.server.api.passwords import THREADS as PASSWORD_THREADS
+from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.cpu_load import CPULoad

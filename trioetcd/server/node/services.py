@@ -7,21 +7,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from trioetcd.server.api.auth import AuthService
-from trioetcd.server.api.call_filter import FilteredRegistry
-from trioetcd.server.api.cluster import ClusterService
-from trioetcd.server.api.downgrade import DowngradeService
-from trioetcd.server.api.election import ElectionService
-from trioetcd.server.api.health import HealthService
-from trioetcd.server.api.kv import KVService
-from trioetcd.server.api.lease import LeaseService
-from trioetcd.server.api.local_calls import Caller
-from trioetcd.server.api.lock import LockService
-from trioetcd.server.api.maintenance import MaintenanceService
-from trioetcd.server.api.passwords import Passwords
-from trioetcd.server.api.reflection import ReflectionService
-from trioetcd.server.api.snapshot import SnapshotService
-from trioetcd.server.api.watch import WatchService
+from trioetcd.server.api.pipeline.call_filter import FilteredRegistry
+from trioetcd.server.api.pipeline.local_calls import Caller
+from trioetcd.server.api.services.auth import AuthService, Passwords
+from trioetcd.server.api.services.cluster import ClusterService
+from trioetcd.server.api.services.concurrency import ElectionService, LockService
+from trioetcd.server.api.services.health import HealthService
+from trioetcd.server.api.services.kv import KVService
+from trioetcd.server.api.services.lease import LeaseService
+from trioetcd.server.api.services.maintenance import DowngradeService, MaintenanceService
+from trioetcd.server.api.services.reflection import ReflectionService
+from trioetcd.server.api.services.snapshot import SnapshotService
+from trioetcd.server.api.services.watch import WatchService
 from trioetcd.server.node.legacy_attributes import may_hold_3_4
 from trioetcd.wire.grpc.server.service import Context
 

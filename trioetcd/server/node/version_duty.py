@@ -12,7 +12,7 @@ import trio
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import decide_cluster_version, versions_match_target
 from trioetcd.actors.kernel import ActorStopped
-from trioetcd.server.api.proposals import Proposals
+from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.node.legacy_attributes import cluster_version, may_hold_3_4
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import VERSION

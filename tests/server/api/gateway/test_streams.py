@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 
-from trioetcd.server.api.gateway.gateway import Gateway
+from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
 from trioetcd.wire.http import HTTPRequest

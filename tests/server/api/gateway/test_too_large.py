@@ -10,8 +10,8 @@ from h2.errors import ErrorCodes as E
 
 from tests.wire.hostile.peer import attacked, block, data, raw, window_update
 from tests.wire.ports import read_all
-from trioetcd.server.api.gateway.gateway import Gateway
-from trioetcd.server.api.origin_policy import OriginPolicy
+from trioetcd.server.api.gateway.handler import Gateway
+from trioetcd.server.api.pages.origin_policy import OriginPolicy
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1

@@ -13,7 +13,7 @@ from wsproto.events import CloseConnection
 
 from tests.wire.ports import LinesLog
 from tests.wire.websockets import ENDED, WebSocketClient
-from trioetcd.server.api.gateway.gateway import Gateway
+from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.server.api.gateway.websocket_calls import MOST_PIECES, MOST_WAITING
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.http1.long_lived_responses import LAST_WORDS_SECONDS

@@ -13,10 +13,10 @@ from typing import Any
 
 import trio
 
-from trioetcd.server.api.gateway.answers import GatewayStream, StreamedCall, error_json, shown
 from trioetcd.server.api.gateway.json_text import BadJSON, Document, read_document
+from trioetcd.server.api.gateway.responses import GatewayStream, StreamedCall, error_json, shown
 from trioetcd.server.api.gateway.routes import Route
-from trioetcd.server.api.local_calls import call_unary
+from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.websocket import WebSocket

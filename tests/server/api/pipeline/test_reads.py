@@ -1,0 +1,370 @@
+"""Long lists and their clients: what is kept for a list is given back when nobody takes it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+import trio.testing
+
+from tests.server.api.streams import FakeStream
+from tests.server.node.caller import Caller
+from tests.wire.hostile.peer import RawPeer, attacked, data, headers, message, rst, window_update
+from trioetcd.server.api.pipeline.reads import LISTS_PER_CONNECTION, LONG_READS
+from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.node import Node, open_node
+from trioetcd.wire.errors import ClientStalled, Compacted, TooManyRequests
+from trioetcd.wire.grpc.server.stalled_clients import LOOK_SECONDS, STALL_SECONDS
+from trioetcd.wire.pb import etcdserverpb as pb
+
+KEYS, VALUE = 1500, bytes(1000)
+RANGE, TXN, STREAM = (f"/etcdserverpb.KV/{name}" for name in ("Range", "Txn", "RangeStream"))
+EVERYTHING = pb.RangeRequest(key=b"k", range_end=b"l")
+READING = pb.TxnRequest(success=[pb.RequestOp(request_range=EVERYTHING)])
+INITIAL_WINDOW = 4
+AHEAD = 3  # lists that a connection takes before it has no room
+DEAD = 9
+
+
+@pytest.fixture
+async def node() -> AsyncIterator[Node]:
+    async with open_node(NodeSettings()) as node:
+        await fill(node)
+        yield node
+
+
+async def fill(node: Node) -> int:
+    caller = Caller(node)
+    for start in range(0, KEYS, 100):
+        request = pb.TxnRequest()
+        for number in range(start, start + 100):
+            put = request.success.add().request_put
+            put.key, put.value = b"k%05d" % number, VALUE
+        answer = await caller.call("/etcdserverpb.KV/Txn", request, pb.TxnResponse)
+    return answer.header.revision
+
+
+@asynccontextmanager
+async def connected(node: Node, *, reads: bool = True) -> AsyncIterator[RawPeer]:
+    async with attacked(node, reads=reads) as peer:  # type: ignore[arg-type]  # has a registry
+        if reads:
+            await peer.hello()
+        yield peer
+
+
+async def ask(peer: RawPeer, count: int, path: str = RANGE, *, first: int = 1) -> list[int]:
+    """Ask for everything, `count` times; the answers' streams."""
+    body = (READING if path == TXN else EVERYTHING).SerializeToString()
+    streams = [first + 2 * number for number in range(count)]
+    for stream in streams:
+        await peer.send(headers(stream, path), data(stream, message(body)))
+        await trio.testing.wait_all_tasks_blocked()
+    await peer.settled()
+    return streams
+
+
+def held(node: Node) -> tuple[int, int]:
+    """Revisions that are pinned, and lists that are open."""
+    return len(node.parts.store.pins), node.parts.reads.long_inbox.unanswered
+
+
+async def compacts(node: Node) -> None:
+    """Everything old goes, at once."""
+    revision = await fill(node)
+    request = pb.CompactionRequest(revision=revision, physical=True)
+    with trio.fail_after(5):
+        answer = await Caller(node).call("/etcdserverpb.KV/Compact", request, pb.CompactionResponse)
+    assert isinstance(answer, pb.CompactionResponse)
+
+
+async def lists(node: Node) -> None:
+    with trio.fail_after(5):
+        assert (await Caller(node).get(b"k", b"l")).count == KEYS
+
+
+# -- Clients that go away
+
+
+@pytest.mark.parametrize("path", [RANGE, TXN])
+async def test_dead_clients_leave_nothing_behind(node: Node, path: str, autojump_clock):
+    async with trio.open_nursery() as nursery:
+
+        async def one(task_status: trio.TaskStatus[None]) -> None:
+            async with connected(node) as peer:
+                await ask(peer, 40, path)
+                task_status.started()
+                await trio.sleep(1)
+                await peer.stream.aclose()
+                await trio.sleep(1)
+
+        for _ in range(DEAD):
+            await nursery.start(one)
+        assert held(node)[0] > 30 * DEAD
+        await lists(node)  # while they stand still
+    assert held(node) == (0, 0)
+    await compacts(node)
+    await lists(node)
+
+
+async def half_close(peer: RawPeer) -> None:
+    assert isinstance(peer.stream, trio.StapledStream)
+    await peer.stream.send_eof()
+
+
+async def reset_streams(peer: RawPeer) -> None:
+    for stream in range(1, 80, 2):
+        await peer.send(rst(stream))
+
+
+async def nothing(peer: RawPeer) -> None:
+    """Its calls have a deadline."""
+
+
+@pytest.mark.parametrize("end", [half_close, reset_streams])
+async def test_a_list_that_nobody_waits_for_is_let_go_at_once(
+    node: Node, end: Callable[[RawPeer], Awaitable[None]], autojump_clock
+):
+    async with connected(node) as peer:
+        await ask(peer, 40)
+        assert held(node)[0] > 30
+        await end(peer)
+        await trio.sleep(0.1)
+        assert held(node) == (0, 0)
+        await compacts(node)
+
+
+async def test_a_deadline_ends_a_list_that_waits(node: Node, autojump_clock):
+    async with connected(node) as peer:
+        streams = await ask(peer, 10)
+        late = streams[-1] + 2
+        fields = headers(late, RANGE)
+        timeout = b"\0\x0cgrpc-timeout\x022S"
+        length = int.from_bytes(fields[:3], "big") + len(timeout)
+        await peer.send(length.to_bytes(3, "big") + fields[3:] + timeout)
+        await peer.send(data(late, message(EVERYTHING.SerializeToString())))
+        await peer.settled()
+        before = held(node)[0]
+        await trio.sleep(3)
+        assert held(node) == (before - 1, before - 1)
+        assert (await peer.response(late)).text == "context deadline exceeded"
+
+
+async def test_a_server_that_stops_waits_for_no_list(autojump_clock):
+    async with trio.open_nursery() as nursery, open_node(NodeSettings()) as node:
+        await fill(node)
+        peer = await nursery.start(stay, node)
+        await ask(peer, 40)
+        assert held(node)[0] > 30
+    assert held(node) == (0, 0)
+
+
+async def stay(node: Node, task_status: trio.TaskStatus[RawPeer]) -> None:
+    async with connected(node) as peer:
+        task_status.started(peer)
+        while not peer.is_closed:
+            await trio.sleep(1)
+            if not held(node)[1]:
+                return
+
+
+# -- Clients that stand still, and slow ones
+
+
+async def test_a_client_that_stands_still_is_refused_and_holds_up_nobody(
+    node: Node, autojump_clock
+):
+    async with connected(node) as peer:
+        streams = await ask(peer, 40)
+        began = trio.current_time()
+        while held(node) != (0, 0):
+            await lists(node)
+            await trio.sleep(1)
+        assert 0 <= round(trio.current_time() - began) - STALL_SECONDS <= LOOK_SECONDS
+        await compacts(node)
+        refused = await peer.response(streams[-1])
+        assert (refused.status, refused.text) == (ClientStalled.status, ClientStalled.text)
+        # It wakes up: what was read for it is there, and it may ask again.
+        await peer.send(window_update(0, 1 << 30), *(window_update(n, 1 << 24) for n in streams))
+        assert pb.RangeResponse.FromString((await peer.response(1)).body[5:]).count == KEYS
+        [again] = await ask(peer, 1, first=streams[-1] + 2)
+        await peer.send(window_update(again, 1 << 24))
+        assert pb.RangeResponse.FromString((await peer.response(again)).body[5:]).count == KEYS
+
+
+def test_its_refusal_says_the_limit():
+    assert ClientStalled.text.endswith(f"took nothing for {STALL_SECONDS:.0f} seconds")
+
+
+async def test_a_client_that_opens_its_windows_slowly_gets_all_of_it(node: Node, autojump_clock):
+    async with connected(node) as peer:
+        streams = await ask(peer, 6)
+        revision = await fill(node)
+        for _ in range(40):
+            await peer.send(window_update(0, 1000), window_update(1, 1000))
+            await trio.sleep(7)
+        assert held(node)[0] > 0
+        await peer.send(window_update(0, 1 << 30), *(window_update(n, 1 << 24) for n in streams))
+        for stream in streams:
+            answer = pb.RangeResponse.FromString((await peer.response(stream)).body[5:])
+            assert (len(answer.kvs), answer.header.revision < revision) == (KEYS, True)
+        assert held(node) == (0, 0)
+
+
+async def test_a_client_that_reads_its_socket_slowly_gets_all_of_it(node: Node, autojump_clock):
+    """Its windows are open, and what it does not read fills the way to it."""
+    async with connected(node, reads=False) as peer, trio.open_nursery() as nursery:
+        streams = range(1, 13, 2)
+        body = data_of(EVERYTHING)
+        opening = [window_update(0, 1 << 30), *(headers(n, RANGE) + body(n) for n in streams)]
+
+        async def begin() -> None:
+            await peer.hello((INITIAL_WINDOW, 1 << 24))
+            await peer.send(*opening)
+
+        nursery.start_soon(begin)
+        received = peer.stream.receive_some
+        pause = 7.0
+
+        async def slowly(most: int) -> bytes:
+            await trio.sleep(pause)
+            return await received(2000 if pause else most)
+
+        peer.stream.receive_some = slowly  # type: ignore[method-assign]
+        for _ in range(60):
+            assert await peer.read()
+        assert held(node)[0] > 0
+        pause = 0.0
+        for stream in streams:
+            answer = pb.RangeResponse.FromString((await peer.response(stream)).body[5:])
+            assert len(answer.kvs) == KEYS
+        assert held(node) == (0, 0)
+
+
+def data_of(request: pb.RangeRequest) -> Callable[[int], bytes]:
+    return lambda stream: data(stream, message(request.SerializeToString()))
+
+
+async def test_a_watch_that_is_not_read_keeps_no_list_of_its_connection_waiting(
+    node: Node, autojump_clock
+):
+    create = pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"k", range_end=b"l"))
+    async with connected(node) as peer:
+        await peer.send(window_update(0, 1 << 30))
+        watch = headers(1, "/etcdserverpb.Watch/Watch")
+        await peer.send(watch, data(1, message(create.SerializeToString()), end=False))
+        await peer.settled()
+        await fill(node)
+        await fill(node)
+        [stream] = await ask(peer, 1, first=3)
+        await peer.send(window_update(stream, 1 << 24))
+        with trio.fail_after(1):
+            assert len((await peer.response(stream)).body) > KEYS * len(VALUE)
+
+
+# -- Limits
+
+
+async def test_one_connection_leaves_room_for_others(node: Node, autojump_clock):
+    async with connected(node) as peer:
+        streams = await ask(peer, LISTS_PER_CONNECTION + AHEAD + 5)
+        assert held(node)[1] == LISTS_PER_CONNECTION
+        assert (await peer.response(streams[-1])).text == TooManyRequests.text
+        await lists(node)
+
+
+async def test_lists_take_turns_when_there_are_more_than_places(node: Node, autojump_clock):
+    answered = 0
+
+    async def one() -> None:
+        nonlocal answered
+        assert (await Caller(node).get(b"k", b"l")).count == KEYS
+        answered += 1
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(LONG_READS + 20):
+            nursery.start_soon(one)
+    assert answered == LONG_READS + 20
+    assert held(node) == (0, 0)
+
+
+# -- Beside compactions
+
+
+@pytest.mark.parametrize("path", [RANGE, TXN])
+@pytest.mark.parametrize("turns", range(6))
+async def test_a_compaction_beside_a_list_takes_no_key_from_it(
+    node: Node, path: str, turns: int, autojump_clock
+):
+    """At each moment between the question and the answer."""
+    before = node.parts.store.revision
+    after = await fill(node)
+    old = pb.RangeRequest(key=b"k", range_end=b"l", revision=before)
+    found = []
+
+    async def read() -> None:
+        caller = Caller(node)
+        if path == RANGE:
+            found.append(await caller.call(RANGE, old, pb.RangeResponse))
+        else:
+            request = pb.TxnRequest(success=[pb.RequestOp(request_range=old)])
+            answer = await caller.call(TXN, request, pb.TxnResponse)
+            found.append(answer if isinstance(answer, str) else answer.responses[0].response_range)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(read)
+        for _ in range(turns):
+            await trio.lowlevel.checkpoint()
+        request = pb.CompactionRequest(revision=after, physical=True)
+        nursery.start_soon(Caller(node).call, "/etcdserverpb.KV/Compact", request, pb.Compare)
+    [answer] = found
+    if answer != Compacted.text:
+        assert (answer.count, len(answer.kvs)) == (KEYS, KEYS)
+        assert {kv.mod_revision <= before for kv in answer.kvs} == {True}
+
+
+# -- Ranges in pieces
+
+
+async def test_a_stalled_range_stream_gives_its_pin_back(node: Node, autojump_clock):
+    stream = FakeStream(reading=False)
+    stream.ask(EVERYTHING.SerializeToString())
+    handler = node.registry.methods[STREAM.encode()].stream
+    assert handler is not None
+    began = trio.current_time()
+    with pytest.raises(ClientStalled):
+        await handler(stream)
+    assert round(trio.current_time() - began) == STALL_SECONDS
+    assert held(node) == (0, 0)
+
+
+async def test_a_range_stream_that_is_read_slowly_goes_on(node: Node, autojump_clock):
+    stream = FakeStream(reading=False)
+    stream.ask(pb.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString())
+    handler = node.registry.methods[STREAM.encode()].stream
+    assert handler is not None
+    for _ in range(4):
+        await fill(node)
+    keys = 0
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(handler, stream)
+        while keys < KEYS:
+            await trio.sleep(STALL_SECONDS - 1)
+            answer = pb.RangeStreamResponse.FromString(await stream.read()).range_response
+            keys += len(answer.kvs)
+    assert keys == KEYS
+    assert held(node) == (0, 0)
+
+
+@pytest.mark.parametrize("path", [STREAM, "/etcdserverpb.Maintenance/Snapshot"])
+async def test_streams_of_dead_clients_end(node: Node, path: str, autojump_clock):
+    for _ in range(DEAD):
+        async with connected(node) as peer:
+            request = EVERYTHING if path == STREAM else pb.SnapshotRequest()
+            await peer.send(headers(1, path), data(1, message(request.SerializeToString())))
+            await peer.settled()
+            await peer.stream.aclose()
+            await trio.sleep(0.1)
+            assert held(node) == (0, 0)
+    await compacts(node)

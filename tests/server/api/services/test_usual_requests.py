@@ -1,0 +1,96 @@
+"""Requests that are recognized from their bytes mean what the general checks say."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from trioetcd.actors.mvcc.checks import check_put, check_range
+from trioetcd.actors.mvcc.size_estimate import cost_of_put
+from trioetcd.server.api.services.usual_requests import (
+    cost_of_usual_put,
+    key_of_usual_range,
+)
+from trioetcd.wire.pb import etcdserverpb
+
+Put, Range = etcdserverpb.PutRequest, etcdserverpb.RangeRequest
+Recognize = Callable[[bytes], int | bytes | None]
+KEY = b"/registry/pods/default/web-0"
+
+
+def general_key_of_range(payload: bytes) -> bytes:
+    request = Range.FromString(payload)
+    check_range(request)
+    assert request in (Range(key=request.key), Range(key=request.key, limit=1))
+    return request.key
+
+
+def general_cost_of_put(payload: bytes) -> int:
+    request = Put.FromString(payload)
+    check_put(request)
+    return cost_of_put(request)
+
+
+@pytest.mark.parametrize("size", [1, 100, 127, 128, 4096, 16383, 16384, 100_000])
+def test_usual_puts_are_recognized_with_values_of_any_length(size: int):
+    put = Put(key=KEY, value=b"v" * size).SerializeToString()
+    assert cost_of_usual_put(put) == general_cost_of_put(put)
+
+
+@pytest.mark.parametrize("lease", [1, 200, 1 << 40, (1 << 63) - 1])
+def test_puts_with_a_lease_are_recognized(lease: int):
+    put = Put(key=KEY, value=b"v", lease=lease).SerializeToString()
+    assert cost_of_usual_put(put) == general_cost_of_put(put)
+
+
+@pytest.mark.parametrize("key", [b"k", KEY, b"\x18\x01", b"k\x18\x01", b"k" * 125])
+def test_a_read_of_one_key_is_recognized_with_and_without_a_limit(key: bytes):
+    assert key_of_usual_range(Range(key=key).SerializeToString()) == key
+    assert key_of_usual_range(Range(key=key, limit=1).SerializeToString()) == key
+
+
+PAYLOADS: list[tuple[Recognize, Recognize, bytes]] = [
+    (key_of_usual_range, general_key_of_range, Range(key=KEY).SerializeToString()),
+    (key_of_usual_range, general_key_of_range, Range(key=b"k", limit=1).SerializeToString()),
+    (cost_of_usual_put, general_cost_of_put, Put(key=KEY, value=b"", lease=9).SerializeToString()),
+    (cost_of_usual_put, general_cost_of_put, Put(key=KEY, value=b"v").SerializeToString()),
+    (cost_of_usual_put, general_cost_of_put, Put(key=KEY, value=b"v" * 130).SerializeToString()),
+]
+
+
+@pytest.mark.parametrize(("usual", "general", "payload"), PAYLOADS)
+def test_other_bytes_are_recognized_only_if_they_mean_the_same(
+    usual: Recognize, general: Recognize, payload: bytes
+):
+    """Each byte is changed to every other one, and the payload is cut after each."""
+    for at in range(len(payload)):
+        if (found := usual(payload[:at])) is not None:
+            assert found == general(payload[:at])
+        for byte in range(256):
+            changed = payload[:at] + bytes((byte,)) + payload[at + 1 :]
+            if (found := usual(changed)) is not None:
+                assert found == general(changed)
+
+
+@pytest.mark.parametrize(("usual", "general", "payload"), PAYLOADS)
+def test_numbers_of_any_length_are_recognized_only_if_every_parser_reads_them(
+    usual: Recognize, general: Recognize, payload: bytes
+):
+    """Lengths may have ten bytes for etcd's decoder, and five for protobuf's parsers."""
+    for at, byte in enumerate(payload):
+        for more in range(10):
+            padded = bytes((byte | 0x80, *[0x80] * more, 0))
+            changed = payload[:at] + padded + payload[at + 1 :]
+            if (found := usual(changed)) is not None:
+                assert found == general(changed)
+
+
+@given(st.binary(max_size=40), st.binary(max_size=40))
+def test_any_bytes_are_refused_or_mean_the_same(head: bytes, tail: bytes):
+    for usual, general, payload in PAYLOADS:
+        changed = head + payload + tail
+        if (found := usual(changed)) is not None:
+            assert found == general(changed)

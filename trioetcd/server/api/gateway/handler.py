@@ -1,0 +1,165 @@
+"""The gateway's HTTP handler: POST with JSON under /v3, and under /v3beta as in etcd 3.3.
+
+Calls run the same methods as calls over gRPC.  The responses of a stream are lines, sent as they
+come; its requests are the JSON values in the body.  Clients that send more requests later use a
+WebSocket.
+Source: grpc-gateway runtime (handler.go, errors.go, context.go); grpc-websocket-proxy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from trioetcd.server.api.gateway.json_messages import from_json
+from trioetcd.server.api.gateway.json_text import BadJSON, read_first, read_values
+from trioetcd.server.api.gateway.responses import (
+    GRPC,
+    JSON,
+    StreamedCall,
+    WaitingCall,
+    refusal,
+    shown,
+)
+from trioetcd.server.api.gateway.routes import ROUTES, Route
+from trioetcd.server.api.pipeline.local_calls import call_unary
+from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.grpc.framing import too_large
+from trioetcd.wire.grpc.metadata import Metadata
+from trioetcd.wire.grpc.server.service import DEFAULT_MESSAGE_BYTES, Context, Method, Registry
+from trioetcd.wire.http import HTTPRequest, HTTPResponse
+
+_TEXT = (b"content-type", b"text/plain; charset=utf-8")
+_NO_SNIFFING = (b"x-content-type-options", b"nosniff")
+# Headers that etcd's gateway passes on with this prefix.
+_MARKED = (b"accept", b"user-agent", b"authorization", b"host", b"origin", b"referer", b"cookie")
+_KEPT_BY_WEBSOCKETS = (b"host", b"origin", b"referer")
+_PASSED = b"grpc-metadata-"  # prefix of headers that become metadata without it
+_UNITS = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
+
+
+class Gateway:
+    """Answers requests whose path begins with `/v3/` or `/v3beta/`."""
+
+    def __init__(self, registry: Registry, message_bytes: int = DEFAULT_MESSAGE_BYTES) -> None:
+        """`message_bytes` is the largest request, as protobuf."""
+        self._registry = registry
+        self._message_bytes = message_bytes
+
+    async def handle(self, request: HTTPRequest) -> HTTPResponse:
+        path = request.path
+        if path.startswith("/v3beta/"):
+            path = f"/v3/{path.removeprefix('/v3beta/')}"
+        route = ROUTES.get(path)
+        if route is None:
+            return HTTPResponse(404, b"Not Found\n", [_TEXT, _NO_SNIFFING])
+        if request.method != "POST" and not request.asks_for_websocket:
+            return HTTPResponse(405, b"Method Not Allowed\n", [_TEXT, _NO_SNIFFING])
+        method = self._registry.methods.get(route.method.encode())
+        if method is None:
+            return refusal(self._registry.unknown(route.method))
+        try:
+            if request.asks_for_websocket:
+                # Imported on demand: slow to load and rarely used.
+                from trioetcd.server.api.gateway.websocket_calls import WebSocketCall
+
+                context = context_of(_without_websocket(request), route)
+                talk = WebSocketCall(method, route, context, self._encoded)
+                return HTTPResponse(websocket=talk.run, long_lived=True, stop=talk.stop)
+            context = context_of(request, route)
+            if route.listens:
+                player = StreamedCall(method, route, context, self._said(route, request.body))
+                return _played(method, player)
+            payload = self._encoded(route, read_first(request.body))
+            if route.streams:
+                player = StreamedCall(method, route, context, [payload])
+                return _played(method, player)
+            if route.waits:
+                waiting = WaitingCall(method, route, context, payload)
+                return HTTPResponse(stream_body=waiting.play, long_lived=True, stop=waiting.stop)
+            answer = await call_unary(method, context, payload)
+        except BadJSON as error:
+            return refusal(Refused(Status.INVALID_ARGUMENT, str(error)))
+        except EtcdError as error:
+            return refusal(error)
+        return HTTPResponse(200, await shown(route, answer), [JSON, GRPC])
+
+    def refuse_body(self, limit: int) -> HTTPResponse:
+        """The response to a request whose body is longer than `limit` bytes."""
+        most = f"{self._message_bytes} bytes, or {limit} as JSON"
+        words = f"grpc: received message larger than max ({most})"
+        return refusal(Refused(Status.RESOURCE_EXHAUSTED, words))
+
+    def _encoded(self, route: Route, value: object) -> bytes:
+        data = from_json(route.request, value).SerializeToString()
+        if len(data) > self._message_bytes:
+            raise too_large(len(data), self._message_bytes)
+        return data
+
+    def _said(self, route: Route, body: bytes) -> list[bytes]:
+        """The requests in a stream's body, up to the first malformed one, as in etcd."""
+        said: list[bytes] = []
+        try:
+            for value in read_values(body):
+                said.append(self._encoded(route, value))
+        except BadJSON as error:
+            if not said:
+                raise Refused(Status.UNKNOWN, str(error)) from error
+        return said
+
+
+# -- Headers
+
+
+def _played(method: Method, player: StreamedCall) -> HTTPResponse:
+    """A stream whose requests are all in the body.  Unless it watches, it ends by itself, soon."""
+    if method.answers_each_message:
+        return HTTPResponse(stream_body=player.play)
+    return HTTPResponse(stream_body=player.play, long_lived=method.long_lived, stop=player.stop)
+
+
+def _without_websocket(request: HTTPRequest) -> HTTPRequest:
+    """The plain request that a WebSocket's request stands for; its protocols may hold a token.
+
+    Browsers cannot add other headers to such a request.
+    """
+    headers = [field for field in request.headers if field[0] in _KEPT_BY_WEBSOCKETS]
+    protocols = request.header(b"sec-websocket-protocol") or b""
+    _, mark, token = protocols.partition(b"Bearer,")
+    if mark:
+        headers.append((b"authorization", b"Bearer " + token.strip()))
+    return replace(request, headers=tuple(headers))
+
+
+def context_of(request: HTTPRequest, route: Route) -> Context:
+    """The call's context from the request's headers.  Raises Refused for a malformed deadline."""
+    metadata: dict[str, tuple[bytes, ...]] = {}
+
+    def note(name: str, value: bytes) -> None:
+        metadata[name] = (*metadata.get(name, ()), value)
+
+    timeout = None
+    for name, value in request.headers:
+        if name in _MARKED:
+            note(f"grpcgateway-{name.decode()}", value)
+        if name == b"authorization":
+            note("authorization", value)
+        elif name.startswith(_PASSED):
+            note(name.removeprefix(_PASSED).decode("ascii", "replace"), value)
+        elif name == b"grpc-timeout" and value:
+            timeout = _seconds(value)
+    # Marks a call of the gateway, for which the name in a certificate is not a user.
+    metadata.setdefault("grpcgateway-accept", (b"*/*",))
+    return Context(route.method, _as_metadata(metadata), request.peer, timeout)
+
+
+def _as_metadata(found: Mapping[str, tuple[bytes, ...]]) -> Metadata:
+    return dict(found)
+
+
+def _seconds(value: bytes) -> float:
+    text = value.decode("ascii", "replace")
+    unit = _UNITS.get(text[-1:])
+    if unit is None or not text[:-1].isdecimal() or len(text) > 19:
+        raise Refused(Status.INVALID_ARGUMENT, f"invalid grpc-timeout: {text}")
+    return int(text[:-1]) * unit

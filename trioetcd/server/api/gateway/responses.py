@@ -1,0 +1,165 @@
+"""Responses of the gateway: messages as JSON, one line for each, and errors.
+
+Source: grpc-gateway runtime (handler.go, errors.go).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from http import HTTPStatus
+
+import trio
+from google.protobuf.message import Message
+
+from trioetcd.server.api.gateway.json_messages import PIECE_BYTES, in_pieces, to_line
+from trioetcd.server.api.gateway.routes import Route, response_of
+from trioetcd.server.api.pipeline.local_calls import LocalStream, call_unary
+from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
+from trioetcd.wire.grpc.server.service import Context, Method
+from trioetcd.wire.http import BodySender, HTTPResponse
+
+HTTP_STATUS: dict[Status, int] = {
+    Status.OK: 200,
+    Status.CANCELLED: 408,
+    Status.UNKNOWN: 500,
+    Status.INVALID_ARGUMENT: 400,
+    Status.DEADLINE_EXCEEDED: 504,
+    Status.NOT_FOUND: 404,
+    Status.ALREADY_EXISTS: 409,
+    Status.PERMISSION_DENIED: 403,
+    Status.RESOURCE_EXHAUSTED: 429,
+    Status.FAILED_PRECONDITION: 400,
+    Status.ABORTED: 409,
+    Status.OUT_OF_RANGE: 400,
+    Status.UNIMPLEMENTED: 501,
+    Status.INTERNAL: 500,
+    Status.UNAVAILABLE: 503,
+    Status.DATA_LOSS: 500,
+    Status.UNAUTHENTICATED: 401,
+}
+JSON = (b"content-type", b"application/json")
+GRPC = (b"grpc-metadata-content-type", b"application/grpc")
+# etcd's gateway is a gRPC client of its own server, and reports what such a client sees when the
+# server stops.
+STOPPING = Refused(Status.UNAVAILABLE, "error reading from server: EOF")
+
+
+class GatewayStream(LocalStream):
+    """A call's stream that can be ended from outside."""
+
+    def end(self, error: EtcdError) -> None:
+        """End the stream with `error` once the client has taken the messages sent so far."""
+        self.error = error
+        self._ended = True
+        self._stirred.unpark_all()
+
+
+async def shown(route: Route, data: bytes) -> bytes:
+    """A response as JSON, encoded in pieces so that long ones do not delay other calls."""
+    if len(data) <= PIECE_BYTES:
+        return b"".join(in_pieces(_decoded(route, data)))
+    pieces: list[bytes] = []
+    for piece in in_pieces(_decoded(route, data)):
+        pieces.append(piece)
+        if len(piece) > 1:
+            await trio.lowlevel.checkpoint()
+    return b"".join(pieces)
+
+
+def _decoded(route: Route, data: bytes) -> Message:
+    message = response_of(route)()
+    message.MergeFromString(data)
+    return message
+
+
+def refusal(error: EtcdError) -> HTTPResponse:
+    """An error as JSON, with the fields that clients of all releases read."""
+    return HTTPResponse(HTTP_STATUS[error.status], error_json(error), [JSON])
+
+
+def error_json(error: EtcdError) -> bytes:
+    text = str(error)
+    return to_line({"error": text, "code": int(error.status), "message": text})
+
+
+class StreamedCall:
+    """A streaming call whose responses are written as lines of JSON."""
+
+    def __init__(
+        self,
+        method: Method,
+        route: Route,
+        context: Context,
+        requests: Sequence[bytes] = (),
+        stream: GatewayStream | None = None,
+    ) -> None:
+        """`requests` are all that the client sends, unless it has a `stream` of its own."""
+        self._method = method
+        self._route = route
+        self._stream = stream or GatewayStream(context, requests)
+
+    def stop(self) -> None:
+        """End the call, and tell the client that the server stops."""
+        self._stream.end(STOPPING)
+
+    async def play(self, sender: BodySender) -> None:
+        """Run the handler and write its messages, until it returns; a watch never does."""
+        counts = self._method.counts
+        counts.of(self._stream.context.metadata).started += 1
+        begun = False
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._stream.serve, self._method)
+            while (message := await self._stream.next()) is not None:
+                counts.sent += 1
+                if not begun:
+                    await sender.begin(200, [JSON, GRPC])
+                    begun = True
+                line = await shown(self._route, message)
+                await sender.send(b'{"result":' + line + b"}\n")
+            nursery.cancel_scope.cancel()
+        error = self._stream.error
+        counts.end(Status.OK if error is None else error.status)
+        if not begun:
+            await sender.begin(200 if error is None else HTTP_STATUS[error.status], [JSON])
+        if isinstance(error, DeadlineExceeded) and not begun:  # Go's gateway gives up the call
+            await sender.send(error_json(error))
+        elif error is not None:
+            await sender.send(stream_error(error))
+
+
+class WaitingCall:
+    """A unary call that may wait for other clients, as Lock does.  Refused at the server's stop."""
+
+    def __init__(self, method: Method, route: Route, context: Context, request: bytes) -> None:
+        self._method = method
+        self._route = route
+        self._context = context
+        self._request = request
+        self._scope = trio.CancelScope()
+
+    def stop(self) -> None:
+        self._scope.cancel()
+
+    async def play(self, sender: BodySender) -> None:
+        response = refusal(STOPPING)
+        with self._scope:
+            try:
+                answer = await call_unary(self._method, self._context, self._request)
+                response = HTTPResponse(200, await shown(self._route, answer), [JSON, GRPC])
+            except EtcdError as error:
+                response = refusal(error)
+        length = (b"content-length", b"%d" % len(response.body))
+        await sender.begin(response.status, [*response.headers, length])
+        await sender.send(response.body)
+
+
+def stream_error(error: EtcdError) -> bytes:
+    status = HTTP_STATUS[error.status]
+    shown = {
+        "grpc_code": int(error.status),
+        "http_code": status,
+        "message": str(error),
+        "http_status": HTTPStatus(status).phrase,
+        "code": int(error.status),
+    }
+    return to_line({"error": shown}) + b"\n"

@@ -1,0 +1,1 @@
+"""Observers of calls: interceptors, latency histograms and the slow request log."""

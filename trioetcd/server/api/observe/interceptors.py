@@ -1,0 +1,258 @@
+"""Interceptors: report every call of a registry to an observer, by wrapping its handlers.
+
+Without an observer the handlers are not wrapped, so calls pay nothing for this.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import NamedTuple, Protocol
+
+import trio
+
+from trioetcd.wire.errors import Status
+from trioetcd.wire.grpc.server.handler_errors import refusal_of
+from trioetcd.wire.grpc.server.service import (
+    BatchHandler,
+    Context,
+    Method,
+    Registry,
+    Responder,
+    Rest,
+    ServerStream,
+    UnaryCall,
+    finish,
+)
+from trioetcd.wire.support.histogram import Histogram
+
+
+class Ended(NamedTuple):
+    """A finished call.  For a stream, `payload` is its first message, and `message` is empty."""
+
+    method: Method
+    context: Context
+    payload: bytes
+    seconds: float
+    status: Status
+    message: bytes  # the response, or its first piece, which has the header
+    error: str  # the error's message
+    caller: str = ""  # the result of `Observer.caller` before the call
+
+
+class Observer(Protocol):
+    """Hears of calls.  Only `room` may wait."""
+
+    def caller(self, context: Context) -> str:
+        """The user of a call, read before the call may change it; empty: read it afterwards."""
+        ...
+
+    def ended(self, call: Ended) -> None: ...
+
+    def received(self, method: Method, context: Context, message: bytes) -> None:
+        """A message was received on a stream."""
+        ...
+
+    @property
+    def is_full(self) -> bool:
+        """Whether calls must wait for `room`."""
+        ...
+
+    async def room(self) -> None: ...
+
+
+def observe(registry: Registry, observer: Observer) -> None:
+    """Wrap all handlers of a registry.  Call it before the registry is served."""
+    # A wrapped handler for each, so that their calls stay in batches.
+    batches: dict[BatchHandler, BatchHandler] = {}
+    for key, method in registry.methods.items():
+        if method.batch is not None:
+            if method.batch not in batches:
+                batches[method.batch] = _Batch(method.batch, observer)
+            registry.methods[key] = replace(method, batch=batches[method.batch])
+        elif method.unary is not None:
+            registry.methods[key] = replace(method, unary=_unary(method, observer))
+        else:
+            registry.methods[key] = replace(method, stream=_stream(method, observer))
+
+
+def _unary(method: Method, observer: Observer) -> Callable[[UnaryCall], Awaitable[bytes]]:
+    handler = method.unary
+    assert handler is not None
+
+    async def run(call: UnaryCall) -> bytes:
+        if observer.is_full:
+            await observer.room()
+        began, caller = trio.current_time(), observer.caller(call.context)
+        status, message, error = Status.CANCELLED, b"", ""
+        try:
+            message = await handler(call)
+            status = Status.OK
+            return message
+        except Exception as failure:
+            status, error = _status_of(failure), str(failure)
+            raise
+        finally:
+            took = trio.current_time() - began
+            observer.ended(
+                Ended(method, call.context, call.payload, took, status, message, error, caller)
+            )
+
+    return run
+
+
+def _stream(method: Method, observer: Observer) -> Callable[[ServerStream], Awaitable[None]]:
+    handler = method.stream
+    assert handler is not None
+
+    async def run(stream: ServerStream) -> None:
+        began = trio.current_time()
+        status, error = Status.CANCELLED, ""
+        seen = _Stream(stream, method, observer)
+        try:
+            await handler(seen)
+            status = Status.OK
+        except Exception as failure:
+            status, error = _status_of(failure), str(failure)
+            raise
+        finally:
+            took = trio.current_time() - began
+            observer.ended(Ended(method, stream.context, seen.first, took, status, b"", error))
+
+    return run
+
+
+def _status_of(failure: Exception) -> Status:
+    refusal = refusal_of(failure)
+    return Status.INTERNAL if refusal is None else refusal.status
+
+
+class _Stream:
+    """A `ServerStream` that reports the messages it receives."""
+
+    def __init__(self, stream: ServerStream, method: Method, observer: Observer) -> None:
+        self._stream = stream
+        self._method = method
+        self._observer = observer
+        self.context = stream.context
+        self.first = b""  # the first message received
+
+    @property
+    def unsent(self) -> int:
+        return self._stream.unsent
+
+    @property
+    def taken(self) -> int:
+        return getattr(self._stream, "taken", 0)
+
+    async def send(self, message: bytes) -> None:
+        await self._stream.send(message)
+
+    def send_framed(self, data: bytes, messages: int = 1) -> None:
+        self._stream.send_framed(data, messages)
+
+    async def drained(self, below: int) -> None:
+        await self._stream.drained(below)
+
+    @property
+    def unread(self) -> int:
+        return self._stream.unread
+
+    async def consume(self, consumer: Callable[[bytes], None]) -> None:
+        await self._stream.consume(consumer)
+
+    async def receive(self) -> bytes | None:
+        message = await self._stream.receive()
+        if message is not None:
+            self.first = self.first or message
+            self._observer.received(self._method, self.context, message)
+        return message
+
+
+class _Batch:
+    """A batch handler that reports the responses to its calls."""
+
+    def __init__(self, handler: BatchHandler, observer: Observer) -> None:
+        self._handler = handler
+        self._observer = observer
+
+    def submit(self, calls: list[UnaryCall]) -> Rest | None:
+        # All came in one chunk, on one connection.
+        seen = _Answers(calls[0].connection, self._observer)
+        for call in calls:
+            call.connection = seen
+        rest = self._handler.submit(calls)
+        return partial(self._both, rest) if self._observer.is_full else rest
+
+    async def _both(self, rest: Rest | None) -> None:
+        await finish(rest)
+        await self._observer.room()
+
+
+class _Answers:
+    """The `Responder` of one chunk's calls."""
+
+    def __init__(self, connection: Responder, observer: Observer) -> None:
+        self._connection = connection
+        self._observer = observer
+        self._began = trio.current_time()
+        self.cork = connection.cork
+        self.uncork = connection.uncork
+        self.wait_for_backlog = connection.wait_for_backlog
+
+    @property
+    def is_backlogged(self) -> bool:
+        return self._connection.is_backlogged
+
+    def answer(self, call: UnaryCall, message: bytes) -> None:
+        self._ended(call, Status.OK, message, "")
+        self._connection.answer(call, message)
+
+    def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
+        self._ended(call, Status.OK, pieces[0], "")
+        self._connection.answer_in_pieces(call, pieces)
+
+    def refuse(self, call: UnaryCall, status: Status, text: str) -> None:
+        self._ended(call, status, b"", text)
+        self._connection.refuse(call, status, text)
+
+    def _ended(self, call: UnaryCall, status: Status, message: bytes, error: str) -> None:
+        took = trio.current_time() - self._began
+        self._observer.ended(
+            Ended(call.method, call.context, call.payload, took, status, message, error)
+        )
+
+
+# Histogram of call durations, for `--metrics=extensive`.
+#
+# Reading the clock for each call costs too much to be the default.
+# Source: go-grpc-prometheus server_metrics.go (EnableHandlingTimeHistogram).
+
+BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # seconds; Prometheus'
+
+
+class HandlingTimes:
+    """An `Observer` that keeps a histogram for each method."""
+
+    is_full = False
+
+    def __init__(self) -> None:
+        self.durations: dict[str, Histogram] = {}  # by path
+
+    def expect(self, registry: Registry) -> None:
+        """Add an empty histogram, so that methods are shown before their first call."""
+        for method in registry.methods.values():
+            self.durations[method.path] = Histogram(BOUNDS)
+
+    def caller(self, context: Context) -> str:
+        return ""
+
+    def ended(self, call: Ended) -> None:
+        self.durations[call.method.path].note(call.seconds)
+
+    def received(self, method: Method, context: Context, message: bytes) -> None:
+        pass
+
+    async def room(self) -> None:
+        pass

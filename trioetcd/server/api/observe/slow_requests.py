@@ -1,0 +1,172 @@
+"""Logs slow requests, with the time that each stage took.
+
+The hot path measures no single request.  The proposals of one chunk travel together, so their
+stages are timed together, and share one line.
+Source: etcd server/etcdserver/api/v3rpc/interceptor.go (logUnaryRequestStats), txn/util.go
+(warnOfExpensiveGenericRequest).
+"""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
+
+import trio
+from google.protobuf.message import DecodeError
+
+from trioetcd.actors.mvcc.incremental_txn import Cursor
+from trioetcd.actors.raft.proposal_timing import ProposalTiming
+from trioetcd.actors.raft.types import Entry, Result
+from trioetcd.server.api.observe.request_summary import message_words, words
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.go import show_duration
+from trioetcd.wire.grpc.server.service import Method, Registry, UnaryCall
+from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
+
+APPLY_SECONDS = 0.1  # etcd's defaults
+REQUEST_SECONDS = 0.3
+LINES = 20  # in LINES_SECONDS; further ones are counted, to spare a slow disk
+LINES_SECONDS = 1.0
+
+
+class SlowRequestLog:
+    """The log of slow requests of one member."""
+
+    def __init__(
+        self,
+        log: Log,
+        unix_seconds: Callable[[], float],
+        *,
+        apply_seconds: float = APPLY_SECONDS,
+        request_seconds: float = REQUEST_SECONDS,
+    ) -> None:
+        self._log = log
+        self._unix_seconds = unix_seconds
+        self.apply_seconds = apply_seconds
+        self.request_seconds = request_seconds
+        self.listings = 0  # number of slow lists
+        # Start of the period in which lines are counted, in Trio time.
+        self._window = -LINES_SECONDS
+        self._lines = 0
+        self._unsaid = 0
+
+    # -- Times from request to response
+
+    def proposals(
+        self, calls: Sequence[UnaryCall], results: Sequence[Result], timing: ProposalTiming
+    ) -> None:
+        """Log the proposals of one chunk, which were slow; without results, all were refused."""
+        now = trio.current_time()
+        first = results[0] if results else None
+        size = len(first[1]) if isinstance(first, tuple) else -1
+        more: dict[str, object] = {
+            "stages": {name: show(took) for name, took in timing.durations(now).items()}
+        }
+        if len(calls) > 1:
+            more["others in the batch"] = len(calls) - 1
+        self._request(calls[0], now - timing.received, size, more)
+
+    def waited(self, calls: Sequence[UnaryCall], seconds: float) -> None:
+        """Log the reads of one chunk, which waited long for a read index."""
+        more: dict[str, object] = {"stages": {"read index": show(seconds)}}
+        if len(calls) > 1:
+            more["others in the batch"] = len(calls) - 1
+        self._request(calls[0], seconds, -1, more)
+
+    def watch(self, registry: Registry) -> None:
+        """Time the unary methods that run in tasks.  Call it before the registry is served."""
+        for key, method in registry.methods.items():
+            if method.unary is not None:
+                registry.methods[key] = replace(method, unary=self._timed(method))
+
+    def _timed(self, method: Method) -> Callable[[UnaryCall], Awaitable[bytes]]:
+        handler = method.unary
+        assert handler is not None
+
+        async def run(call: UnaryCall) -> bytes:
+            began = trio.current_time()
+            size = -1
+            try:
+                response = await handler(call)
+                size = len(response)
+                return response
+            finally:
+                took = trio.current_time() - began
+                if took > self.request_seconds:
+                    self._request(call, took, size, {})
+
+        return run
+
+    def _request(
+        self, call: UnaryCall, took: float, response_bytes: int, more: dict[str, object]
+    ) -> None:
+        began = datetime.datetime.fromtimestamp(self._unix_seconds() - took, datetime.UTC)
+        fields: dict[str, object] = {
+            "start time": began.strftime("%Y-%m-%dT%H:%M:%S.%fZ"),
+            "time spent": show(took),
+            "remote": call.context.peer.address,
+            "response type": call.method.path,
+            "request size": len(call.payload),
+            "response size": response_bytes,
+            "request content": words(call.method.path, call.payload),
+        }
+        self._say("request stats", fields | more)
+
+    # -- Times of applying entries, and of reading lists
+
+    def applied(self, entries: list[Entry], results: list[Result], seconds: float) -> None:
+        """See `ApplyActor.on_slow_apply`."""
+        first = next((at for at, entry in enumerate(entries) if entry.data), 0)
+        result = results[first]
+        fields: dict[str, object] = {
+            "took": show(seconds),
+            "expected-duration": show_duration(self.apply_seconds),
+            "prefix": "",
+            "request": _entry_words(entries[first]),
+            "response": "" if isinstance(result, EtcdError) else f"size:{len(result[1])}",
+            "entries": len(entries),
+        }
+        if isinstance(result, EtcdError):
+            fields["error"] = str(result)
+        self._say("apply request took too long", fields)
+
+    def long_range(self, call: UnaryCall, cursor: Cursor, seconds: float) -> None:
+        """See `Reads.read_slowly`."""
+        self.listings += 1
+        # Joining the pieces would cost more than the log line.
+        size = sum(map(len, cursor.pieces(b"")))
+        fields: dict[str, object] = {
+            "took": show(seconds),
+            "expected-duration": show_duration(self.apply_seconds),
+            "prefix": f"read-only {call.method.name.lower()} ",
+            "request": words(call.method.path, call.payload),
+            "response": f"range_response_count:{cursor.size} size:{size}",
+        }
+        self._say("apply request took too long", fields)
+
+    def _say(self, message: str, fields: dict[str, object]) -> None:
+        now = trio.current_time()
+        if now - self._window >= LINES_SECONDS:
+            self._window, self._lines = now, 0
+        if self._lines >= LINES:
+            self._unsaid += 1
+            return
+        self._lines += 1
+        if self._unsaid:
+            fields["not logged before"], self._unsaid = self._unsaid, 0
+        self._log.warning(message, **fields)
+
+
+def show(seconds: float) -> str:
+    """A duration as Go shows it, rounded to a microsecond."""
+    return show_duration(round(seconds, 6))
+
+
+def _entry_words(entry: Entry) -> str:
+    """An entry as etcd logs it, such as `header:<ID:7> put:<key:"a" value_size:3>`."""
+    try:
+        return message_words(etcdserverpb.InternalRaftRequest.FromString(entry.data))
+    except DecodeError:
+        return ""

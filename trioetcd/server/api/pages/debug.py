@@ -1,0 +1,181 @@
+"""The page /debug/vars: command line, limit of file descriptors, and raft's status, as JSON.
+
+Programs in Go have such a page; etcd's figures of the Go runtime are left out.
+Source: etcd server/etcdserver/api/etcdhttp/debug.go; raft status.go (MarshalJSON).
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import resource
+import sys
+from collections.abc import Callable, Sequence
+from typing import Any, Protocol
+from urllib.parse import parse_qs
+
+import trio
+
+from trioetcd.actors.kernel import Worker
+from trioetcd.actors.mvcc.revision_times import RevisionTimes
+from trioetcd.actors.raft.core.ready import Status
+from trioetcd.wire.http import HTTPRequest, HTTPResponse
+
+SECRET = "password"  # in the name of a flag whose value is not shown
+_JSON_UTF8 = [(b"content-type", b"application/json; charset=utf-8")]
+
+
+class VariablesPage:
+    """`status` is called for each request."""
+
+    def __init__(self, status: Callable[[], Status]) -> None:
+        self._status = status
+
+    async def __call__(self, request: HTTPRequest) -> HTTPResponse:
+        await trio.lowlevel.checkpoint()
+        shown = {
+            "cmdline": without_secrets(sys.argv),
+            "file_descriptor_limit": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
+            "raft.status": raft_status(self._status()),
+        }
+        lines = ",\n".join(
+            f"{json.dumps(name)}: {json.dumps(value, separators=(',', ':'))}"
+            for name, value in shown.items()
+        )
+        return HTTPResponse(200, f"{{\n{lines}\n}}\n".encode(), list(_JSON_UTF8))
+
+
+def raft_status(status: Status) -> dict[str, Any]:
+    """Raft's status under etcd's names; ids are hexadecimal, and only a leader has progress."""
+    progress = {
+        f"{node:x}": {"match": peer.match, "next": peer.next, "state": _state(peer.state.name)}
+        for node, peer in status.peers.items()
+    }
+    if status.leader == status.node_id:  # a leader counts itself as well
+        last = status.last_index
+        own = {"match": last, "next": last + 1, "state": _state("REPLICATE")}
+        progress[f"{status.node_id:x}"] = own
+    return {
+        "id": f"{status.node_id:x}",
+        "term": status.term,
+        "vote": f"{status.vote:x}",
+        "commit": status.commit,
+        "lead": f"{status.leader:x}",
+        "raftState": _state(status.role.name),
+        "applied": status.applied,
+        "progress": progress,
+        "leadtransferee": f"{status.transferring_to:x}",
+    }
+
+
+def _state(name: str) -> str:
+    return f"State{name.title().replace('_', '')}"
+
+
+def without_secrets(arguments: Sequence[str]) -> list[str]:
+    """A command line without the values of password flags, after `=` or as the next word."""
+    shown: list[str] = []
+    hides_next = False
+    for argument in arguments:
+        name, equals, _ = argument.partition("=")
+        if hides_next:
+            argument = "..."
+        elif equals and SECRET in name:
+            argument = f"{name}=..."
+        hides_next = not hides_next and not equals and name.startswith("-") and SECRET in name
+        shown.append(argument)
+    return shown
+
+
+# The page /debug/revisions?at=SECONDS: the store's revision at that time, for `ctl get --at`.
+
+_JSON = [(b"content-type", b"application/json")]
+
+
+class RevisionsPage:
+    def __init__(self, times: RevisionTimes, unix_seconds: Callable[[], float]) -> None:
+        self._times = times
+        self._unix_seconds = unix_seconds
+
+    async def __call__(self, request: HTTPRequest) -> HTTPResponse:
+        """`at` in Unix seconds, `ago` in seconds before now by the member's own clock."""
+        await trio.lowlevel.checkpoint()
+        asked = parse_qs(request.query)
+        try:
+            now = self._unix_seconds()
+            moment = now - float(asked["ago"][0]) if "ago" in asked else float(asked["at"][0])
+            moment = min(moment, now)  # the future has no revisions yet
+            known = self._times.at(moment)
+        except (KeyError, ValueError, OverflowError):
+            return HTTPResponse(400, b"give ?at=UNIX_SECONDS or ?ago=SECONDS\n")
+        shown: dict[str, object] = {"known_since": self._times.known_since, "at": int(moment)}
+        if known is not None:
+            shown |= {"revision": known.revision, "since": known.since}
+        return HTTPResponse(200, json.dumps(shown).encode() + b"\n", list(_JSON))
+
+
+# The page /debug/profile?seconds=N: samples of all threads' stacks, in the format of flame graphs.
+#
+# It stands in for Go's /debug/pprof, and is served only with `--enable-pprof`.
+
+DEFAULT_SECONDS, MOST_SECONDS = 10.0, 60.0
+_TEXT = [(b"content-type", b"text/plain; charset=utf-8"), (b"x-content-type-options", b"nosniff")]
+
+
+class Sampler(Protocol):
+    """`trioetcd.actors.kernel.sampler.Sampler`."""
+
+    is_stopped: bool
+
+    def run(self, seconds: float) -> None: ...
+
+    def folded(self) -> str: ...
+
+
+class ProfilePage:
+    """Invariant: at most one profile is taken at a time."""
+
+    def __init__(self, worker: Worker, sampler: Callable[[], Sampler]) -> None:
+        """`worker` is used for profiles alone, because a profile occupies its thread to its end."""
+        self._worker = worker
+        self._sampler = sampler
+        self._is_taking = False
+
+    async def __call__(self, request: HTTPRequest) -> HTTPResponse:
+        seconds = _seconds(request.query)
+        if seconds is None:
+            words = f"seconds must be a number above 0 and at most {MOST_SECONDS:g}\n"
+            return HTTPResponse(400, words.encode(), list(_TEXT))
+        if self._is_taking:
+            return HTTPResponse(503, b"another profile is being taken\n", list(_TEXT))
+        self._is_taking = True
+        try:
+            text = await self._take(seconds)
+        finally:
+            self._is_taking = False
+        return HTTPResponse(200, text.encode(), list(_TEXT))
+
+    async def _take(self, seconds: float) -> str:
+        """Sample on a thread, which a cancelled task has to tell to stop."""
+        sampler = self._sampler()
+
+        async def stop_when_cancelled() -> None:
+            try:
+                await trio.sleep_forever()
+            finally:
+                sampler.is_stopped = True
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(stop_when_cancelled)
+            await self._worker.run(sampler.run, seconds)
+            nursery.cancel_scope.cancel()
+        return sampler.folded()
+
+
+def _seconds(query: str) -> float | None:
+    text = parse_qs(query).get("seconds", [str(DEFAULT_SECONDS)])[0]
+    try:
+        seconds = float(text)
+    except ValueError:
+        return None
+    return seconds if math.isfinite(seconds) and 0 < seconds <= MOST_SECONDS else None

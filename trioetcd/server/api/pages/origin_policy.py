@@ -1,0 +1,127 @@
+"""Checks Host and Origin headers of HTTP requests: DNS rebinding and CORS.
+
+A web site can make a browser send requests to a server on its own machine under a foreign host
+name.  Such names are refused unless they are listed.  Over TLS the certificate has named the host.
+Source: etcd server/embed/serve.go (accessController), pkg/cors; CVE-2018-5702.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from trioetcd.wire.grpc.server.service import Registry
+from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
+
+if TYPE_CHECKING:
+    from trioetcd.server.api.gateway.handler import Gateway
+
+
+ANY = "*"
+MISDIRECTED = 421
+_METHODS = (b"access-control-allow-methods", b"POST, GET, OPTIONS, PUT, DELETE")
+_HEADERS = (b"access-control-allow-headers", b"accept, content-type, authorization")
+_TEXT = (b"content-type", b"text/plain; charset=utf-8")
+_NO_SNIFFING = (b"x-content-type-options", b"nosniff")
+_NAME_IGNORED = (
+    b"CommonName of client sending a request against gateway will be ignored"
+    b" and not used as expected\n"
+)
+
+Header = tuple[bytes, bytes]
+
+
+class OriginPolicy:
+    """An HTTP handler that wraps all others of the client port."""
+
+    def __init__(
+        self,
+        pages: HTTPHandler,
+        gateway: Gateway | LateGateway | None,
+        *,
+        origins: Collection[str] = (ANY,),
+        hosts: Collection[str] = (ANY,),
+        names_count: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """`origins`: whose scripts may call.  `hosts`: names by which plain HTTP may address this
+        server.  ANY in either means all.  While `names_count`, certificates name users; the
+        gateway's calls would not have that user, so clients with such a certificate are refused."""
+        self._pages = pages
+        self._gateway = gateway
+        self._origins = frozenset(origins)
+        self._hosts = frozenset(hosts)
+        self._names_count = names_count
+
+    async def handle(self, request: HTTPRequest) -> HTTPResponse:
+        if not self._may_ask(request):
+            host = (request.header(b"host") or b"").decode("ascii", "replace")
+            words = f"unknown host {host!r}: use TLS, or add it to --host-whitelist\n"
+            return HTTPResponse(MISDIRECTED, words.encode(), [_TEXT])
+        for_gateway = self._gateway is not None and request.path.startswith(PREFIXES)
+        if for_gateway and request.peer.common_name and self._names_count():
+            return HTTPResponse(400, _NAME_IGNORED, [_TEXT, _NO_SNIFFING])
+        cors = self._cors(request)
+        if request.method == "OPTIONS":
+            return HTTPResponse(200, b"", cors)
+        if for_gateway and self._gateway is not None:
+            response = await self._gateway.handle(request)
+        else:
+            response = await self._pages(request)
+        response.add_headers(cors)
+        return response
+
+    def refuse_body(self, request: HTTPRequest, limit: int) -> HTTPResponse | None:
+        """A `BodyRefusal` in JSON, as the gateway's clients expect."""
+        for_gateway = request.path.startswith(PREFIXES) and self._may_ask(request)
+        if self._gateway is None or not for_gateway:
+            return None
+        response = self._gateway.refuse_body(limit)
+        response.add_headers(self._cors(request))
+        return response
+
+    def _may_ask(self, request: HTTPRequest) -> bool:
+        return request.peer.secure or self._is_known(request.header(b"host") or b"")
+
+    def _is_known(self, host: bytes) -> bool:
+        if ANY in self._hosts:
+            return True
+        name = host.decode("ascii", "replace")
+        if not name.endswith("]"):
+            name = name.rpartition(":")[0] or name
+        return name.strip("[]") in self._hosts
+
+    def _cors(self, request: HTTPRequest) -> list[Header]:
+        origin = request.header(b"origin") or b""
+        if ANY in self._origins:
+            allowed = ANY.encode()
+        elif origin.decode("ascii", "replace") in self._origins:
+            allowed = origin
+        else:
+            return []
+        return [_METHODS, (b"access-control-allow-origin", allowed), _HEADERS]
+
+
+# The gateway for JSON, imported with its first request: no start needs it.
+
+PREFIXES = ("/v3/", "/v3beta/")  # of the paths that it answers
+
+
+class LateGateway:
+    """Stands for `Gateway`, and takes the same arguments."""
+
+    def __init__(self, registry: Registry, message_bytes: int) -> None:
+        self._registry = registry
+        self._message_bytes = message_bytes
+
+    async def handle(self, request: HTTPRequest) -> HTTPResponse:
+        return await self._gateway.handle(request)
+
+    def refuse_body(self, limit: int) -> HTTPResponse:
+        return self._gateway.refuse_body(limit)
+
+    @cached_property
+    def _gateway(self) -> Gateway:
+        from trioetcd.server.api.gateway.handler import Gateway
+
+        return Gateway(self._registry, self._message_bytes)

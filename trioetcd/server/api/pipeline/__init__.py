@@ -1,0 +1,1 @@
+"""What the services share: parsing, permissions, quota, proposals, reads and response headers."""

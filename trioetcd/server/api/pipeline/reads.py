@@ -1,0 +1,391 @@
+"""Reads that wait: linearizable reads for a read index, and long lists for their turn.
+
+Inbox     65,536 reads and 16,384 lists, 4096 of these for one connection; more are refused.
+Waits on  raft, for a read index; mvcc, to have applied it.
+Restarts  yes: reads that waited are refused.
+
+A linearizable read on a member that is not the whole quorum requests a *read index* from raft:
+once that index is applied here, the local state includes everything that was acknowledged before
+the request.  One request serves all waiting reads; reads that arrive meanwhile share the next one.
+A request may be lost, so it is repeated, but it may as well be slow, so it is never abandoned: the
+response to any attempt serves all reads that arrived before that attempt was sent.
+Long lists are read in slices, in turn, each at its own revision.  A list is read only when its
+connection has room for the answer; while it waits for that, other lists are read.
+Source: Raft thesis §6.4; etcd server/etcdserver/v3_server.go (linearizableReadLoop).
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, deque
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+import trio
+
+from trioetcd.actors.apply.actor import ApplyActor, WaitApplied
+from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
+from trioetcd.actors.mvcc.incremental_txn import Cursor
+from trioetcd.actors.raft.actor import RaftActor, ReadIndex
+from trioetcd.server.api.pipeline.sliced_work import read_through
+from trioetcd.wire.errors import EtcdError, NoLeader, RequestTimeout, Stopped, TooManyRequests
+from trioetcd.wire.go import show_duration
+from trioetcd.wire.grpc.server.service import Responder, UnaryCall
+from trioetcd.wire.support.log import Log
+
+INBOX_CALLS = 65_536  # thousands a second, for the seconds of an election
+LONG_READS = 256  # lists that are read side by side; others wait
+OPEN_LISTS = 16_384  # lists that are read or wait; a waiting one takes about 5 KB
+LISTS_PER_CONNECTION = 4096  # of OPEN_LISTS, so that one client cannot take them all
+RETRY_SECONDS = 0.5  # after which a read index is requested again; etcd's
+POLL_SECONDS = 0.02  # between attempts while there is no leader, or another actor's inbox is full
+
+
+@dataclass(frozen=True, slots=True)
+class CurrentRead(Call[None]):
+    """A linearizable read, answered when the local state is current."""
+
+
+@dataclass(frozen=True, slots=True)
+class AttemptSucceeded(Notice):
+    """Raft has returned a read index."""
+
+    attempt: int
+    index: int
+
+    def merge(self, older: AttemptSucceeded) -> AttemptSucceeded:
+        return self if self.attempt > older.attempt else older  # the later one serves more reads
+
+
+@dataclass(frozen=True, slots=True)
+class AttemptFailed(Notice):
+    """Raft has rejected a request for a read index."""
+
+    attempt: int
+    error: BaseException
+
+    def merge(self, older: AttemptFailed) -> AttemptFailed:
+        return self if self.attempt > older.attempt else older
+
+
+@dataclass(frozen=True, slots=True)
+class ApplyWaitOver(Notice):
+    """The awaited read index is applied, or the member is stopping."""
+
+
+@dataclass(frozen=True, slots=True)
+class LongRead(Call[None]):
+    """A long list, answered when the connection has it, or the client has gone.
+
+    Invariant: its cursor is open until then, and no longer.
+    """
+
+    cursor: Cursor
+    call: UnaryCall
+    finish: Callable[[UnaryCall, Cursor], None]
+
+
+class Reads:
+    """The handle."""
+
+    def __init__(self, raft: RaftActor, apply_actor: ApplyActor, timeout: float, log: Log) -> None:
+        """`timeout`: seconds that one read may take."""
+        self.log = log
+        self.attempts = 0  # requests for a read index; an attempt's number is never reused
+        self.inbox = Inbox("reads", calls=INBOX_CALLS)
+        self.long_inbox = Inbox("long-reads", calls=OPEN_LISTS)
+        self._lists: Counter[Responder] = Counter()  # open lists of each connection
+        self.raft = raft
+        self.apply_actor = apply_actor
+        self.timeout = timeout
+        self.slow_seconds = math.inf  # lists that take longer are logged
+        self.read_slowly: Callable[[UnaryCall, Cursor, float], None] = lambda *_: None
+        self.slow = 0  # read indexes that took longer than that
+        self.failed = 0  # read indexes that raft refused
+
+    async def current(self) -> None:
+        """Wait until the local state includes all that was acknowledged before this call.
+
+        Raises:
+            EtcdError: there is no leader, it changed, or it took too long.
+        """
+        if self.raft.status.reads_open:
+            return
+        reply: Reply[None] = Reply()
+        self.ask(reply)
+        await reply.wait()
+
+    def ask(self, reply: Reply[None]) -> None:
+        """Ask for a read index without waiting for it.  May be refused at once."""
+        is_full = self.inbox.unanswered >= INBOX_CALLS
+        if is_full or not self.inbox.try_send(CurrentRead(reply=reply)):
+            reply.refuse(Stopped() if self.inbox.closed else TooManyRequests())
+
+    async def leader_applied(self) -> None:
+        """If this member leads, wait until it has applied all that it has committed.
+
+        A follower may apply an entry, and respond to its client, before the leader has applied it.
+        Unlike `current`, this wait needs no quorum.
+
+        Raises:
+            RequestTimeout, Stopped.
+        """
+        status = self.raft.status
+        if not status.is_leader or self.has_applied(status.commit_index):
+            return
+        try:
+            with trio.fail_after(self.timeout):
+                await self.apply_actor.wait_applied(status.commit_index)
+        except trio.TooSlowError:
+            raise RequestTimeout from None
+        except ActorStopped:
+            raise Stopped from None
+
+    def has_applied(self, index: int) -> bool:
+        return index <= self.apply_actor.applier.store.backend.applied_index
+
+    def read(
+        self, cursor: Cursor, call: UnaryCall, finish: Callable[[UnaryCall, Cursor], None]
+    ) -> None:
+        """Queue a long list; `finish` gets it when it is complete.  Never waits.
+
+        The cursor is closed here, in the step in which the call is answered or its client gives up.
+        """
+        connection = call.connection
+
+        def end() -> None:
+            call.on_close = None
+            cursor.close()
+            self._lists[connection] -= 1
+            if not self._lists[connection]:
+                del self._lists[connection]
+
+        def refuse(error: BaseException) -> None:
+            end()
+            call.refuse(error if isinstance(error, EtcdError) else Stopped())
+
+        self._lists[connection] += 1
+        reply: Reply[None] = Reply(lambda _: end(), refuse)
+        call.on_close = partial(reply.answer, None)
+        is_full = (
+            self._lists[connection] > LISTS_PER_CONNECTION
+            or self.long_inbox.unanswered >= OPEN_LISTS
+        )
+        if is_full or not self.long_inbox.try_send(LongRead(cursor, call, finish, reply=reply)):
+            reply.refuse(Stopped() if self.long_inbox.closed else TooManyRequests())
+
+
+async def run_reads(
+    reads: Reads, *, task_status: trio.TaskStatus[Reads] = trio.TASK_STATUS_IGNORED
+) -> None:
+    pending = _PendingReads(reads)
+    with reads.inbox:
+        task_status.started(reads)
+        while True:
+            pending.step(await reads.inbox.batch(pending.deadline))
+
+
+@dataclass(slots=True)
+class _Batch:
+    """Reads that arrived together."""
+
+    replies: list[Reply[None]]
+    deadline: float
+    first_attempt: int  # the first that is sent after they arrived; earlier ones may be stale
+    index: int = 0  # their read index, once it is known
+
+    def refuse(self, error: EtcdError) -> None:
+        for reply in self.replies:
+            reply.refuse(error)
+
+
+class _PendingReads:
+    """State of the `reads` actor.
+
+    Invariant: both queues are in the order of arrival, and `_applying` has the older batches.
+    """
+
+    def __init__(self, reads: Reads) -> None:
+        self._reads = reads
+        self._unconfirmed: deque[_Batch] = deque()  # wait for a read index
+        self._applying: deque[_Batch] = deque()  # wait until their read index is applied
+        self._awaits_apply = False  # a `WaitApplied` is outstanding
+        self._send_at = -math.inf  # earliest time of the next attempt
+        self._warn_at = math.inf  # when to log that raft does not respond
+        self._log_timeout_at = -math.inf  # timeouts are logged once per request timeout
+
+    @property
+    def deadline(self) -> float:
+        """When the next step is due without a message."""
+        oldest = self._applying or self._unconfirmed
+        deadline = oldest[0].deadline if oldest else math.inf
+        if self._applying and not self._awaits_apply:
+            deadline = min(deadline, trio.current_time() + POLL_SECONDS)
+        return min(deadline, self._send_at, self._warn_at) if self._unconfirmed else deadline
+
+    def step(self, messages: Sequence[object]) -> None:
+        now = trio.current_time()
+        arrived = []
+        for message in messages:
+            match message:
+                case CurrentRead(reply=reply):
+                    arrived.append(reply)
+                case AttemptSucceeded(attempt=attempt, index=index):
+                    self._confirm(attempt, index, now)
+                case AttemptFailed(attempt=attempt, error=error):
+                    self._fail(attempt, error, now)
+                case ApplyWaitOver():
+                    self._awaits_apply = False
+        if arrived:
+            self._enqueue(arrived, now)
+        self._expire(now)
+        self._respond()
+        if self._unconfirmed:
+            self._request_index(now)
+
+    def _enqueue(self, replies: list[Reply[None]], now: float) -> None:
+        if not self._unconfirmed:
+            self._warn_at = now + RETRY_SECONDS
+        reads = self._reads
+        self._unconfirmed.append(_Batch(replies, now + reads.timeout, reads.attempts + 1))
+
+    def _request_index(self, now: float) -> None:
+        reads = self._reads
+        if now >= self._warn_at:
+            self._warn_at = now + RETRY_SECONDS
+            reads.log.warning(
+                "waiting for ReadIndex response took too long, retrying",
+                sent_request_id=reads.attempts,
+                retry_timeout=show_duration(RETRY_SECONDS),
+            )
+        if now < self._send_at:
+            return
+        self._send_at = now + RETRY_SECONDS
+        attempt = reads.attempts = reads.attempts + 1
+        reply: Reply[int] = Reply(
+            lambda index: reads.inbox.notify(AttemptSucceeded(attempt, index)),
+            lambda error: reads.inbox.notify(AttemptFailed(attempt, error)),
+        )
+        if not reads.raft.inbox.try_send(ReadIndex(reply=reply)):
+            self._send_at = now + POLL_SECONDS
+
+    def _served_by(self, attempt: int) -> Iterator[_Batch]:
+        """Remove the batches that arrived before this attempt was sent."""
+        while self._unconfirmed and self._unconfirmed[0].first_attempt <= attempt:
+            yield self._unconfirmed.popleft()
+
+    def _confirm(self, attempt: int, index: int, now: float) -> None:
+        self._warn_at = now + RETRY_SECONDS
+        if attempt == self._reads.attempts:
+            self._send_at = now
+        for batch in self._served_by(attempt):
+            batch.index = index
+            self._applying.append(batch)
+
+    def _fail(self, attempt: int, error: BaseException, now: float) -> None:
+        reads = self._reads
+        if attempt != reads.attempts:
+            return  # a later attempt serves the same reads
+        self._send_at = now + POLL_SECONDS
+        if isinstance(error, NoLeader):
+            return
+        refusal = error if isinstance(error, EtcdError) else Stopped()
+        if not isinstance(refusal, Stopped):
+            reads.failed += 1
+            reads.log.warning("failed to get read index from Raft", error=str(error))
+        for batch in self._served_by(attempt):
+            batch.refuse(refusal)
+
+    def _respond(self) -> None:
+        """Answer the reads whose index is applied, and wait for the index of the next ones."""
+        reads, applying = self._reads, self._applying
+        while applying and reads.has_applied(applying[0].index):
+            for reply in applying.popleft().replies:
+                reply.answer(None)
+        if not applying or self._awaits_apply:
+            return
+
+        def over(_: object) -> None:
+            reads.inbox.notify(ApplyWaitOver())
+
+        inbox = reads.apply_actor.inbox
+        self._awaits_apply = inbox.try_send(WaitApplied(applying[0].index, reply=Reply(over, over)))
+
+    def _expire(self, now: float) -> None:
+        reads = self._reads
+        for batches in (self._applying, self._unconfirmed):
+            while batches and batches[0].deadline <= now:
+                batches.popleft().refuse(RequestTimeout())
+                if now >= self._log_timeout_at:
+                    self._log_timeout_at = now + reads.timeout
+                    reads.slow += 1
+                    reads.log.warning(
+                        "timed out waiting for read index response "
+                        "(local node might have slow network)",
+                        timeout=show_duration(reads.timeout),
+                    )
+
+
+async def run_long_reads(
+    reads: Reads, *, task_status: trio.TaskStatus[Reads] = trio.TASK_STATUS_IGNORED
+) -> None:
+    """Run a task for each list; tasks take turns after each slice.  The lists of a connection
+    without room share one task, and do not count as read."""
+    places = trio.Semaphore(LONG_READS)
+    with reads.long_inbox:
+        task_status.started(reads)
+        async with trio.open_nursery() as nursery:
+            waiting: dict[Responder, deque[LongRead]] = {}
+            while True:
+                read: LongRead = await reads.long_inbox.receive()
+                connection = read.call.connection
+                if connection in waiting:
+                    waiting[connection].append(read)
+                elif connection.is_backlogged:
+                    waiting[connection] = deque((read,))
+                    nursery.start_soon(_read_with_room, connection, waiting, reads, places)
+                else:
+                    nursery.start_soon(_read, read, reads, places)
+
+
+async def _read_with_room(
+    connection: Responder,
+    waiting: dict[Responder, deque[LongRead]],
+    reads: Reads,
+    places: trio.Semaphore,
+) -> None:
+    """Read the lists of a slow connection, one after the other."""
+    queue = waiting[connection]
+    try:
+        while queue:
+            if queue[0].reply.done:
+                queue.popleft()
+                continue
+            await connection.wait_for_backlog()
+            await _read(queue.popleft(), reads, places)
+    except EtcdError as stalled:
+        for read in queue:
+            if not read.reply.done:
+                read.reply.refuse(stalled)
+    del waiting[connection]
+
+
+async def _read(read: LongRead, reads: Reads, places: trio.Semaphore) -> None:
+    """Read a list and hand it over, or refuse it."""
+    cursor, call, reply = read.cursor, read.call, read.reply
+    try:
+        await call.connection.wait_for_backlog()  # answers sent in this step may have filled it
+        async with places:
+            began = trio.current_time()
+            await read_through(lambda: not call.closed and cursor.step())
+            took = trio.current_time() - began
+            if took > reads.slow_seconds:
+                reads.read_slowly(call, cursor, took)
+            if not call.closed:
+                read.finish(call, cursor)
+        if not reply.done:
+            reply.answer(None)
+    except EtcdError as refusal:
+        if not reply.done:
+            reply.refuse(refusal)

@@ -1,0 +1,250 @@
+"""The Auth service: users, roles, permissions, and tokens.
+
+All requests go through the log, reads too, because permission to make them is checked when they are
+applied.  Passwords never enter the log: a proposal holds a hash, or says that a password was right.
+Source: etcd server/etcdserver/api/v3rpc/auth.go; server/etcdserver/v3_server.go.
+"""
+
+from __future__ import annotations
+
+import base64
+import random
+from collections.abc import Awaitable, Callable, Collection, Iterator
+from contextlib import contextmanager
+from typing import Protocol
+
+import trio
+from google.protobuf.message import Message
+
+from trioetcd.actors.auth.passwords import (
+    SALT_BYTES,
+    check_length,
+    effective_cost,
+    hash_password,
+    matches_hash,
+)
+from trioetcd.actors.auth.store import AuthStore
+from trioetcd.actors.backend.name_keys import MAX_KEY_BYTES, MAX_NAME_BYTES, is_long
+from trioetcd.actors.cluster.formats import LONG_NAMES, Formats
+from trioetcd.actors.kernel import Worker
+from trioetcd.server.api.pipeline.proposals import Proposals
+from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.api.pipeline.request_parser import parse
+from trioetcd.wire.errors import (
+    AuthFailed,
+    EtcdError,
+    NoPasswordUser,
+    Refused,
+    RequestTimeout,
+    Status,
+    TooManyRequests,
+)
+from trioetcd.wire.grpc.server.service import Registry, UnaryCall
+from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
+
+_SERVICE = "/etcdserverpb.Auth"
+MOST_TRIES = 100  # for one token, while users and roles change
+FORMATS_POLL_SECONDS = 0.05  # while other members have not reported their format versions
+# By log entry: its field, and the type of the request.
+_PLAIN: dict[str, tuple[str, type[Message]]] = {
+    "AuthEnable": ("auth_enable", etcdserverpb.AuthEnableRequest),
+    "AuthDisable": ("auth_disable", etcdserverpb.AuthDisableRequest),
+    "AuthStatus": ("auth_status", etcdserverpb.AuthStatusRequest),
+    "UserGet": ("auth_user_get", etcdserverpb.AuthUserGetRequest),
+    "UserList": ("auth_user_list", etcdserverpb.AuthUserListRequest),
+    "UserDelete": ("auth_user_delete", etcdserverpb.AuthUserDeleteRequest),
+    "UserGrantRole": ("auth_user_grant_role", etcdserverpb.AuthUserGrantRoleRequest),
+    "UserRevokeRole": ("auth_user_revoke_role", etcdserverpb.AuthUserRevokeRoleRequest),
+    "RoleGet": ("auth_role_get", etcdserverpb.AuthRoleGetRequest),
+    "RoleList": ("auth_role_list", etcdserverpb.AuthRoleListRequest),
+    "RoleDelete": ("auth_role_delete", etcdserverpb.AuthRoleDeleteRequest),
+    "RoleGrantPermission": (
+        "auth_role_grant_permission",
+        etcdserverpb.AuthRoleGrantPermissionRequest,
+    ),
+    "RoleRevokePermission": (
+        "auth_role_revoke_permission",
+        etcdserverpb.AuthRoleRevokePermissionRequest,
+    ),
+}
+
+
+class TokenMaker(Protocol):
+    def new_prefix(self) -> str:
+        """The random part of the next token, which the log carries to all members, or ""."""
+        ...
+
+
+class AuthService:
+    def __init__(
+        self,
+        store: AuthStore,
+        tokens: TokenMaker,
+        passwords: Passwords,
+        proposals: Proposals,
+        reads: Reads,
+        header: Callable[[int], bytes],
+        log: Log,
+        others: Callable[[], Collection[int]] = lambda: (),
+        formats: Formats | None = None,
+        may_hold_3_4: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """`header` makes field 1 of a response for a revision; `others` are the other members'
+        ids, and `formats` knows what they understand.
+
+        etcd 3.4 hashes passwords itself and ignores hashes: while `may_hold_3_4`, entries have
+        both.
+        """
+        self._may_hold_3_4 = may_hold_3_4
+        self._others = others
+        self._formats = formats or Formats()
+        self._store = store
+        self._tokens = tokens
+        self.passwords = passwords
+        self._proposals = proposals
+        self._reads = reads
+        self._header = header
+        self._log = log
+
+    def register(self, registry: Registry) -> None:
+        for name, (entry, request) in _PLAIN.items():
+            registry.unary(f"{_SERVICE}/{name}", self._passed_on(entry, request))
+        registry.unary(f"{_SERVICE}/UserAdd", self.user_add)
+        registry.unary(f"{_SERVICE}/RoleAdd", self.role_add)
+        registry.unary(f"{_SERVICE}/UserChangePassword", self.user_change_password)
+        registry.unary(f"{_SERVICE}/Authenticate", self.authenticate)
+
+    def _passed_on(
+        self, entry: str, request: type[Message]
+    ) -> Callable[[UnaryCall], Awaitable[bytes]]:
+        async def handle(call: UnaryCall) -> bytes:
+            parse(request, call)
+            return await self._propose(entry, call.payload, call)
+
+        return handle
+
+    async def _propose(self, entry: str, payload: bytes, call: UnaryCall) -> bytes:
+        revision, body = await self._proposals.propose(entry, payload, call.context)
+        return self._header(revision) + body
+
+    async def user_add(self, call: UnaryCall) -> bytes:
+        request = parse(etcdserverpb.AuthUserAddRequest, call)
+        await self._check_new_name(request.name.encode())
+        if not request.options.no_password:
+            await self._hash(request)
+        return await self._propose("auth_user_add", request.SerializeToString(), call)
+
+    async def role_add(self, call: UnaryCall) -> bytes:
+        request = parse(etcdserverpb.AuthRoleAddRequest, call)
+        await self._check_new_name(request.name.encode())
+        return await self._propose("auth_role_add", call.payload, call)
+
+    async def _check_new_name(self, name: bytes) -> None:
+        """Raises Refused: etcd, or a member of an older release, could not store this name."""
+        if len(name) > MAX_NAME_BYTES:
+            words = f"etcdserver: the name has {len(name)} bytes; {MAX_NAME_BYTES} are the most"
+            raise Refused(Status.INVALID_ARGUMENT, words)
+        if not is_long(name):
+            return
+        with trio.move_on_after(self._proposals.timeout / 2):  # a slow link takes time to connect
+            while not self._formats.are_known(self._others()):  # noqa: ASYNC110 - no event for it
+                await trio.sleep(FORMATS_POLL_SECONDS)
+        if self._formats.common(self._others()) < LONG_NAMES:
+            raise Refused(
+                Status.FAILED_PRECONDITION,
+                f"etcdserver: names of more than {MAX_KEY_BYTES} bytes need every member to be "
+                "reached and to run a later release than the oldest does",
+            )
+
+    async def user_change_password(self, call: UnaryCall) -> bytes:
+        request = parse(etcdserverpb.AuthUserChangePasswordRequest, call)
+        if request.password:
+            await self._hash(request)
+        return await self._propose("auth_user_change_password", request.SerializeToString(), call)
+
+    async def _hash(
+        self,
+        request: etcdserverpb.AuthUserAddRequest | etcdserverpb.AuthUserChangePasswordRequest,
+    ) -> None:
+        """Replace the password by its hash."""
+        hashed = await self.passwords.hash(request.password)
+        request.hashedPassword = base64.b64encode(hashed).decode()
+        if not self._may_hold_3_4():
+            request.password = ""
+
+    async def authenticate(self, call: UnaryCall) -> bytes:
+        """Check a password and return a token, however many other passwords are checked before it.
+
+        If users or roles changed meanwhile, the token is made again, and the password is checked
+        again if it changed.
+        """
+        request = parse(etcdserverpb.AuthenticateRequest, call)
+        await self._reads.current()
+        right: bytes | None = None  # the hash against which the password was checked
+        for _ in range(MOST_TRIES):
+            began_at = self._store.revision
+            try:
+                right = await self._check_password(request, right)
+            except (AuthFailed, NoPasswordUser) as refusal:
+                self._note(request.name, refusal)
+                raise
+            proposal = etcdserverpb.InternalAuthenticateRequest(
+                name=request.name, simple_token=self._tokens.new_prefix()
+            )
+            revision, body = await self._proposals.propose(
+                "authenticate", proposal.SerializeToString()
+            )
+            if began_at == self._store.revision:
+                return self._header(revision) + body
+        raise RequestTimeout
+
+    async def _check_password(
+        self, given: etcdserverpb.AuthenticateRequest, right: bytes | None
+    ) -> bytes:
+        """Check the password, and return the user's hash.  Raises EtcdError."""
+        hashed = self._store.password_of(given.name)
+        if hashed != right and not await self.passwords.check(given.password, hashed):
+            raise AuthFailed
+        return hashed
+
+    def _note(self, name: str, refusal: EtcdError) -> None:
+        self._log.warning("invalid authentication was requested", user=name, error=str(refusal))
+
+
+# Hashes and checks passwords on worker threads, a few at a time.
+#
+# Source: etcd server/etcdserver/v3_server.go (UserAdd, Authenticate).
+
+THREADS = 2  # the rest of the processor is for other calls
+MOST_WAITING = 1024  # passwords; half a minute of work at the default cost
+
+
+class Passwords:
+    def __init__(self, worker: Worker, rng: random.Random, cost: int) -> None:
+        """`worker` limits how many hashes run at once; `rng` must be unpredictable."""
+        self._worker = worker
+        self._rng = rng
+        self._cost = effective_cost(cost)
+        self._waiting = 0
+
+    async def hash(self, password: str) -> bytes:
+        """Raises TooManyRequests, or Refused if the password is too long."""
+        check_length(password)
+        with self._turn():
+            salt = self._rng.randbytes(SALT_BYTES)
+            return await self._worker.run(hash_password, password, self._cost, salt)
+
+    async def check(self, password: str, hashed: bytes) -> bool:
+        with self._turn():
+            return await self._worker.run(matches_hash, password, hashed)
+
+    @contextmanager
+    def _turn(self) -> Iterator[None]:
+        if self._waiting >= MOST_WAITING:
+            raise TooManyRequests
+        self._waiting += 1
+        try:
+            yield
+        finally:
+            self._waiting -= 1

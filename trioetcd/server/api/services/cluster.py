@@ -1,0 +1,280 @@
+"""The Cluster service: lists members, adds, removes, updates and promotes them.
+
+A change is checked twice: here, by the member that is asked, which also looks at its connections;
+and when it is applied, by the membership alone, with the same result on all members.
+Source: etcd server/etcdserver/api/v3rpc/member.go; server/etcdserver/server.go (AddMember …).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+
+import trio
+
+from trioetcd.actors.cluster.change_checks import (
+    HEALTH_INTERVAL,
+    addition,
+    check_add,
+    check_learner_ready,
+    check_learners,
+    check_promote,
+    check_remove,
+    new_member,
+    promotion,
+    removal,
+    update,
+)
+from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.raft.actor import RaftActor
+from trioetcd.actors.raft.core.ready import Status
+from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Message, MessageType, NodeID
+from trioetcd.server.api.pipeline.header import HeaderWriter
+from trioetcd.server.api.pipeline.permissions import Permissions
+from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.api.pipeline.request_parser import parse
+from trioetcd.server.api.services.maintenance import transfer_leadership
+from trioetcd.server.peer.links import Links
+from trioetcd.server.peer.protocol import PROMOTE
+from trioetcd.wire.errors import (
+    EtcdError,
+    LearnerNotReady,
+    MemberNotFound,
+    MemberNotLearner,
+    NotEnoughStartedMembers,
+    NotLeader,
+    RequestTimeout,
+    Stopped,
+    UnhealthyCluster,
+)
+from trioetcd.wire.grpc.client.errors import TimedOut, Unavailable
+from trioetcd.wire.grpc.server.service import Registry, UnaryCall
+from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
+
+_SERVICE = "/etcdserverpb.Cluster"
+RETRY_SECONDS = 0.1  # between attempts to have a leader promote a learner
+TRANSFER_SECONDS = 2.0  # to transfer the leadership before the leader is removed
+_CHANGES = {
+    ConfChangeType.ADD_NODE: "ConfChangeAddNode",
+    ConfChangeType.REMOVE_NODE: "ConfChangeRemoveNode",
+    ConfChangeType.UPDATE_NODE: "ConfChangeUpdateNode",
+    ConfChangeType.ADD_LEARNER: "ConfChangeAddLearnerNode",
+}
+
+
+class ClusterService:
+    def __init__(
+        self,
+        membership: Membership,
+        raft: RaftActor,
+        links: Links,
+        reads: Reads,
+        headers: HeaderWriter,
+        raft_status: Callable[[], Status],
+        permissions: Permissions,
+        log: Log,
+        *,
+        next_id: Callable[[], int],
+        unix_seconds: Callable[[], float],
+        timeout: float,
+        strict: bool,
+        max_learners: int,
+    ) -> None:
+        """`strict`: refuse changes that would lose the quorum (`--strict-reconfig-check`)."""
+        self._membership = membership
+        self._raft = raft
+        self._links = links
+        self._reads = reads
+        self._headers = headers
+        self._raft_status = raft_status
+        self._permissions = permissions
+        self._log = log
+        self._next_id = next_id
+        self._unix_seconds = unix_seconds
+        self._timeout = timeout
+        self._strict = strict
+        self._max_learners = max_learners
+        self.promotions = 0
+        self.promotion_failures: dict[str, int] = {}  # by etcd's name for the reason
+
+    def register(self, registry: Registry) -> None:
+        registry.unary(f"{_SERVICE}/MemberList", self.member_list)
+        registry.unary(f"{_SERVICE}/MemberAdd", self.member_add)
+        registry.unary(f"{_SERVICE}/MemberRemove", self.member_remove)
+        registry.unary(f"{_SERVICE}/MemberUpdate", self.member_update)
+        registry.unary(f"{_SERVICE}/MemberPromote", self.member_promote)
+
+    def _members(self) -> list[etcdserverpb.Member]:
+        return [member.to_message() for member in self._membership.all]
+
+    async def member_list(self, call: UnaryCall) -> bytes:
+        """List the members as this one knows them, or linearizably if the client asks for that."""
+        request = parse(etcdserverpb.MemberListRequest, call)
+        if request.linearizable:
+            await self._reads.current()
+        await self._permissions.require_known(call.context)
+        response = etcdserverpb.MemberListResponse(members=self._members())
+        return self._headers.write(0) + response.SerializeToString()
+
+    async def member_add(self, call: UnaryCall) -> bytes:
+        request = parse(etcdserverpb.MemberAddRequest, call)
+        member = new_member(
+            request.peerURLs, is_learner=request.isLearner, unix_seconds=int(self._unix_seconds())
+        )
+        if self._strict:
+            with self._telling("add", "majority", requested_member_add=f"{member.id:x}"):
+                check_add(self._membership, member, self._connected())
+        if member.is_learner:
+            await self._reads.current()  # a learner may just have been promoted
+            # Members of etcd allow one learner.
+            most = 1 if self._links.etcd_members else self._max_learners
+            check_learners(self._membership, member, most)
+        await self._change(addition(member))
+        response = etcdserverpb.MemberAddResponse(
+            member=member.to_message(), members=self._members()
+        )
+        return self._headers.write(0) + response.SerializeToString()
+
+    async def member_remove(self, call: UnaryCall) -> bytes:
+        request = parse(etcdserverpb.MemberRemoveRequest, call)
+        if self._strict:
+            connected = self._connected()
+            is_down = (
+                self._raft.status.node_id != request.ID
+                and self._links.active_since(request.ID) is None
+            )
+            with self._telling("remove", "all", requested_member_remove_id=f"{request.ID:x}"):
+                check_remove(self._membership, request.ID, connected, is_down=is_down)
+        if self._links.etcd_members:
+            await self._lead_elsewhere(request.ID)
+        await self._change(removal(request.ID))
+        response = etcdserverpb.MemberRemoveResponse(members=self._members())
+        return self._headers.write(0) + response.SerializeToString()
+
+    async def _lead_elsewhere(self, leaving: NodeID) -> None:
+        """Transfer the leadership away from a member that is about to be removed.
+
+        Members of Go's etcd disconnect a removed leader at once and lose the proposals that they
+        have sent to it, so their clients would wait for the request timeout.
+        """
+        status = self._raft.status
+        if status.leader != leaving:
+            return
+        reached = [
+            voter.id
+            for voter in self._membership.voters
+            if voter.id == status.node_id or self._links.active_since(voter.id) is not None
+        ]
+        successor = next((member for member in reached if member != leaving), None)
+        if successor is None:
+            return
+        with suppress(EtcdError, ActorStopped), trio.move_on_after(TRANSFER_SECONDS):
+            if status.is_leader:
+                await transfer_leadership(self._raft, successor, self._log)
+                return
+            wish = Message(MessageType.TRANSFER_LEADER, leaving, status.node_id, context=successor)
+            self._links.send([wish])
+            while status.leader in (leaving, 0):  # noqa: ASYNC110 - no event tells
+                await trio.sleep(RETRY_SECONDS)
+
+    async def member_update(self, call: UnaryCall) -> bytes:
+        request = parse(etcdserverpb.MemberUpdateRequest, call)
+        await self._change(update(request.ID, request.peerURLs))
+        response = etcdserverpb.MemberUpdateResponse(members=self._members())
+        return self._headers.write(0) + response.SerializeToString()
+
+    async def member_promote(self, call: UnaryCall) -> bytes:
+        """Promote a learner.  Forwarded to the leader, which alone knows the learner's progress."""
+        request = parse(etcdserverpb.MemberPromoteRequest, call)
+        with trio.move_on_after(self._timeout) as waiting:
+            while True:
+                try:
+                    await self._promote_at_leader(request.ID)
+                    break
+                except (NotLeader, Unavailable, TimedOut):
+                    await trio.sleep(RETRY_SECONDS)
+        if waiting.cancelled_caught:
+            raise RequestTimeout
+        response = etcdserverpb.MemberPromoteResponse(members=self._members())
+        return self._headers.write(0) + response.SerializeToString()
+
+    async def _promote_at_leader(self, member: NodeID) -> None:
+        status = self._raft.status
+        if status.is_leader:
+            await self.promote(member)
+            return
+        channel = self._links.channel(status.leader)
+        if channel is None:
+            raise Unavailable("the leader is not reached", maybe_sent=False)
+        introduction = self._links.introduction(status.leader)
+        await channel.unary(PROMOTE, b"%x" % member, metadata=introduction)
+
+    async def promote(self, member: NodeID) -> None:
+        """Promote a learner, on the leader.  Raises EtcdError."""
+        try:
+            await self._promote(member)
+        except EtcdError as error:
+            known = isinstance(error, LearnerNotReady)
+            why = "Learner not ready" if known else str(error).removeprefix("etcdserver: ")
+            self.promotion_failures[why] = self.promotion_failures.get(why, 0) + 1
+            raise
+        self.promotions += 1
+
+    async def _promote(self, member: NodeID) -> None:
+        if not self._raft.status.is_leader:
+            raise NotLeader
+        known = self._membership.members.get(member)
+        if known is None:
+            raise MemberNotFound
+        if not known.is_learner:
+            raise MemberNotLearner
+        peers = self._raft_status().peers
+        own, learner = peers.get(self._raft.status.node_id), peers.get(member)
+        if own is None:
+            raise LearnerNotReady
+        check_learner_ready(None if learner is None else learner.match, own.match)
+        if self._strict:
+            with self._telling("promote", "all", requested_member_remove_id=f"{member:x}"):
+                check_promote(self._membership)
+        await self._change(promotion(member))
+
+    @contextmanager
+    def _telling(self, kind: str, needed: str, **member: str) -> Iterator[None]:
+        """Log the reason when a change is refused because it could lose the quorum."""
+        why = "not enough healthy members"
+        try:
+            yield
+        except (NotEnoughStartedMembers, UnhealthyCluster) as refusal:
+            if isinstance(refusal, UnhealthyCluster):
+                why = f"local member has not been connected to {needed} peers, "
+                why += "reconfigure breaks active quorum"
+            words = f"rejecting member {kind} request; {why}"
+            self._log.warning(words, **member, error=str(refusal))
+            raise
+
+    def _connected(self) -> set[NodeID]:
+        """This member, and those to which its connection has been stable for a while."""
+        since = {member: self._links.active_since(member) for member in self._membership.members}
+        long_ago = trio.current_time() - HEALTH_INTERVAL
+        reached = {member for member, at in since.items() if at is not None and at <= long_ago}
+        return reached | {self._raft.status.node_id}
+
+    async def _change(self, change: ConfChange) -> None:
+        """Propose a change and wait until it is applied.  Raises EtcdError."""
+        try:
+            with trio.move_on_after(self._timeout) as waiting:
+                [result] = await self._raft.propose_conf_change(replace(change, id=self._next_id()))
+        except ActorStopped:
+            raise Stopped from None
+        if waiting.cancelled_caught:
+            raise RequestTimeout
+        if isinstance(result, EtcdError):
+            raise result
+        self._log.info(
+            "applied a configuration change through raft",
+            raft_conf_change=_CHANGES[change.type],
+            raft_conf_change_node_id=f"{change.node_id:x}",
+        )

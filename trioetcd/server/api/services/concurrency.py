@@ -1,0 +1,352 @@
+"""Parts of locks and elections: keys under a common prefix, of which the oldest one holds.
+
+Source: etcd client/v3/concurrency (key.go, session.go), as its lock and election services use it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+
+import trio
+
+from trioetcd.server.api.pipeline.local_calls import Caller, LocalStream
+from trioetcd.server.api.pipeline.proposals import Proposals
+from trioetcd.server.api.pipeline.request_parser import parse, parse_streamed
+from trioetcd.wire.errors import Compacted, EtcdError, Refused, Status
+from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
+from trioetcd.wire.pb import etcdserverpb, mvccpb, v3electionpb, v3lockpb
+
+SESSION_TTL = 60  # seconds; TTL of the lease that is granted when a request has none
+CLEANUP_SECONDS = 5.0  # to delete the key of a client that has gone
+
+Range = etcdserverpb.RangeRequest
+_KV = "/etcdserverpb.KV"
+
+
+async def session(caller: Caller, lease: int) -> int:
+    """The lease in the request, or a new one, which the client has to keep alive."""
+    if lease:
+        return lease
+    request = etcdserverpb.LeaseGrantRequest(TTL=SESSION_TTL)
+    answer = await caller.unary("/etcdserverpb.Lease/LeaseGrant", request)
+    return etcdserverpb.LeaseGrantResponse.FromString(answer).ID
+
+
+def own_key(prefix: bytes, lease: int) -> bytes:
+    """The key with which a session waits: one for each lease and name."""
+    return prefix + (b"%x" % lease if lease >= 0 else b"-%x" % -lease)
+
+
+def prefix_end(prefix: bytes) -> bytes:
+    """The end of the range of keys with this prefix, which must end in a slash."""
+    return prefix[:-1] + bytes((prefix[-1] + 1,))
+
+
+def created_first(prefix: bytes) -> Range:
+    return Range(
+        key=prefix,
+        range_end=prefix_end(prefix),
+        sort_target=Range.CREATE,
+        sort_order=Range.ASCEND,
+        limit=1,
+    )
+
+
+async def read(caller: Caller, request: Range) -> etcdserverpb.RangeResponse:
+    return etcdserverpb.RangeResponse.FromString(await caller.unary(f"{_KV}/Range", request))
+
+
+async def commit(caller: Caller, request: etcdserverpb.TxnRequest) -> etcdserverpb.TxnResponse:
+    return etcdserverpb.TxnResponse.FromString(await caller.unary(f"{_KV}/Txn", request))
+
+
+async def delete(caller: Caller, key: bytes) -> etcdserverpb.DeleteRangeResponse:
+    request = etcdserverpb.DeleteRangeRequest(key=key)
+    answer = await caller.unary(f"{_KV}/DeleteRange", request)
+    return etcdserverpb.DeleteRangeResponse.FromString(answer)
+
+
+def if_created_at(key: bytes, revision: int) -> etcdserverpb.Compare:
+    """A comparison with the key's create revision; 0 means that the key does not exist."""
+    return etcdserverpb.Compare(
+        key=key,
+        target=etcdserverpb.Compare.CREATE,
+        result=etcdserverpb.Compare.EQUAL,
+        create_revision=revision,
+    )
+
+
+async def wait_for_those_before(caller: Caller, prefix: bytes, revision: int) -> None:
+    """Wait until all keys with the prefix that were created before `revision` are deleted."""
+    while True:
+        request = Range(
+            key=prefix,
+            range_end=prefix_end(prefix),
+            sort_target=Range.CREATE,
+            sort_order=Range.DESCEND,
+            limit=1,
+            max_create_revision=revision - 1,
+        )
+        found = await read(caller, request)
+        if not found.kvs:
+            return
+        async with watch(caller, found.kvs[0].key, found.header.revision) as changes:
+            async for response in changes:
+                if any(event.type == mvccpb.Event.DELETE for event in response.events):
+                    break
+
+
+@asynccontextmanager
+async def watch(
+    caller: Caller, key: bytes, revision: int, range_end: bytes = b""
+) -> AsyncIterator[Watched]:
+    """Watch from `revision` on; yields responses that have events.  Iterating raises EtcdError."""
+    create = etcdserverpb.WatchCreateRequest(key=key, range_end=range_end, start_revision=revision)
+    request = etcdserverpb.WatchRequest(create_request=create)
+    async with caller.stream("/etcdserverpb.Watch/Watch", request) as stream:
+        yield Watched(stream)
+
+
+class Watched:
+    def __init__(self, stream: LocalStream) -> None:
+        self._stream = stream
+
+    def __aiter__(self) -> Watched:
+        return self
+
+    async def __anext__(self) -> etcdserverpb.WatchResponse:
+        while (message := await self._stream.next()) is not None:
+            response = etcdserverpb.WatchResponse.FromString(message)
+            if response.canceled:
+                if response.compact_revision:
+                    raise Compacted
+                raise Refused(Status.UNKNOWN, response.cancel_reason)
+            if response.events:
+                return response
+        if self._stream.error is not None:
+            raise self._stream.error
+        raise Refused(Status.UNKNOWN, "lost watcher waiting for delete")
+
+
+async def take_back(proposals: Proposals, key: bytes, revision: int) -> None:
+    """Delete the key of a call that failed, or the sessions behind it would wait in vain.
+
+    With the member's own rights: the client may have gone, or its token may have expired meanwhile.
+    """
+    request = etcdserverpb.TxnRequest(compare=[if_created_at(key, revision)])
+    request.success.add().request_delete_range.key = key
+    with trio.move_on_after(CLEANUP_SECONDS, shield=True), suppress(EtcdError):
+        await proposals.propose_as_member("txn", request.SerializeToString())
+
+
+# The Lock service: the session with the oldest key of a lock holds it.
+#
+# Source: etcd server/etcdserver/api/v3lock/lock.go; client/v3/concurrency/mutex.go.
+
+_LOCK = "/v3lockpb.Lock"
+
+
+class LockService:
+    def __init__(self, caller: Callable[[Context], Caller], proposals: Proposals) -> None:
+        """`caller` makes further calls with the rights of the client of a call."""
+        self._caller = caller
+        self._proposals = proposals
+
+    def register(self, registry: Registry) -> None:
+        registry.unary(f"{_LOCK}/Lock", self.lock)
+        registry.unary(f"{_LOCK}/Unlock", self.unlock)
+
+    async def lock(self, call: UnaryCall) -> bytes:
+        """Wait until the lock is held.  It is released by Unlock, or when its lease ends."""
+        request = parse(v3lockpb.LockRequest, call)
+        caller = self._caller(call.context)
+        lease = await session(caller, request.lease)
+        prefix = request.name + b"/"
+        key = own_key(prefix, lease)
+        answer = await commit(caller, _acquisition(key, prefix, lease))
+        own, owners = answer.responses[0], answer.responses[1].response_range.kvs
+        revision = answer.header.revision
+        if not answer.succeeded:
+            revision = own.response_range.kvs[0].create_revision
+        header = answer.header
+        if owners and owners[0].create_revision != revision:
+            header = await self._wait(caller, key, prefix, revision)
+        return v3lockpb.LockResponse(header=header, key=key).SerializeToString()
+
+    async def _wait(
+        self, caller: Caller, key: bytes, prefix: bytes, revision: int
+    ) -> etcdserverpb.ResponseHeader:
+        try:
+            await wait_for_those_before(caller, prefix, revision)
+            found = await read(caller, Range(key=key))
+        except BaseException:
+            await take_back(self._proposals, key, revision)
+            raise
+        if not found.kvs:
+            raise Refused(Status.UNKNOWN, "mutex: session is expired")
+        return found.header
+
+    async def unlock(self, call: UnaryCall) -> bytes:
+        request = parse(v3lockpb.UnlockRequest, call)
+        answer = await delete(self._caller(call.context), request.key)
+        return v3lockpb.UnlockResponse(header=answer.header).SerializeToString()
+
+
+def _acquisition(key: bytes, prefix: bytes, lease: int) -> etcdserverpb.TxnRequest:
+    """The transaction that adds the session's key, unless it exists, and reads the oldest one."""
+    request = etcdserverpb.TxnRequest(compare=[if_created_at(key, 0)])
+    put, get = request.success.add(), request.failure.add()
+    put.request_put.key, put.request_put.lease = key, lease
+    get.request_range.key = key
+    for branch in (request.success, request.failure):
+        branch.add().request_range.CopyFrom(created_first(prefix))
+    return request
+
+
+# The Election service: the candidate with the oldest key of an election leads.
+#
+# Source: etcd server/etcdserver/api/v3election/election.go; client/v3/concurrency/election.go.
+
+_ELECTION = "/v3electionpb.Election"
+_Header = etcdserverpb.ResponseHeader
+
+
+class ElectionService:
+    def __init__(self, caller: Callable[[Context], Caller], proposals: Proposals) -> None:
+        """`caller` makes further calls with the rights of the client of a call."""
+        self._caller = caller
+        self._proposals = proposals
+
+    def register(self, registry: Registry) -> None:
+        registry.unary(f"{_ELECTION}/Campaign", self.campaign)
+        registry.unary(f"{_ELECTION}/Proclaim", self.proclaim)
+        registry.unary(f"{_ELECTION}/Leader", self.leader)
+        registry.unary(f"{_ELECTION}/Resign", self.resign)
+        registry.stream(f"{_ELECTION}/Observe", self.observe, "server_stream", long_lived=True)
+
+    async def campaign(self, call: UnaryCall) -> bytes:
+        """Wait until elected.  The candidate's key is deleted if its call ends in another way."""
+        request = parse(v3electionpb.CampaignRequest, call)
+        caller = self._caller(call.context)
+        lease = await session(caller, request.lease)
+        key = own_key(request.name + b"/", lease)
+        answer = await commit(caller, _candidacy(key, request.value, lease))
+        leader = v3electionpb.LeaderKey(
+            name=request.name, key=key, rev=answer.header.revision, lease=lease
+        )
+        if not answer.succeeded:
+            stood = answer.responses[0].response_range.kvs[0]
+            leader.rev = stood.create_revision
+            if stood.value != request.value:
+                await self._announce_again(caller, leader, request.value)
+        await self._wait(caller, leader)
+        response = v3electionpb.CampaignResponse(header=answer.header, leader=leader)
+        return response.SerializeToString()
+
+    async def _announce_again(
+        self, caller: Caller, leader: v3electionpb.LeaderKey, value: bytes
+    ) -> None:
+        try:
+            await _proclaim(caller, leader, value)
+        except EtcdError:
+            await _resign(caller, leader)
+            raise
+
+    async def _wait(self, caller: Caller, leader: v3electionpb.LeaderKey) -> None:
+        try:
+            await wait_for_those_before(caller, leader.name + b"/", leader.rev)
+        except BaseException:
+            await take_back(self._proposals, leader.key, leader.rev)
+            raise
+
+    async def proclaim(self, call: UnaryCall) -> bytes:
+        request = parse(v3electionpb.ProclaimRequest, call)
+        _require_leader(request.HasField("leader"))
+        header = await _proclaim(self._caller(call.context), request.leader, request.value)
+        return v3electionpb.ProclaimResponse(header=header).SerializeToString()
+
+    async def resign(self, call: UnaryCall) -> bytes:
+        request = parse(v3electionpb.ResignRequest, call)
+        _require_leader(request.HasField("leader"))
+        header = await _resign(self._caller(call.context), request.leader)
+        return v3electionpb.ResignResponse(header=header).SerializeToString()
+
+    async def leader(self, call: UnaryCall) -> bytes:
+        request = parse(v3electionpb.LeaderRequest, call)
+        found = await read(self._caller(call.context), created_first(request.name + b"/"))
+        if not found.kvs:
+            raise Refused(Status.UNKNOWN, "election: no leader")
+        return _leader_response(found.header, found.kvs[0])
+
+    async def observe(self, stream: ServerStream) -> None:
+        """Stream the present leader, each later one, and each value that a leader proclaims."""
+        request = parse_streamed(v3electionpb.LeaderRequest, await stream.receive() or b"")
+        caller = self._caller(stream.context)
+        prefix = request.name + b"/"
+        while True:
+            found = await read(caller, created_first(prefix))
+            if found.kvs:
+                header, kv = found.header, found.kvs[0]
+            else:
+                header, kv = await _first_put(caller, prefix, found.header.revision)
+            await stream.send(_leader_response(header, kv))
+            await self._follow(stream, caller, kv.key, header.revision + 1)
+
+    async def _follow(
+        self, stream: ServerStream, caller: Caller, key: bytes, revision: int
+    ) -> None:
+        """Send each value that a leader proclaims, until its key is deleted."""
+        async with watch(caller, key, revision) as changes:
+            async for response in changes:
+                for event in response.events:
+                    if event.type == mvccpb.Event.DELETE:
+                        return
+                    await stream.send(_leader_response(response.header, event.kv))
+
+
+def _candidacy(key: bytes, value: bytes, lease: int) -> etcdserverpb.TxnRequest:
+    request = etcdserverpb.TxnRequest(compare=[if_created_at(key, 0)])
+    put = request.success.add().request_put
+    put.key, put.value, put.lease = key, value, lease
+    request.failure.add().request_range.key = key
+    return request
+
+
+async def _proclaim(caller: Caller, leader: v3electionpb.LeaderKey, value: bytes) -> _Header:
+    request = etcdserverpb.TxnRequest(compare=[if_created_at(leader.key, leader.rev)])
+    put = request.success.add().request_put
+    put.key, put.value, put.lease = leader.key, value, leader.lease
+    answer = await commit(caller, request)
+    if not answer.succeeded:
+        raise Refused(Status.UNKNOWN, "election: not leader")
+    return answer.header
+
+
+async def _resign(caller: Caller, leader: v3electionpb.LeaderKey) -> _Header:
+    request = etcdserverpb.TxnRequest(compare=[if_created_at(leader.key, leader.rev)])
+    request.success.add().request_delete_range.key = leader.key
+    return (await commit(caller, request)).header
+
+
+def _require_leader(given: bool) -> None:
+    if not given:
+        raise Refused(Status.UNKNOWN, '"leader" field must be provided')
+
+
+async def _first_put(
+    caller: Caller, prefix: bytes, revision: int
+) -> tuple[_Header, mvccpb.KeyValue]:
+    """Wait for the first candidate."""
+    async with watch(caller, prefix, revision, prefix_end(prefix)) as changes:
+        async for response in changes:
+            for event in response.events:
+                if event.type == mvccpb.Event.PUT:
+                    header = response.header
+                    header.revision = event.kv.mod_revision  # of several, those after it follow
+                    return header, event.kv
+    raise AssertionError("unreachable")
+
+
+def _leader_response(header: _Header, kv: mvccpb.KeyValue) -> bytes:
+    return v3electionpb.LeaderResponse(header=header, kv=kv).SerializeToString()

@@ -1,0 +1,299 @@
+"""The Maintenance service: status, alarms, hashes, defragmentation, and change of leader.
+
+Source: etcd server/etcdserver/api/v3rpc/maintenance.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import trio
+
+from trioetcd.actors.apply.actor import ApplyActor
+from trioetcd.actors.apply.alarms import Alarms
+from trioetcd.actors.backend.actor import BackendActor
+from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META, STORAGE_VERSION, TERM
+from trioetcd.actors.backend.engine import Snapshot
+from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.cluster.versions import can_downgrade, downgrade_version
+from trioetcd.actors.mvcc.hash import KVHash, backend_hash
+from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.raft.actor import RaftActor
+from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.api.pipeline.header import HeaderWriter
+from trioetcd.server.api.pipeline.permissions import Permissions
+from trioetcd.server.api.pipeline.proposals import Proposals
+from trioetcd.server.api.pipeline.quota import Quota
+from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.api.pipeline.request_parser import parse
+from trioetcd.server.api.pipeline.sliced_work import read_through
+from trioetcd.wire.errors import (
+    BadLeaderTransferee,
+    ClusterVersionUnavailable,
+    DowngradeInProcess,
+    EtcdError,
+    InvalidDowngradeTarget,
+    NoInflightDowngrade,
+    NoLeader,
+    NotLeader,
+    Refused,
+    Status,
+    TimeoutLeaderTransfer,
+    UnknownMethod,
+    WrongDowngradeVersionFormat,
+)
+from trioetcd.wire.go import show_duration
+from trioetcd.wire.grpc.server.service import Context, Registry, UnaryCall
+from trioetcd.wire.pb import etcdserverpb, membershippb
+from trioetcd.wire.pb.pool import word_of
+from trioetcd.wire.support.histogram import Histogram, doubling
+from trioetcd.wire.support.log import Log
+from trioetcd.wire.version import STORAGE_VERSION as STORAGE_RELEASE
+
+_SERVICE = "/etcdserverpb.Maintenance"
+_NOT_HASHED = {(META, CONSISTENT_INDEX), (META, TERM), (META, STORAGE_VERSION)}
+
+
+class MaintenanceService:
+    def __init__(
+        self,
+        store: Store,
+        apply_actor: ApplyActor,
+        backend: BackendActor,
+        raft: RaftActor,
+        membership: Membership,
+        alarms: Alarms,
+        proposals: Proposals,
+        reads: Reads,
+        headers: HeaderWriter,
+        quota: Quota,
+        permissions: Permissions,
+        log: Log,
+        *,
+        timeout: float,
+    ) -> None:
+        """`timeout` in seconds, for calls without a deadline."""
+        self._store = store
+        self._apply_actor = apply_actor
+        self._backend = backend
+        self._raft = raft
+        self._membership = membership
+        self._alarms = alarms
+        self._proposals = proposals
+        self._reads = reads
+        self._headers = headers
+        self._quota = quota
+        self._permissions = permissions
+        self._log = log
+        self._timeout = timeout
+        self.hashes = Histogram(doubling(0.01, 15))
+        self.revision_hashes = Histogram(doubling(0.01, 15))
+
+    def register(self, registry: Registry) -> None:
+        registry.unary(f"{_SERVICE}/Alarm", self.alarm)
+        registry.unary(f"{_SERVICE}/Status", self.status)
+        registry.unary(f"{_SERVICE}/Defragment", self.defragment)
+        registry.unary(f"{_SERVICE}/Hash", self.hash)
+        registry.unary(f"{_SERVICE}/HashKV", self.hash_kv)
+        registry.unary(f"{_SERVICE}/MoveLeader", self.move_leader)
+
+    def _header(self) -> bytes:
+        return self._headers.write(self._store.revision)
+
+    async def alarm(self, call: UnaryCall) -> bytes:
+        """List, raise or clear alarms, through the log, so that all members agree."""
+        request = parse(etcdserverpb.AlarmRequest, call)
+        is_known = request.alarm in etcdserverpb.AlarmType.values()
+        if request.action == etcdserverpb.AlarmRequest.ACTIVATE and not is_known:
+            # The last words of an etcd that is asked.
+            raise Refused(Status.INVALID_ARGUMENT, "unimplemented alarm activation")
+        if request.action == etcdserverpb.AlarmRequest.GET:
+            await self._permissions.require_known(call.context)
+        else:
+            await self._permissions.require_root(call.context)
+        revision, body = await self._proposals.propose("alarm", call.payload, call.context)
+        return self._headers.write(revision) + body
+
+    async def status(self, call: UnaryCall) -> bytes:
+        """The state of this member, without asking others."""
+        parse(etcdserverpb.StatusRequest, call)
+        raft, engine = self._raft.status, self._backend.backend.engine
+        errors = [] if raft.leader else [NoLeader.text]
+        for row in self._alarms.get():
+            alarm = etcdserverpb.AlarmMember.FromString(row)
+            kind = word_of(etcdserverpb.AlarmType.DESCRIPTOR, alarm.alarm)
+            errors.append(f"memberID:{alarm.memberID} alarm:{kind} ")
+        me = self._membership.members.get(raft.node_id)
+        response = etcdserverpb.StatusResponse(
+            version=self._membership.own_release,
+            dbSize=engine.size(),
+            dbSizeInUse=engine.size_in_use(),
+            dbSizeQuota=self._quota.limit_bytes,
+            leader=raft.leader,
+            raftIndex=raft.commit_index,
+            raftAppliedIndex=self._backend.backend.applied_index,
+            raftTerm=raft.term,
+            errors=errors,
+            isLearner=me is not None and me.is_learner,
+            storageVersion=STORAGE_RELEASE,
+            downgradeInfo=etcdserverpb.DowngradeInfo(
+                enabled=bool(self._membership.downgrade_target),
+                targetVersion=self._membership.downgrade_target,
+            ),
+        )
+        return self._header() + response.SerializeToString()
+
+    async def defragment(self, call: UnaryCall) -> bytes:
+        parse(etcdserverpb.DefragmentRequest, call)
+        self._log.info("starting defragment")
+        try:
+            await self._backend.defragment()
+        except EtcdError as refusal:
+            self._log.warning("failed to defragment", error=str(refusal))
+            raise
+        self._log.info("finished defragment")
+        return b""
+
+    async def hash_kv(self, call: UnaryCall) -> bytes:
+        parse(etcdserverpb.HashKVRequest, call)
+        await self._reads.leader_applied()
+        return await self.hash_kv_of(call.payload)
+
+    async def hash_kv_of(self, payload: bytes) -> bytes:
+        """The hash of all keys at a revision, computed in slices between other calls."""
+        request = etcdserverpb.HashKVRequest.FromString(payload)
+        began = trio.current_time()
+        with self._apply_actor.pins.pinned(0):  # no compaction starts while rows are hashed
+            await self._apply_actor.wait_compaction_idle()
+            run = KVHash(self._store, request.revision)
+            await read_through(run.step)
+        self.revision_hashes.note(trio.current_time() - began)
+        response = etcdserverpb.HashKVResponse(
+            hash=run.value, compact_revision=run.compact_revision, hash_revision=run.revision
+        )
+        return self._header() + response.SerializeToString()
+
+    async def hash(self, call: UnaryCall) -> bytes:
+        """The hash of the whole database; equal only for databases with the same history."""
+        parse(etcdserverpb.HashRequest, call)
+        began = trio.current_time()
+        snapshot = await self._backend.open_snapshot()
+        value = 0
+        try:
+            for so_far in backend_hash(_hashed_buckets(snapshot)):
+                value = so_far
+                await trio.lowlevel.checkpoint()
+        finally:
+            snapshot.close()
+        self.hashes.note(trio.current_time() - began)
+        return self._header() + etcdserverpb.HashResponse(hash=value).SerializeToString()
+
+    async def move_leader(self, call: UnaryCall) -> bytes:
+        request = parse(etcdserverpb.MoveLeaderRequest, call)
+        status = self._raft.status
+        if not status.is_leader:
+            raise NotLeader
+        target = self._membership.members.get(request.targetID)
+        if target is None or target.is_learner:
+            raise BadLeaderTransferee
+        deadline = call.deadline or trio.current_time() + self._timeout
+        with trio.move_on_at(deadline) as waiting:
+            await transfer_leadership(self._raft, request.targetID, self._log)
+        if waiting.cancelled_caught:
+            raise TimeoutLeaderTransfer
+        return b""
+
+
+def _hashed_buckets(
+    snapshot: Snapshot,
+) -> Iterator[tuple[str, Iterator[tuple[bytes, bytes]]]]:
+    """All buckets, without rows that differ between members with the same history."""
+    for bucket in sorted(ALL):
+        rows = snapshot.rows(bucket)
+        yield bucket, (row for row in rows if (bucket, row[0]) not in _NOT_HASHED)
+
+
+# Transfers the leadership to another member, and logs it.
+#
+# Source: etcd server/etcdserver/server.go (moveLeader).
+
+
+async def transfer_leadership(raft: RaftActor, to: NodeID, log: Log) -> None:
+    """Wait until the other member leads.  Raises EtcdError, ActorStopped."""
+    began, before = trio.current_time(), f"{raft.status.leader:x}"
+    log.info(
+        "leadership transfer starting",
+        current_leader_member_id=before,
+        transferee_member_id=f"{to:x}",
+    )
+    await raft.transfer_leadership(to)
+    log.info(
+        "leadership transfer finished",
+        old_leader_member_id=before,
+        new_leader_member_id=f"{to:x}",
+        took=show_duration(round(trio.current_time() - began, 6)),
+    )
+
+
+# Maintenance.Downgrade: announces that members will be replaced by the previous release.
+#
+# `Status` shows the announcement until every member reports the previous release, which becomes
+# the cluster's version (see `node/version_duty.py`).
+# Source: etcd server/etcdserver/v3_server.go (downgradeValidate, -Enable, -Cancel).
+
+_Request = etcdserverpb.DowngradeRequest
+
+
+class DowngradeService:
+    def __init__(
+        self, membership: Membership, proposals: Proposals, reads: Reads, headers: HeaderWriter
+    ) -> None:
+        self._membership = membership
+        self._proposals = proposals
+        self._reads = reads
+        self._headers = headers
+
+    def register(self, registry: Registry) -> None:
+        registry.unary("/etcdserverpb.Maintenance/Downgrade", self.downgrade)
+
+    async def downgrade(self, call: UnaryCall) -> bytes:
+        request = parse(_Request, call)
+        match request.action:
+            case _Request.VALIDATE:
+                await self._validated(request.version)
+            case _Request.ENABLE:
+                await self._announce(await self._validated(request.version), call.context)
+            case _Request.CANCEL:
+                await self._reads.current()
+                if not self._membership.downgrade_target:
+                    raise NoInflightDowngrade
+                await self._announce("", call.context)
+            case _:
+                raise UnknownMethod
+        response = etcdserverpb.DowngradeResponse(version=self._cluster_version())
+        return self._headers.write(self._reads.apply_actor.applier.store.revision) + (
+            response.SerializeToString()
+        )
+
+    def _cluster_version(self) -> str:
+        """The cluster's version as (major, minor)."""
+        return self._membership.version.rpartition(".")[0]
+
+    async def _validated(self, text: str) -> str:
+        """The version that the request names.  Raises EtcdError if the cluster can't have it."""
+        try:
+            target = downgrade_version(text)
+        except ValueError:
+            raise WrongDowngradeVersionFormat from None
+        await self._reads.current()
+        if not self._membership.version:
+            raise ClusterVersionUnavailable
+        if not can_downgrade(self._membership.version, target):
+            raise InvalidDowngradeTarget
+        if self._membership.downgrade_target:
+            raise DowngradeInProcess
+        return target
+
+    async def _announce(self, target: str, caller: Context) -> None:
+        request = membershippb.DowngradeInfoSetRequest(enabled=bool(target), ver=target)
+        await self._proposals.propose("downgrade_info_set", request.SerializeToString(), caller)

@@ -1,0 +1,105 @@
+"""Maintenance.Snapshot: streams the database to a client in etcd's file format.
+
+The pages are made from a read transaction while they are sent; writes go on meanwhile.
+Source: etcd server/etcdserver/api/v3rpc/maintenance.go (Snapshot).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from hashlib import sha256
+
+import trio
+
+from trioetcd.actors.backend.actor import BackendActor
+from trioetcd.actors.backend.engine import Snapshot
+from trioetcd.server.api.pipeline.request_parser import parse_streamed
+from trioetcd.wire.errors import ClientStalled, Refused, Status
+from trioetcd.wire.grpc.server.service import Registry, ServerStream
+from trioetcd.wire.grpc.server.stalled_clients import STALL_SECONDS, send_unless_stalled
+from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
+from trioetcd.wire.version import STORAGE_VERSION
+
+__all__ = ["STALL_SECONDS", "SnapshotService"]
+
+PATH = "/etcdserverpb.Maintenance/Snapshot"
+BLOB_BYTES = 64 * 1024  # of the file in one message; with 32 KiB, as from etcd, it takes longer
+STEP_BLOBS = 2  # sent in one step of the event loop
+PARALLEL = 4  # snapshots at once; each keeps old pages of the database in use
+
+
+class SnapshotService:
+    def __init__(self, backend: BackendActor, log: Log) -> None:
+        self._backend = backend
+        self._log = log
+        self._room = trio.CapacityLimiter(PARALLEL)
+
+    def register(self, registry: Registry) -> None:
+        registry.stream(PATH, self.snapshot, kind="server_stream")
+
+    async def snapshot(self, stream: ServerStream) -> None:
+        """Send a file with all entries applied so far, then its SHA-256."""
+        parse_streamed(etcdserverpb.SnapshotRequest, await stream.receive() or b"")
+        async with self._room:
+            snapshot = await self._backend.open_snapshot()
+            began = trio.current_time()
+            try:
+                with self._backend.large_writes():  # the client may write to the same disk
+                    await self._send(stream, snapshot)
+            finally:
+                snapshot.close()
+                self._backend.snapshots.note(trio.current_time() - began)
+
+    async def _send(self, stream: ServerStream, snapshot: Snapshot) -> None:
+        from trioetcd.actors.bolt.snapshot_contents import buckets_of  # no start needs them
+        from trioetcd.actors.bolt.writer import BoltWriter
+
+        began = trio.current_time()
+        writer = BoltWriter(lambda: buckets_of(snapshot, STORAGE_VERSION))
+        for _ in writer.layout():
+            await trio.lowlevel.checkpoint()
+        total = remaining = writer.size
+        self._log.info("sending database snapshot to client", total_bytes=total)
+        digest = sha256()
+        for number, blob in enumerate(_blobs(writer.pages()), 1):
+            digest.update(blob)
+            remaining -= len(blob)
+            await _send(stream, blob, remaining)
+            if number % STEP_BLOBS == 0:
+                await trio.lowlevel.checkpoint()
+        await _send(stream, digest.digest(), 0)
+        took = f"{trio.current_time() - began:.3f}s"
+        self._log.info(
+            "successfully sent database snapshot to client", total_bytes=total, took=took
+        )
+
+
+async def _send(stream: ServerStream, blob: bytes, remaining: int) -> None:
+    """Raises Refused if the client stops reading."""
+    message = etcdserverpb.SnapshotResponse(
+        remaining_bytes=remaining, blob=blob, version=STORAGE_VERSION
+    ).SerializeToString()
+    if stream.unsent < STEP_BLOBS * BLOB_BYTES:
+        await stream.send(message)  # without waiting, so the client cannot stall it
+        return
+    try:
+        await send_unless_stalled(stream, message)
+    except ClientStalled:
+        raise Refused(Status.UNAVAILABLE, "the snapshot's receiver takes nothing") from None
+
+
+def _blobs(pages: Iterator[bytes]) -> Iterator[bytes]:
+    """Cut the file into pieces of BLOB_BYTES; the last may be shorter."""
+    gathered, size = [], 0
+    for page in pages:
+        gathered.append(page)
+        size += len(page)
+        if size >= BLOB_BYTES:
+            whole = b"".join(gathered)
+            end = size - size % BLOB_BYTES
+            for start in range(0, end, BLOB_BYTES):
+                yield whole[start : start + BLOB_BYTES]
+            gathered, size = [whole[end:]], size - end
+    if size:
+        yield b"".join(gathered)

@@ -1,0 +1,132 @@
+"""The Watch service: connects gRPC streams to the watch hub.
+
+Source: etcd server/etcdserver/api/v3rpc/watch.go.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+import trio
+
+from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.watch.actor import WatchHub
+from trioetcd.actors.watch.watcher import Stream
+from trioetcd.server.api.pipeline.request_parser import parse_streamed
+from trioetcd.wire.errors import EtcdError, Status, Stopped
+from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream
+from trioetcd.wire.pb import etcdserverpb
+
+UNSENT_BYTES = 1 << 20  # on one stream; its watchers then pause
+ROOM_BYTES = UNSENT_BYTES // 2  # unsent bytes at which they go on
+
+Permit = Callable[[Context, bytes, bytes], Awaitable[object]]
+"""Raises an EtcdError if the caller may not read [key, range_end)."""
+
+
+class WatchService:
+    def __init__(
+        self, hub: WatchHub, permit: Permit, catch_up: Callable[[], Awaitable[None]]
+    ) -> None:
+        """`catch_up` waits for changes of permissions that are committed and not applied yet."""
+        self._catch_up = catch_up
+        self._hub = hub
+        self._permit = permit
+
+    def register(self, registry: Registry) -> None:
+        registry.stream("/etcdserverpb.Watch/Watch", self.watch, "bidi_stream", long_lived=True)
+
+    async def watch(self, stream: ServerStream) -> None:
+        sink = StreamSink(stream)
+        watching = self._hub.open(sink)
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._serve, sink, watching)
+                nursery.start_soon(self._report_room, sink, watching)
+                await sink.ended.wait()
+                nursery.cancel_scope.cancel()
+        finally:
+            self._hub.close(watching)
+        raise sink.reason
+
+    async def _serve(self, sink: StreamSink, watching: Stream) -> None:
+        try:
+            await self._pass_on(sink.stream, watching)
+        except EtcdError as error:
+            sink.end(error)
+        except ActorStopped:
+            sink.stop()
+
+    async def _pass_on(self, stream: ServerStream, watching: Stream) -> None:
+        """Pass on requests, as fast as the client reads the responses.
+
+        Watches go on after the client has closed its sending side.
+        """
+        while (message := await stream.receive()) is not None:
+            await stream.drained(UNSENT_BYTES)
+            request = parse_streamed(etcdserverpb.WatchRequest, message)
+            match request.WhichOneof("request_union"):
+                case "create_request":
+                    await self._create(stream, watching, request.create_request)
+                case "cancel_request":
+                    await self._hub.cancel(watching, request.cancel_request.watch_id)
+                case "progress_request":
+                    await self._hub.progress(watching)
+                case None:
+                    pass
+
+    async def _create(
+        self,
+        stream: ServerStream,
+        watching: Stream,
+        request: etcdserverpb.WatchCreateRequest,
+    ) -> None:
+        await self._catch_up()  # an error closes the stream, which the client then reopens
+        try:
+            await self._permit(stream.context, request.key or b"\0", request.range_end)
+        except EtcdError as refusal:
+            await self._hub.refuse(watching, as_go_says(refusal))
+        else:
+            await self._hub.create(watching, request)
+
+    async def _report_room(self, sink: StreamSink, watching: Stream) -> None:
+        while True:
+            await sink.filled.wait()
+            sink.filled = trio.Event()
+            await sink.stream.drained(ROOM_BYTES)
+            self._hub.unblock(watching)
+
+
+class StreamSink:
+    """A gRPC stream as the hub sees it; see `trioetcd.actors.watch.watcher.ResponseSink`."""
+
+    def __init__(self, stream: ServerStream) -> None:
+        self.stream = stream
+        self.filled = trio.Event()  # set when the stream refuses a message for lack of room
+        self.ended = trio.Event()
+        self.reason: EtcdError = Stopped()
+
+    def offer(self, frame: bytes) -> bool:
+        if self.stream.unsent >= UNSENT_BYTES:
+            self.filled.set()
+            return False
+        self.stream.send_framed(frame)
+        return True
+
+    def push(self, frame: bytes) -> None:
+        self.stream.send_framed(frame)
+
+    def stop(self) -> None:
+        self.end(Stopped())
+
+    def end(self, reason: EtcdError) -> None:
+        self.reason = reason
+        self.ended.set()
+
+
+def as_go_says(error: EtcdError) -> str:
+    """An error as Go's gRPC formats it, which etcd puts into cancel reasons."""
+    if error.status is Status.CANCELLED:
+        return f"rpc error: code = Canceled desc = {error}"
+    name = "".join(word.capitalize() for word in error.status.name.split("_"))
+    return f"rpc error: code = {name} desc = {error}"
