@@ -50,7 +50,7 @@ SLICE_ENTRIES = 500  # entries applied in one step, which takes a few millisecon
 COMPACTED_KEYS = 500  # looked at by compaction in one step
 MAX_COMPACTED_KEYS = 5000  # limit of the flag: no other task runs during a step
 COMPACTION_PAUSE = 0.01  # seconds between steps of a compaction; etcd's default
-BACKLOG_BYTES = 256 << 20  # applied but not durable; beyond it, applying waits for the disk
+BACKLOG_BYTES = 32 << 20  # applied but not durable; beyond it, applying waits for the disk
 
 
 # Messages

@@ -35,6 +35,7 @@ FREED_ROWS = 10_000  # freed between two turns of the event loop: 1 to 2 ms
 COPY_FACTOR = 4
 MIN_COPY_BYTES, MAX_COPY_BYTES = 16 << 20, 64 << 20
 READ_AHEAD_BYTES = 64 << 20  # between two commits
+BATCH_BYTES = 8 << 20  # of pending changes, which LMDB copies in memory while it commits them
 LARGE_COMMIT_BYTES = 2 << 20  # other fdatasyncs wait some milliseconds for so much
 
 
@@ -85,7 +86,7 @@ class BackendActor:
     def __init__(self, backend: Backend, batch_rows: int) -> None:
         """Make the handle.
 
-        The actor commits at the latest when `batch_rows` changes are pending.
+        The actor commits at the latest when `batch_rows` changes, or BATCH_BYTES, are pending.
         """
         self.inbox = Inbox("backend", calls=INBOX_CALLS)
         self.backend = backend
@@ -110,9 +111,14 @@ class BackendActor:
         Wakes the actor at the first change, and when a batch is full.
         """
         self.changed_at = self._clock.current_time()
-        if not self._is_notified or self.backend.pending_rows >= self.batch_rows:
+        if not self._is_notified or self.is_batch_full:
             self._is_notified = True
             self.inbox.notify(Changed())
+
+    @property
+    def is_batch_full(self) -> bool:
+        backend = self.backend
+        return backend.pending_rows >= self.batch_rows or backend.pending_bytes >= BATCH_BYTES
 
     def reset_notice(self) -> None:
         """Let the next change wake the actor again."""
@@ -198,7 +204,7 @@ async def _gather(handle: BackendActor, schedule: CommitSchedule) -> list[Call[A
     while True:
         calls = [message for message in inbox.drain() if isinstance(message, Call)]
         due = schedule.due(first, handle.changed_at, backend.pending_bytes)
-        if calls or backend.pending_rows >= handle.batch_rows or trio.current_time() >= due:
+        if calls or handle.is_batch_full or trio.current_time() >= due:
             return calls
         with trio.move_on_at(due):
             await inbox.wait()

@@ -12,7 +12,7 @@ Source: etcd server/etcdserver/server.go (triggerSnapshot, snapshot), storage.go
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 import trio
@@ -24,6 +24,7 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
+from trioetcd.actors.wal.segments import Segment
 from trioetcd.wire.support.histogram import Histogram
 
 
@@ -40,7 +41,7 @@ class AppliedThrough(Notice):
 class Retention:
     """When a snapshot is made and what is kept: etcd's flags and defaults."""
 
-    snapshot_count: int = 10_000  # entries between snapshots
+    snapshot_count: int = 10_000  # entries between snapshots, at most
     catchup_entries: int = 5_000  # kept in memory for followers that are a little behind
     max_snapshots: int = 5  # files; 0: all
     max_wals: int = 5  # segments; 0: all
@@ -49,8 +50,12 @@ class Retention:
 class Snapshotter:
     """Handle of the snapshotter."""
 
-    def __init__(self, last_index: int, retention: Retention) -> None:
-        """`last_index` is that of the snapshot from which the member started."""
+    def __init__(self, last_index: int, retention: Retention, segments: Sequence[Segment]) -> None:
+        """`last_index` is that of the snapshot from which the member started.
+
+        `segments` is the WAL's own list, which changes as the WAL grows.
+        """
+        self._segments = segments
         self.inbox = Inbox("snapshotter", calls=0)
         self.last_index = last_index
         self.retention = retention
@@ -72,8 +77,19 @@ class Snapshotter:
 
     def applied(self, index: int, term: int, conf_state: ConfState) -> None:
         """Report progress after a slice of entries. Wakes the actor only when a snapshot is due."""
-        if self.drops_log or index - self.last_index >= self.retention.snapshot_count:
+        if self.drops_log or self.is_due(index):
             self.inbox.notify(AppliedThrough(index, term, conf_state))
+
+    def is_due(self, applied: int) -> bool:
+        """Whether the log after the last snapshot is too long, in entries or in bytes.
+
+        The limit in bytes is one segment: a snapshot makes all segments before its own obsolete.
+        """
+        last = self.last_index
+        return applied - last >= self.retention.snapshot_count or (
+            self._segments[-1].first_index > last
+            and any(last < segment.first_index <= applied for segment in self._segments)
+        )
 
 
 async def run_snapshotter(
@@ -97,7 +113,7 @@ async def run_snapshotter(
         while True:
             reached: AppliedThrough = await snapshotter.inbox.receive()
             drops_log, snapshotter.drops_log = snapshotter.drops_log, False
-            if not drops_log and reached.index - snapshotter.last_index < retention.snapshot_count:
+            if not drops_log and not snapshotter.is_due(reached.index):
                 continue
             metadata = SnapshotMetadata(reached.index, reached.term, reached.conf_state)
             snapshotter.on_saving(reached.index)

@@ -26,10 +26,10 @@ class Recovered:
     log: LogContents  # for `LogWriter.resume`
 
 
-def recover(disk: Disk, wal: str, snap: str, *, tidy: bool = True) -> Recovered:
+def recover(disk: Disk, wal: str, snap: str, *, tidy: bool = True, applied: int = 0) -> Recovered:
     """Read the log in the directory `wal` and the snapshot files in `snap`.
 
-    Without `tidy` nothing there changes, not even damaged files.
+    Without `tidy` nothing there changes, not even damaged files. For `applied`, see `read_log`.
 
     Only the segments from the newest snapshot on are read, and nearly always once. A snapshot does
     not count only if a crash came between its file and its record, or (for a leader's) before it
@@ -41,10 +41,10 @@ def recover(disk: Disk, wal: str, snap: str, *, tidy: bool = True) -> Recovered:
     """
     for snapshot in files.newest_first(disk, snap, tidy=tidy):
         try:
-            log = read_log(disk, wal, SnapshotRecord(*snapshot.metadata))
+            log = read_log(disk, wal, SnapshotRecord(*snapshot.metadata), applied)
         except SnapshotUnknown:
             continue
         if snapshot.metadata.index <= log.hard_state.commit:
             return Recovered(log.metadata, log.hard_state, snapshot, log.entries, log)
-    log = read_log(disk, wal, SnapshotRecord(0, 0))
+    log = read_log(disk, wal, SnapshotRecord(0, 0), applied)
     return Recovered(log.metadata, log.hard_state, None, log.entries, log)

@@ -26,6 +26,8 @@ from trioetcd.actors.wal.segment_scan import LogCorrupt as LogCorrupt
 from trioetcd.actors.wal.segment_scan import SegmentScan
 from trioetcd.actors.wal.segments import Segment, SegmentsBroken, segments, segments_after
 
+RECENT_BYTES = 16 << 20  # of applied entries whose data are kept, for followers that lack them
+
 
 class SnapshotUnknown(SegmentsBroken):
     """The log has no record of the snapshot: a crash came after its file was saved."""
@@ -39,14 +41,18 @@ class LogContents:
     metadata: bytes = b""
     hard_state: HardState = field(default_factory=HardState)
     entries: list[Entry] = field(default_factory=list)  # entries after the snapshot
+    omitted: int = 0  # the first so many entries are applied already, and their data are left out
     segments: list[Segment] = field(default_factory=list)  # all segments in the directory
     crc: int = 0  # checksum of the chain at the end
     end: int = 0  # offset in the last segment at which the next record goes
     torn: bool = False  # what follows `end` is a half written record, which counts for nothing
 
 
-def read_log(disk: Disk, directory: str, snapshot: SnapshotRecord) -> LogContents:
+def read_log(disk: Disk, directory: str, snapshot: SnapshotRecord, applied: int = 0) -> LogContents:
     """Read everything after `snapshot` (index 0: from the beginning).
+
+    Entries through `applied` are validated, but only the last RECENT_BYTES of their data are kept:
+    the log of an earlier release may have gigabytes after its snapshot.
 
     Raises:
         LogCorrupt: a record is damaged; names the file and offset.
@@ -56,7 +62,7 @@ def read_log(disk: Disk, directory: str, snapshot: SnapshotRecord) -> LogContent
     found = segments(disk.list(directory))
     if not found:
         raise SegmentsBroken(f"no log in {directory}")
-    reader = _LogReader(snapshot)
+    reader = _LogReader(snapshot, applied)
     contents = reader.contents
     contents.segments = found
     chain: int | None = None
@@ -73,6 +79,7 @@ def read_log(disk: Disk, directory: str, snapshot: SnapshotRecord) -> LogContent
         contents.crc, contents.end, contents.torn = scan.crc, scan.offset, scan.torn
     if not reader.matched:
         raise SnapshotUnknown(f"{directory} has no record of the snapshot at {snapshot.index}")
+    reader.omit_applied()
     return contents
 
 
@@ -102,9 +109,11 @@ class _LogReader:
     falls, and a committed entry never changes.
     """
 
-    def __init__(self, start: SnapshotRecord) -> None:
+    def __init__(self, start: SnapshotRecord, applied: int) -> None:
         self.contents = LogContents(start)
         self._start = start
+        self._applied = applied
+        self._new_bytes = 0  # of the entries that were read since `omit_applied`
         self.matched = start.index == 0
         self._has_metadata = False
         # Term of the entry at the snapshot's index, as far as the log is read.
@@ -137,12 +146,12 @@ class _LogReader:
         position = entry.index - self._start.index - 1
         if position < 0:
             # An entry before the snapshot matters only for the entries that it replaces.
-            entries.clear()
+            self._truncate(0)
             self._term_at_start = entry.term if position == -1 else None
             return
         if position < len(entries):
             self._replace(entry, entries[position:])
-            del entries[position:]
+            self._truncate(position)
         elif position > len(entries):
             raise _ImpossibleRecord(f"entry {entry.index} follows a gap")
         if entry.term < (entries[-1].term if entries else self._term_at_start or 0):
@@ -150,6 +159,25 @@ class _LogReader:
                 f"entry {entry.index} is of an earlier term than the one before"
             )
         entries.append(entry)
+        self._new_bytes += len(entry.data)
+        if self._new_bytes > RECENT_BYTES // 2:
+            self.omit_applied()
+
+    def _truncate(self, count: int) -> None:
+        del self.contents.entries[count:]
+        self.contents.omitted = min(self.contents.omitted, count)
+
+    def omit_applied(self) -> None:
+        """Free the data of applied entries, except the last RECENT_BYTES."""
+        contents, entries = self.contents, self.contents.entries
+        self._new_bytes = 0
+        end, size = min(self._applied - self._start.index, len(entries)), 0
+        while end > contents.omitted and size + len(entries[end - 1].data) <= RECENT_BYTES:
+            end -= 1
+            size += len(entries[end].data)
+        while contents.omitted < end:
+            entries[contents.omitted] = entries[contents.omitted]._replace(data=b"")
+            contents.omitted += 1
 
     def _replace(self, entry: Entry, old: Sequence[Entry]) -> None:
         if entry.index <= self.contents.hard_state.commit and entry.term != old[0].term:
@@ -176,7 +204,7 @@ class _LogReader:
         if record.term != self._start.term:
             raise _ImpossibleRecord("a snapshot of another term")
         if self._term_at_start != record.term:
-            self.contents.entries.clear()
+            self._truncate(0)
         self._term_at_start = record.term
         self.matched = True
 

@@ -39,18 +39,28 @@ class Config:
 
     # What a leader sends to one follower ahead of its acknowledgements.
     max_inflight_messages: int = 512
-    max_inflight_bytes: int = 64 * MIB
+    max_inflight_bytes: int = 32 * MIB
 
-    max_uncommitted_bytes: int = 256 * MIB  # in a leader's log; proposals beyond it are refused
+    # Entries in a leader's log that are not applied yet; proposals beyond it are refused.
+    max_uncommitted_bytes: int = 256 * MIB
     max_apply_bytes: int = 16 * MIB  # handed out to be applied and not yet reported applied
     max_waiting_reads: int = 4096  # reads that the leader has not confirmed yet
 
-    # The log behind a snapshot is kept for the follower that receives it. Without that, the
-    # follower would need another snapshot when it has installed this one, and so on.
-    max_kept_bytes: int = 256 * MIB  # a follower that is further behind is too slow to catch up
+    # Applied entries that stay in memory, for followers that are a little behind when this member
+    # becomes the leader. At the limit the older half is dropped.
+    max_applied_bytes: int = 32 * MIB
+    max_sole_bytes: int = 4 * MIB  # the same for a leader without other members
+    # Committed entries that wait to be applied. Beyond it a follower ignores new entries, and a
+    # leader defers the proposals of its followers.
+    max_unapplied_bytes: int = 32 * MIB
+
+    # A leader keeps the entries that a follower lacks until they are larger than the snapshot that
+    # would replace them, within these limits. That includes the entries after a snapshot on its
+    # way: without them the follower would need another snapshot after this one, and so on.
+    snapshot_bytes: Callable[[], int] = lambda: 0
+    min_kept_bytes: int = 64 * MIB
+    max_kept_bytes: int = 256 * MIB
     catch_up_seconds: float = 30.0  # after the snapshot's arrival; etcd's value
-    # Applied entries that a leader without others keeps. A member that joins later gets a snapshot.
-    max_sole_bytes: int = 4 * MIB
 
     def __post_init__(self) -> None:
         invariant(self.node_id != NO_NODE, "a member has an id")

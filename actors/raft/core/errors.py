@@ -28,7 +28,7 @@ class ProposalDropped(RaftRefusal):
 
 
 class TooManyUncommitted(ProposalDropped):
-    """The uncommitted end of the log would grow past `Config.max_uncommitted_bytes`."""
+    """The unapplied end of the log would grow past `Config.max_uncommitted_bytes`."""
 
     is_temporary = False
 

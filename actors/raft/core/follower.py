@@ -158,6 +158,8 @@ class Follower:
         Source: Raft thesis §3.5; etcd-io/raft `handleAppendEntries`.
         """
         raft, log = self._raft, self._raft.log
+        if message.entries and log.unapplied_bytes > raft.config.max_unapplied_bytes:
+            return  # like a lost message: the leader repeats it after a heartbeat
         reply = Message(MessageType.APPEND_REPLY, message.sender, term=raft.term)
         if message.index < log.committed:
             reply.index = log.committed  # committed entries are the same in every leader's log

@@ -155,12 +155,12 @@ class Leader:
         self._check_accepts_proposals()
         log = self._raft.log
         last = log.last_index
-        uncommitted = log.size_bytes(log.committed, last)
-        # With nothing uncommitted any size is accepted, or a large batch could never be appended.
-        if uncommitted > 0:
+        unapplied = log.size_bytes(log.applied, last)
+        # With nothing unapplied any size is accepted, or a large batch could never be appended.
+        if unapplied > 0:
             limit = self._raft.config.max_uncommitted_bytes
-            if uncommitted + sum(map(len, datas)) > limit:
-                raise TooManyUncommitted(f"{uncommitted} of {limit} bytes are uncommitted")
+            if unapplied + sum(map(len, datas)) > limit:
+                raise TooManyUncommitted(f"{unapplied} of {limit} bytes are not applied yet")
         log.append_data(self._raft.term, datas)
         self._commit_delay.appended(now)
         return last + 1
@@ -229,16 +229,13 @@ class Leader:
     def applied(self) -> None:
         """Append the end of a joint configuration as soon as that configuration is in use here.
 
-        Source: etcd-io/raft `appliedTo`. Deferred proposals get another chance. A leader without
-        others drops applied entries early, since no member will ask for them.
+        Source: etcd-io/raft `appliedTo`. Deferred proposals get another chance.
         """
         raft = self._raft
         if raft.configuration.auto_leave and raft.log.applied >= self._pending_conf_index:
             self._append_conf_change(ConfChangeV2())
         if self._deferred.messages:
             self._append_deferred()
-        if not self.replication.peers:
-            raft.log.limit_applied(raft.config.max_sole_bytes)
 
     def configuration_changed(self, now: float) -> None:
         raft = self._raft
@@ -312,7 +309,12 @@ class Leader:
         Proposals that this leader or the next one can append later are deferred. Their retry passes
         no time: it says nothing about the pace of clients.
         """
-        entries = message.entries
+        entries, raft = message.entries, self._raft
+        # The follower answers its clients without waiting for this member to apply their entries.
+        if raft.log.unapplied_bytes > raft.config.max_unapplied_bytes:
+            if not self._deferred.add(message):
+                raft.decline(message, DeclineReason.TOO_MUCH)
+            return
         try:
             datas = [data for kind, _, _, data in entries if not kind]  # of normal entries
             if 0 < len(datas) == len(entries):
@@ -382,7 +384,8 @@ class Leader:
 class DeferredProposals:
     """Followers' PROPOSE messages that the leader cannot append yet, in order of arrival.
 
-    They wait during a leadership transfer, or until a change of configuration is applied.
+    They wait during a leadership transfer, or until a change of configuration or a backlog of
+    entries is applied.
 
     Invariant: `_bytes` is the size of the entries in all messages.
     """

@@ -23,6 +23,8 @@ from dataclasses import dataclass
 from trioetcd.actors.raft.types import Entry, SnapshotMetadata
 from trioetcd.wire.support.invariant import InvariantBroken, invariant
 
+ENTRY_BYTES = 200  # memory of an entry besides its data
+
 _new_entry = tuple.__new__  # skips Entry(...), a Python function that costs as much again
 
 
@@ -90,6 +92,17 @@ class Log:
     def size_bytes(self, after: int, through: int) -> int:
         """Size of the data of the entries in (after, through], in bytes."""
         return self._bytes[through - self.offset] - self._bytes[after - self.offset]
+
+    def memory_bytes(self, after: int, through: int) -> int:
+        """Memory that the entries in (after, through] occupy; 0 if there are none."""
+        if through <= after:
+            return 0
+        return self.size_bytes(after, through) + (through - after) * ENTRY_BYTES
+
+    @property
+    def unapplied_bytes(self) -> int:
+        """Memory of the entries that are committed and not applied yet."""
+        return self.memory_bytes(max(self.applied, self.offset), self.committed)
 
     def slice(self, first: int, last: int, max_bytes: int, max_entries: int) -> list[Entry]:
         """Entries from `first` up to `last`: at least one, and more while they fit both limits."""
@@ -308,10 +321,14 @@ class Log:
         del self._conf_changes[: bisect_right(self._conf_changes, index)]
         self.offset, self._offset_term = index, term
 
-    def limit_applied(self, max_bytes: int) -> None:
-        """Drop the applied entries if they have more than `max_bytes`."""
-        if self.applied > self.offset and self.size_bytes(self.offset, self.applied) > max_bytes:
-            self.compact(self.applied)
+    def start_of_recent(self, max_bytes: int) -> int:
+        """The lowest index after which the applied entries occupy at most `max_bytes`."""
+        indexes = range(self.offset, self.applied + 1)
+
+        def fits(index: int) -> bool:
+            return self.memory_bytes(index, self.applied) <= max_bytes
+
+        return indexes[bisect_left(indexes, True, key=fits)]
 
     def restore(self, snapshot: SnapshotMetadata) -> None:
         """Restart the log after a leader's snapshot.

@@ -241,6 +241,16 @@ class Raft:
         self.log.applied_to(index)
         if isinstance(self.role_state, Leader):
             self.role_state.applied()
+        self._limit_applied_entries()
+
+    def _limit_applied_entries(self) -> None:
+        """Drop old entries from memory. A follower that lacks them gets a snapshot instead."""
+        log, role = self.log, self.role_state
+        is_sole = isinstance(role, Leader) and not role.replication.peers
+        limit = self.config.max_sole_bytes if is_sole else self.config.max_applied_bytes
+        if log.memory_bytes(log.offset, log.applied) > limit:
+            index = log.start_of_recent(limit // 2)
+            log.compact(role.replication.replicated(index) if isinstance(role, Leader) else index)
 
     def apply_conf_change(self, change: AnyConfChange, index: int, now: float) -> ConfState:
         """Put the committed change at `index` into effect and return the new configuration.

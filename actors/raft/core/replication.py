@@ -269,6 +269,19 @@ class Replication:
                     index = held
         return index
 
+    def replicated(self, index: int) -> int:
+        """How much of the log up to `index` no follower lacks, except those too far behind."""
+        log, config = self._raft.log, self._raft.config
+        for _, progress in self.peers:
+            held = max(progress.kept_from, progress.match)
+            if log.offset <= held < index:
+                lacked = log.memory_bytes(held, log.applied)
+                if lacked <= config.max_kept_bytes and (
+                    lacked <= config.min_kept_bytes or lacked <= config.snapshot_bytes()
+                ):
+                    index = held
+        return index
+
     def status(self) -> dict[NodeID, PeerStatus]:
         learners = self._raft.configuration.learners
         return {

@@ -13,6 +13,7 @@ from trioetcd.actors.raft.types import ConfState
 from trioetcd.actors.snapshot.actor import Retention, Snapshotter, run_snapshotter
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.records import SnapshotRecord
+from trioetcd.actors.wal.segments import Segment
 from trioetcd.testing.disk import SimulatedDisk
 
 VOTERS = ConfState(voters=(1,))
@@ -23,6 +24,7 @@ class Storage:
 
     def __init__(self) -> None:
         self.records: list[int] = []
+        self.segments = [Segment(0, 0)]
 
     async def flush(self) -> int:
         await trio.sleep(0.5)
@@ -40,7 +42,7 @@ class Storage:
 async def start(nursery: trio.Nursery) -> tuple[Snapshotter, Storage]:
     disk, storage = SimulatedDisk(random.Random(1)), Storage()
     disk.mkdir("snap")
-    snapshotter = Snapshotter(0, Retention(snapshot_count=10, max_snapshots=0))
+    snapshotter = Snapshotter(0, Retention(snapshot_count=10, max_snapshots=0), storage.segments)
     storage_as_wal, storage_as_backend = cast(WalActor, storage), cast(BackendActor, storage)
 
     async def run(*, task_status: trio.TaskStatus[Snapshotter]) -> None:
@@ -96,4 +98,15 @@ async def test_the_log_is_dropped_when_others_could_not_apply_it(autojump_clock)
         snapshotter.applied(5, 1, VOTERS)
         await trio.sleep(10)
         assert (storage.records, compacted) == ([5], [5])
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_snapshot_follows_each_new_segment_once_its_first_entry_is_applied(autojump_clock):
+    async with trio.open_nursery() as nursery:
+        snapshotter, storage = await start(nursery)
+        storage.segments += [Segment(1, 3), Segment(2, 6)]
+        for index in range(1, 9):
+            snapshotter.applied(index, 1, VOTERS)
+            await trio.sleep(10)
+        assert storage.records == [3, 6]
         nursery.cancel_scope.cancel()

@@ -314,3 +314,26 @@ def test_what_follows_a_snapshot_is_replaced_whole_even_if_it_was_committed(
     if metadata != METADATA:
         with pytest.raises(SegmentsBroken):
             read(disk)
+
+
+@pytest.mark.parametrize(("applied", "omitted"), [(0, 0), (3, 0), (20, 16), (40, 36), (99, 36)])
+def test_only_recent_applied_entries_keep_their_data(
+    disk: SimulatedDisk, monkeypatch: pytest.MonkeyPatch, applied: int, omitted: int
+):
+    monkeypatch.setattr("trioetcd.actors.wal.reader.RECENT_BYTES", 2000)
+    entries = fill(new_log(disk), 40, size=500)
+    contents = read_log(disk, DIRECTORY, SnapshotRecord(0, 0), applied)
+    assert contents.omitted == omitted
+    assert contents.entries[:omitted] == [one._replace(data=b"") for one in entries[:omitted]]
+    assert contents.entries[omitted:] == entries[omitted:]
+
+
+def test_entries_that_replace_omitted_ones_keep_their_data(
+    disk: SimulatedDisk, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr("trioetcd.actors.wal.reader.RECENT_BYTES", 200)
+    log = new_log(disk)
+    write(log, *(entry(index, 1, bytes(100)) for index in range(1, 11)), state=HardState(1, 1, 1))
+    write(log, entry(2, 2, b"new"), state=HardState(2, 2, 2))
+    contents = read_log(disk, DIRECTORY, SnapshotRecord(0, 0), 10)
+    assert (contents.omitted, contents.entries[1:]) == (1, [entry(2, 2, b"new")])

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -121,13 +121,14 @@ class Components:
                 heartbeat_interval=settings.heartbeat_interval,
                 commit_delay=COMMIT_DELAY,
                 cpus_are_busy=seams.cpus_are_busy,
+                snapshot_bytes=self.rows.engine.size_in_use,
                 pre_vote=settings.pre_vote,
             ),
             seams.rng,
             now,
             hard_state=storage.hard_state,
-            snapshot=storage.snapshot,
-            entries=storage.entries,
+            snapshot=storage.log_start,
+            entries=storage.take_entries(),
             applied=self.rows.applied_index,
             conf_state=storage.conf_state,
         )
@@ -188,7 +189,11 @@ class Components:
         self.apply_actor.until_durable = self.wal.until_durable
         self.raft = RaftActor(self.member_id)
         self.lessor = Lessor()
-        self.snapshotter = Snapshotter(storage.snapshot.index, settings.retention)
+        # Without a data directory the WAL's segments occupy memory.
+        retention = (
+            settings.retention if settings.data_dir else replace(settings.retention, max_wals=1)
+        )
+        self.snapshotter = Snapshotter(storage.snapshot.index, retention, storage.log.segments)
         self.hub = WatchHub()
         self.revision_times = RevisionTimes(self.unix_seconds(), self.store.revision)
 

@@ -18,6 +18,7 @@ from trioetcd.actors.backend.lmdb_engine import UnusableDatabase
 from trioetcd.actors.cluster.ids import cluster_id, member_id
 from trioetcd.actors.cluster.member import Member, conf_state_from_json
 from trioetcd.actors.raft.types import (
+    NO_SNAPSHOT,
     ConfChange,
     ConfChangeType,
     ConfState,
@@ -55,13 +56,20 @@ class Storage:
     snapshot_directory: str
     snapshot: SnapshotMetadata  # the log position the member starts from
     hard_state: HardState
-    entries: list[Entry]  # after the snapshot
+    entries: list[Entry]  # after `log_start`; see `take_entries`
     conf_state: ConfState  # of the backend's last applied entry
     is_new: bool
     # With --force-new-cluster, no member is contacted before this index is applied.
     alone_until: int = 0
     lock: Lock | None = None
     adopted_from: int | None = None  # index of the database that a leader's snapshot has replaced
+    # The position before `entries`: the snapshot, or a later entry that is applied.
+    log_start: SnapshotMetadata = NO_SNAPSHOT
+
+    def take_entries(self) -> list[Entry]:
+        """Hand over the entries, so that their memory is freed when raft drops them."""
+        entries, self.entries = self.entries, []
+        return entries
 
 
 def has_log(settings: NodeSettings, disk: Disk) -> bool:
@@ -147,7 +155,9 @@ def _refuse_go_database(disk: Disk, snap: str) -> None:
 
 
 def _recover(settings: NodeSettings, disk: Disk, wal: str, snap: str, backend: Backend) -> Storage:
-    recovered = recover(disk, wal, snap)
+    # A forced new cluster rewrites the log, so it needs the data of all entries.
+    applied = 0 if settings.force_new_cluster else backend.applied_index
+    recovered = recover(disk, wal, snap, applied=applied)
     snapshot = recovered.snapshot
     position = SnapshotMetadata() if snapshot is None else snapshot.metadata
     adopted_from = None
@@ -182,6 +192,10 @@ def _recover(settings: NodeSettings, disk: Disk, wal: str, snap: str, backend: B
         own, entries, hard_state = alone.member_id, alone.entries, alone.hard_state
         metadata.NodeID = own
         log.replace(metadata.SerializeToString(), SnapshotRecord(*position), entries, hard_state)
+    log_start = position
+    if omitted := recovered.log.omitted:
+        last, entries = entries[omitted - 1], entries[omitted:]
+        log_start = SnapshotMetadata(last.index, last.term, conf_state)
     return Storage(
         own,
         metadata.ClusterID,
@@ -195,6 +209,7 @@ def _recover(settings: NodeSettings, disk: Disk, wal: str, snap: str, backend: B
         is_new=False,
         alone_until=0 if alone is None else hard_state.commit,
         adopted_from=adopted_from,
+        log_start=log_start,
     )
 
 
