@@ -13,11 +13,10 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
     "Trio: waiting, task switches, inboxes": (
         "trio/_core/",
         "actors/kernel/",
-        "wire/input_callbacks.py",
     ),
     "sockets read and written": (
         "wire/port/listener.py",
-        "wire/port/reader.py",
+        "wire/port/io_loop.py",
         "wire/port/listener.py",
         "wire/net/network.py",
         "wire/net/streams.py",

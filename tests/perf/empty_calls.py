@@ -14,13 +14,13 @@ import re
 import subprocess
 import sys
 import tempfile
-from functools import partial
 from pathlib import Path
 
 import trio
 
-from trioetcd.wire.grpc.server.entry import serve_connection
+from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
+from trioetcd.wire.port.listener import Port, Protocols
 from trioetcd.wire.support.log import NullLog
 
 SHAPES = ((1, 1), (10, 1), (10, 10), (10, 100))
@@ -41,12 +41,14 @@ async def serve(task_status: trio.TaskStatus[int] = trio.TASK_STATUS_IGNORED) ->
     registry = Registry()
     registry.batch(Empty(), PATH)
 
-    async def handle(stream: trio.SocketStream) -> None:
-        await serve_connection(stream, registry, log=NullLog())
+    async def handle(stream, peer, initial, lifecycle) -> None:
+        await serve_connection(
+            stream, registry, lifecycle=lifecycle, log=NullLog(), initial=initial
+        )
 
-    async with trio.open_nursery() as nursery:
-        listeners = await nursery.start(partial(trio.serve_tcp, handle, 0, host="127.0.0.1"))
-        task_status.started(listeners[0].socket.getsockname()[1])
+    listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    task_status.started(listeners[0].socket.getsockname()[1])
+    await Port(listeners, Protocols(handle, handle), NullLog()).run()
 
 
 async def serve_alone() -> None:

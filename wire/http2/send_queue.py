@@ -61,6 +61,11 @@ class SendQueue:
     def __len__(self) -> int:
         return len(self.ready) + len(self._blocked)
 
+    @property
+    def has_window(self) -> bool:
+        """Whether the connection's window lets the streams in `ready` send."""
+        return self._h2.outbound_flow_control_window > 0
+
     def add(self, outflow: QueuedStream, piece: bytes) -> None:
         if piece:
             self.add_all(outflow, (piece,), len(piece))

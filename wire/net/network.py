@@ -112,7 +112,7 @@ class RealNetwork:
     async def listen(self, address: Address) -> list[trio.abc.Listener[trio.abc.Stream]]:
         try:
             if address.path:
-                return [await _UnixListener.open(address.path)]
+                return [await UnixListener.open(address.path)]
             return [await self._listen_tcp(address)]
         except (socket.gaierror, UnicodeError) as error:
             raise NetworkError(None, f"listen tcp: {_lookup_words(address, error)}") from error
@@ -174,7 +174,7 @@ def _has_ipv6() -> bool:
     return True
 
 
-class _UnixListener(trio.abc.Listener[trio.abc.Stream]):
+class UnixListener(trio.abc.Listener[trio.abc.Stream]):
     """A listener on a Unix socket; deletes the socket's file when it is closed."""
 
     def __init__(self, path: str, inner: trio.SocketListener) -> None:
@@ -184,7 +184,7 @@ class _UnixListener(trio.abc.Listener[trio.abc.Stream]):
         self._closed = False
 
     @classmethod
-    async def open(cls, path: str) -> _UnixListener:
+    async def open(cls, path: str) -> UnixListener:
         if _is_socket(path):
             os.unlink(path)  # left over from an earlier run; the data directory's lock guards us
         listening = trio.socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)

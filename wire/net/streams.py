@@ -12,7 +12,7 @@ import sys
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 import trio
 
@@ -110,15 +110,6 @@ After a part only, the rest must be the next bytes that are sent to that stream.
 """
 
 
-class HasDescriptor(Protocol):
-    """A socket."""
-
-    def fileno(self) -> int: ...
-
-
-WaitReadable = Callable[[HasDescriptor], Awaitable[None]]
-"""Waits until a socket has input."""
-
 Receive = Callable[[int], Awaitable[bytes | bytearray]]
 """`receive_some` of a stream."""
 
@@ -163,9 +154,7 @@ def _take_nothing(_: bytes) -> int:
     return 0
 
 
-def socket_receiver(
-    stream: trio.abc.Stream, wait_readable: WaitReadable = trio.lowlevel.wait_readable
-) -> Receive:
+def socket_receiver(stream: trio.abc.Stream) -> Receive:
     """Return a function that reads from `stream` with the fewest system calls and task switches.
 
     Trio's `receive_some` reads first and waits if there was nothing.  After everything has been
@@ -180,7 +169,7 @@ def socket_receiver(
 
     async def receive(limit: int) -> bytes:
         while True:
-            await wait_readable(socket)
+            await trio.lowlevel.wait_readable(socket)
             data = read(limit)
             if data is not None:
                 return data

@@ -1,39 +1,59 @@
-"""State shared by the connections of one port: draining, and turns for expensive steps.
+"""State that the connections of one port share: I/O loop, draining, and turns for expensive steps.
 
-A connection begins to work with its first call, and ends.  Thousands may do so in the same pass of
-the event loop, and all other clients wait until that pass is over.  So only a few connections get a
-turn in each pass.
+Setting up a connection for its first call is expensive, and so is closing it.  Thousands may do
+either in the same pass of the event loop, and all other clients would wait until that pass is over.
+So only a few connections get a turn in each pass.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 
 import trio
 
-from trioetcd.wire.port.reader import ReadySockets
+from trioetcd.wire.port.io_loop import IOLoop, Poller
+from trioetcd.wire.support.tasks import background_tasks
 
 TURNS = 8  # in one pass of the event loop; each takes up to half a millisecond
 
 
 class ConnectionLifecycle:
-    """Draining and turns of one port.  While `run_turns` is not running, every turn comes at once.
+    """What the connections of one port share; they are served inside of `running`.
 
     Invariant: `_callbacks` belong to open connections.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, poller: Poller) -> None:
         self.draining = trio.Event()
-        self.ready_sockets = ReadySockets()
+        self.io = IOLoop(poller)
         self._callbacks: dict[Callable[[], object], None] = {}
-        self._left = math.inf  # turns left in this pass
+        self._left: float = TURNS  # turns left in this pass
         self._waiting = trio.lowlevel.ParkingLot()
-        # `run_turns` waits here until a turn is taken
-        self._turn_taken = trio.lowlevel.ParkingLot()
+        self._turn_taken = trio.lowlevel.ParkingLot()  # where `_grant_turns` waits
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Run the shared tasks until the block ends; connections need them while they drain."""
+        shield = trio.CancelScope(shield=True)
+
+        async def run(*, task_status: trio.TaskStatus[None]) -> None:
+            with shield:
+                async with background_tasks(self._grant_turns):
+                    await self.io.run(task_status=task_status)
+
+        async with background_tasks() as nursery:
+            try:
+                # Trio's `start` waits for the task to end if its caller is cancelled.
+                with trio.CancelScope(shield=True):
+                    await nursery.start(run)
+                yield
+            finally:
+                shield.cancel()
 
     def drain(self) -> None:
-        """Begin to drain: connections take no new calls, and end when open ones are answered."""
+        """Begin to drain: connections accept no new calls, and close once open calls are over."""
         self.draining.set()
         self._left = math.inf
         self._waiting.unpark_all()
@@ -53,7 +73,7 @@ class ConnectionLifecycle:
         self._callbacks.pop(callback, None)
 
     async def turn(self) -> None:
-        """Wait for a turn, before an expensive step; mostly it comes at once."""
+        """Wait for a turn before an expensive step; usually there is no wait."""
         if self._left == TURNS:
             self._turn_taken.unpark()
         if self._left:
@@ -61,10 +81,8 @@ class ConnectionLifecycle:
         else:
             await self._waiting.park()
 
-    async def run_turns(self) -> None:
-        """Give TURNS turns in each pass of the event loop, until draining begins."""
-        if not self.is_draining:
-            self._left = TURNS
+    async def _grant_turns(self) -> None:
+        """Grant TURNS turns in each pass of the event loop, until draining begins."""
         while not self.is_draining:
             if self._left == TURNS:
                 await self._turn_taken.park()

@@ -21,6 +21,7 @@ import trio
 from trioetcd.wire.http2.frames import PREFACE
 from trioetcd.wire.net.network import Peer, first_byte, keep_alive, peer_address, reason
 from trioetcd.wire.net.streams import end_and_drain
+from trioetcd.wire.port.io_loop import poller_for
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.port.transport import receiver_of
 from trioetcd.wire.support.log import Log
@@ -98,15 +99,13 @@ class Port:
         self._whose = whose
         self._also_plain = also_plain
         self._drain_deadline = float("inf")  # Trio time at which connections end, while draining
-        self.lifecycle = ConnectionLifecycle()
+        self.lifecycle = ConnectionLifecycle(poller_for(listeners))
         self.connections = 0
         self.refused = 0
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Accept connections until cancelled; then let them finish their open calls."""
-        async with trio.open_nursery() as connections:
-            connections.start_soon(self.lifecycle.run_turns)
-            connections.start_soon(self.lifecycle.ready_sockets.run)
+        async with self.lifecycle.running(), trio.open_nursery() as connections:
             try:
                 async with trio.open_nursery() as accepting:
                     for listener in self._listeners:

@@ -12,10 +12,9 @@ from trioetcd.wire.net.streams import (
     Receive,
     SendNow,
     SocketInput,
-    WaitReadable,
     socket_input,
     socket_receiver,
-    socket_sender,
+    transport_sender,
 )
 from trioetcd.wire.tls.stream import TLSStream
 
@@ -23,24 +22,17 @@ WHOLE_BYTES = 16384  # sent in one `send_all` to any stream
 PIECE_BYTES = 4096  # of longer data, to a stream that does not tell how much was taken
 
 
-def sender_of(stream: trio.abc.Stream) -> SendNow | None:
-    """Return a function that sends on `stream` without waiting; None if there is none.
+def sender_of(stream: trio.abc.Stream) -> SendNow:
+    """Return a function that sends on `stream` without waiting; it may always send 0 bytes.
 
     Call it only while no task is in `send_all`.
     """
-    return stream.send_now if isinstance(stream, TLSStream) else socket_sender(stream)
+    return stream.send_now if isinstance(stream, TLSStream) else transport_sender(stream)
 
 
-def receiver_of(
-    stream: trio.abc.Stream, wait_readable: WaitReadable = trio.lowlevel.wait_readable
-) -> Receive:
-    """Return a function that reads from `stream` with the fewest system calls and task switches.
-
-    `wait_readable` is used for sockets without TLS.
-    """
-    if isinstance(stream, TLSStream):
-        return stream.receive
-    return socket_receiver(stream, wait_readable)
+def receiver_of(stream: trio.abc.Stream) -> Receive:
+    """Return a function that reads from `stream` with the fewest system calls and task switches."""
+    return stream.receive if isinstance(stream, TLSStream) else socket_receiver(stream)
 
 
 def input_of(stream: trio.abc.Stream) -> SocketInput | None:
@@ -77,7 +69,7 @@ class Sender:
         finally:
             self._is_sending = False
 
-    def taken(self) -> int:
+    def progress(self) -> int:
         """Return a number that changes while the peer reads.
 
         It changes between two checks if the same `send_all` still waits and the peer has taken

@@ -26,7 +26,7 @@ from hyperframe.frame import (
     WindowUpdateFrame,
 )
 
-from trioetcd.wire.grpc.server.entry import serve_connection
+from tests.wire.single_connection import serve_alone
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
 from trioetcd.wire.support.log import NullLog
 
@@ -333,7 +333,7 @@ async def attacked(
     async with trio.open_nursery() as nursery:
 
         async def serve() -> None:
-            await serve_connection(theirs, registry, **{"log": NullLog(), **options})
+            await serve_alone(theirs, registry, **{"log": NullLog(), **options})
 
         nursery.start_soon(serve)
         yield RawPeer(ours)

@@ -34,7 +34,7 @@ from tests.wire.hostile.peer import (
     settings,
     window_update,
 )
-from trioetcd.wire.grpc.server.entry import serve_connection
+from tests.wire.single_connection import serve_alone
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.support.log import NullLog
 
@@ -209,6 +209,7 @@ async def test_requests_of_a_peer_that_never_reads_do_not_pile_up(path, autojump
     async with attacked(reads=False) as peer:
         with trio.move_on_after(600):
             await peer.try_send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", settings((4, (1 << 31) - 1)))
+            await peer.read()  # the server's SETTINGS, and nothing more
             await peer.try_send(window_update(0, (1 << 31) - 1 - 65535))
             n = 0
             while n < 10_000 and await peer.try_send(
@@ -216,7 +217,7 @@ async def test_requests_of_a_peer_that_never_reads_do_not_pile_up(path, autojump
             ):
                 n += 1
 
-        assert n < 10_000
+        assert 0 < n < 10_000
         assert peer.sent_bytes < KEPT_BYTES
 
 
@@ -365,7 +366,7 @@ async def test_a_peer_that_goes_on_sending_can_read_why_it_was_sent_away():
     server = EchoServer()
 
     async def serve(stream: trio.SocketStream) -> None:
-        await serve_connection(stream, server.registry, log=NullLog())
+        await serve_alone(stream, server.registry, log=NullLog())
 
     async with trio.open_nursery() as nursery:
         [listener] = await nursery.start(partial(trio.serve_tcp, serve, 0, host="127.0.0.1"))

@@ -15,7 +15,7 @@ import trio
 from tests.wire.ca_files import Authority, Pair
 from tests.wire.hostile.peer import ECHO, EchoServer
 from tests.wire.ports import LinesLog
-from trioetcd.wire.grpc.server.entry import serve_connection
+from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.http import not_found
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.net.network import Address, RealNetwork

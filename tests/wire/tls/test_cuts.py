@@ -13,7 +13,7 @@ import trio.testing
 from tests.wire.ca_files import Authority
 from tests.wire.hostile.peer import ECHO, PREFACE, EchoServer, call, settings
 from tests.wire.ports import ADDRESS, LinesLog
-from trioetcd.wire.grpc.server.entry import serve_connection
+from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.http import not_found
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.net.memory_network import MemoryNetwork, MemoryStream

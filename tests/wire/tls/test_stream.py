@@ -14,7 +14,7 @@ import trio.testing
 
 from tests.wire.ca_files import Authority
 from trioetcd.wire.net.memory_network import MemoryStream, memory_stream_pair
-from trioetcd.wire.port.reader import READ_BYTES, ReadySockets
+from trioetcd.wire.port.io_loop import READ_BYTES, IOLoop, poller_for
 from trioetcd.wire.port.transport import receiver_of, sender_of
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
@@ -88,7 +88,6 @@ class Talker:
 
     async def speak(self) -> None:
         send_now = sender_of(self.stream)
-        assert send_now is not None
         rest = self.said
         while rest:
             piece = rest[: self.rng.choice((1, 100, 5_000, 40_000, 200_000))]
@@ -140,18 +139,22 @@ async def test_the_task_of_a_port_reads_all_that_came_with_the_end(makers: Maker
     """More would not wake it again."""
     near, far = map(trio.SocketStream, map(trio.socket.from_stdlib_socket, socket.socketpair()))
     client, server = makers.ends(near, far)
-    sockets, heard = ReadySockets(), bytearray()
+    loop, heard = IOLoop(poller_for([])), bytearray()
 
-    def handle(data: bytes) -> bool:
-        heard.extend(data)
-        return True
+    class Consumer:
+        def receive(self, data: bytes) -> bool:
+            heard.extend(data)
+            return True
+
+        def end_batch(self) -> bool:
+            return True
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(sockets.run)
+        await nursery.start(loop.run)
         await both(client.do_handshake, server.do_handshake)
         await client.send_all(bytes(READ_BYTES + 10_000))
         await client.send_eof()
-        assert not await sockets.feed(server, handle)
+        assert not await loop.feed(loop.attach(server), Consumer())
         nursery.cancel_scope.cancel()
     assert len(heard) == READ_BYTES + 10_000
     near.socket.close()
@@ -162,7 +165,6 @@ async def test_an_answer_to_a_peer_that_reads_nothing_is_given_back(makers: Make
     """Then it waits in the connection's own buffers, whose size is watched."""
     client, _ = await makers.joined()
     send_now = sender_of(client)
-    assert send_now is not None
     assert send_now(bytes(10 << 20)) < 200_000
     assert send_now(b"more") == 0
 

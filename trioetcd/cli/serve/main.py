@@ -31,7 +31,6 @@ from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.server.node.node_server import serve_node
 from trioetcd.server.node.recovery import StartError
-from trioetcd.wire.input_callbacks import take_shortcut
 from trioetcd.wire.net.dns import SystemNameService
 from trioetcd.wire.net.network import RealNetwork
 
@@ -120,7 +119,6 @@ def run(config: ServerConfig, log: LineLog) -> int:
 
 async def _main(config: ServerConfig, log: LineLog, received: list[signal.Signals]) -> None:
     """Start the member, wait for a signal, and stop in the reverse order of the start."""
-    take_shortcut()
     ready, stop = trio.Event(), trio.Event()
     with trio.open_signal_receiver(*SIGNALS) as arriving:
         async with trio.open_nursery() as nursery:

@@ -11,7 +11,7 @@ import trio
 
 from trioetcd.server.node.components import Components
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
-from trioetcd.wire.grpc.server.entry import serve_connection
+from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import (
@@ -147,7 +147,7 @@ def make_port(
         PrefaceCache(answers.limits),
         log,
     )
-    port = Port(
+    return Port(
         listeners,
         Protocols(connections.http2, connections.http1),
         log,
@@ -156,8 +156,6 @@ def make_port(
         whose=answers.whose,
         also_plain=also_plain,
     )
-    port.lifecycle.ready_sockets.together = answers.registry.together
-    return port
 
 
 class _EtcdPages:

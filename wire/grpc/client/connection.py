@@ -274,7 +274,7 @@ class ChannelConnection:
                 data = self._unsent or protocol.take()
                 self._unsent, self._unflushed_calls = b"", 0
                 if data:
-                    sent = 0 if self._send_now is None else self._send_now(data)
+                    sent = self._send_now(data)
                     if sent < len(data):
                         self._is_sending = True
                         await self._stream.send_all(data[sent:])
@@ -295,9 +295,6 @@ class ChannelConnection:
         """Send all output now, as far as the socket takes it; the writer sends the rest."""
         if self._is_sending or self._unsent:
             return  # the writer is sending, and takes the new output afterwards
-        if self._send_now is None:
-            self._wake_writer()
-            return
         self._unflushed_calls = 0
         data = self.protocol.take()
         sent = self._send_now(data)

@@ -1,12 +1,12 @@
-"""One server connection: a reader task, a timer task, a writer task, and a task per long call.
+"""One HTTP/2 connection of a gRPC server.
 
-- The reader feeds `ServerProtocol` and hands complete calls to their methods.  It stops reading
-  while a method asks for it, or while the peer takes too little of what is sent.  Mostly one task
-  reads for all busy connections of a port; see `ready_sockets.py`.
-- After each chunk that was read, all output goes out as one write: at once if the socket takes it,
-  else by the writer.  The writer is the only task that waits for the socket, and starts when it is
-  first needed.
-- The timer ends overdue calls, pings a silent peer and starts the end when the server drains.
+- Input: the port's I/O loop passes each chunk to `Connection.receive`, which feeds `ServerProtocol`
+  and submits complete calls to their handlers.  Reading pauses while a handler applies
+  back-pressure, or while too much output waits for the peer.
+- Output: `Connection.flush` writes all of it, without waiting.  If the socket does not accept
+  everything, a task sends the remainder and flushes again.
+- A timer task expires overdue calls, pings a silent peer and starts the shutdown when the port
+  drains.  Each streaming call, and each call of a coroutine method, has a task of its own.
 
 Until a client has made its first call there is no `Connection`: see `idle_connection.py`.
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md; grpc-go internal/transport/http2_server.go.
@@ -14,46 +14,102 @@ Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md; grpc-go internal/transport/http2_s
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
-from contextlib import suppress
+import math
+from collections.abc import Awaitable, Callable
+from contextlib import ExitStack, suppress
 
 import trio
 
-from trioetcd.wire.grpc.server.connection_timer import ConnectionTimer
+from trioetcd.wire.errors import DeadlineExceeded
 from trioetcd.wire.grpc.server.h2_calls import H2Calls
-from trioetcd.wire.grpc.server.idle_connection import ClientPreface
+from trioetcd.wire.grpc.server.idle_connection import FirstCall, IdleConnection, PrefaceCache
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
-from trioetcd.wire.grpc.server.service import Registry, Rest
+from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall
 from trioetcd.wire.grpc.server.unary_tasks import UnaryTasks
-from trioetcd.wire.http import BodyRefusal, HTTPHandler
-from trioetcd.wire.http2.frames import ConnectionFault
-from trioetcd.wire.http2.keepalive import PingMonitor
+from trioetcd.wire.http import BodyRefusal, HTTPHandler, not_found, plain_refusal
+from trioetcd.wire.http2.frames import ConnectionFault, Type, frame
+from trioetcd.wire.http2.keepalive import KeepAlive, PingMonitor
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.input_callbacks import after_input
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.port.lifecycle import ConnectionLifecycle
-from trioetcd.wire.port.transport import Sender, receiver_of, sender_of
+from trioetcd.wire.net.streams import LINGER_BYTES, LINGER_SECONDS
+from trioetcd.wire.port.io_loop import Input
+from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
+from trioetcd.wire.port.transport import Sender, sender_of
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.long_steps import long_steps
 
-READ_BYTES = 65536
 BURST_BYTES = 256 * 1024  # of the send queue, in one write
-OPENING_SECONDS = 10.0  # for preface and SETTINGS; handshakes are timed before
-LINGER_SECONDS = 1.0  # for the peer to stop sending after our GOAWAY; grpc-go's value
-LINGER_BYTES = 1 << 20  # that it may still send then
-FLUSH_SECONDS = 5.0  # for the last bytes of a connection that ends
-REFILL_SECONDS = 1.0  # between two refills of the budgets, while anything comes in
+OPENING_SECONDS = 10.0  # for preface and SETTINGS; the TLS handshake has its own deadline
+FLUSH_SECONDS = 5.0  # for the last output after a connection fault
+REFILL_SECONDS = 1.0  # between two refills of the budgets, while there is input
 REFILL_SHARE = 0.1  # of the budgets that one second gives back
+SWEEP_SECONDS = 0.01  # between two scans of the deadlines of all calls
+PING = b"trioetcd"  # the eight bytes of our pings
+
+
+async def serve_connection(
+    stream: trio.abc.Stream,
+    registry: Registry,
+    *,
+    lifecycle: ConnectionLifecycle,
+    log: Log,
+    peer: Peer | None = None,
+    limits: Limits | None = None,
+    keep_alive: KeepAlive | None = None,
+    http_handler: HTTPHandler = not_found,
+    refuse_body: BodyRefusal = plain_refusal,
+    initial: bytes = b"",
+    prefaces: PrefaceCache | None = None,
+) -> None:
+    """Serve HTTP/2 on `stream` until either side closes the connection; then close the stream.
+
+    `initial` holds bytes that were read from it already.  Once `lifecycle` drains, new calls are
+    refused, and the connection closes when the open calls are over; cancel to close it sooner.
+    Connections of one port share `prefaces`.
+    """
+    limits = limits or Limits()
+    policy = keep_alive or KeepAlive()
+    source = lifecycle.io.attach(stream)
+    prefaces = prefaces or PrefaceCache(limits)
+    try:
+        idle = IdleConnection(stream, source, prefaces, lifecycle, policy.interval)
+        first = await idle.run(initial, OPENING_SECONDS)
+        await lifecycle.turn()
+        if first is None:
+            return
+        with ExitStack() as stack:
+            async with trio.open_nursery() as nursery:
+                connection = Connection(
+                    stream,
+                    nursery,
+                    lifecycle,
+                    registry,
+                    log,
+                    peer or Peer(),
+                    limits,
+                    PingMonitor(policy, first.received_at),
+                    http_handler,
+                    refuse_body,
+                )
+                stack.callback(connection.release)
+                await connection.run(source, first)
+    except (trio.BrokenResourceError, trio.ClosedResourceError):
+        pass  # the client has disconnected
+    finally:
+        await close(stream)
 
 
 class Connection:
-    """One connection, from its client's first call to its end; `run` is the whole of it."""
+    """One connection, from its client's first call until it closes.
 
-    nursery: trio.Nursery
+    It is a `Consumer` of the port's I/O loop, and the `Transport` of its protocol.
+    """
 
     def __init__(
         self,
         stream: trio.abc.Stream,
+        nursery: trio.Nursery,
+        lifecycle: ConnectionLifecycle,
         registry: Registry,
         log: Log,
         peer: Peer,
@@ -61,92 +117,107 @@ class Connection:
         pings: PingMonitor,
         http_handler: HTTPHandler,
         refuse_body: BodyRefusal,
-        lifecycle: ConnectionLifecycle,
     ) -> None:
+        """`nursery` is for the connection's tasks; cancelling it closes the connection."""
+        self.nursery = nursery
         self._stream = stream
         self._send_now = sender_of(stream)
         self._sender = Sender(stream)
+        self._lifecycle = lifecycle
         self._registry = registry
         self._log = log
         self._peer = peer
         self._limits = limits
-        self._lifecycle = lifecycle
-        self._tasks = UnaryTasks(log)
+        self._pings = pings
+        self._tasks = UnaryTasks(nursery, log)
         self.error_response = self._tasks.error_response
-        self._protocol = ServerProtocol(registry, limits, peer, tasks=self._tasks)
+        self._protocol = ServerProtocol(registry, limits, peer, self)
         self._responses = self._protocol.responses
-        self._responses.wake = self.wake_writer
-        self._responses.flush = self._flush
-        self._responses.cancel_task = self._tasks.cancel
-        self._responses.socket_taken = self._sender.taken
-        self._responses.sent_status = pings.sent
         self._streams = H2Calls(
             self, self._protocol, registry, peer, http_handler, refuse_body, limits
         )
-        self._clock = trio.lowlevel.current_clock()
-        self._refilled_at = self._clock.current_time()
-        self._pings = pings
+        self._now = trio.lowlevel.current_clock().current_time
+        self._refilled_at = self._now()
         self._steps = long_steps()
-        self._timer = ConnectionTimer(self, self._protocol, self._tasks, pings, lifecycle)
-        self._writer: trio.lowlevel.Task | None = None  # None: it has not been started
-        self._writer_is_free = False  # it waits for output, or has not been started
-        self._after_input = after_input()
-        self._is_flush_due = False
-        self._unsent = b""  # taken from `_responses`; the writer sends it first
-        self._writable = trio.lowlevel.ParkingLot()
-        self._ending = False  # the connection ends once its output is sent
-        self._waits: list[Awaitable[None]] = []  # of handlers that can take no more calls now
-        self._has_more = False  # input that was read waits for them, too
+        # Input
+        self._rests: list[Rest] = []  # of the handlers in this batch
+        self._waits: list[Awaitable[None]] = []  # of handlers that apply back-pressure
+        self._has_more = False  # the protocol has input left, which waits for `_catch_up`
+        self._flushed: trio.Event | None = None  # while `_catch_up` waits for the socket
+        # Output
+        self._is_blocked = False  # a task is using the stream: see `_block`
+        self._unsent_bytes = 0  # that this task sends
+        self._is_closed = False
+        self._has_failed = False  # GOAWAY for a connection fault is in the output
+        # Timer
+        self._next_sweep = math.inf  # Trio time of the next scan for overdue calls
+        self._wakes_at = math.inf
+        self._timer_changed = trio.Event()
 
-    def repeat(self, preface: ClientPreface | None) -> None:
-        """Feed the client's preface to the protocol; the response has been sent before."""
-        if preface is not None:
-            self._protocol.receive(preface.received)
-            self._protocol.step(self._refilled_at)
+    async def run(self, source: Input, first: FirstCall) -> None:
+        """Serve the connection; cancel the nursery when it has closed."""
+        if first.preface is not None:  # the idle connection has sent the response
+            self._protocol.receive(first.preface.received)
+            self._protocol.step(self._now())
             self._responses.take(0)
-
-    async def run(self, initial: bytes) -> None:
+        self._responses.is_idle = True
+        self._lifecycle.call_on_drain(self._wake_timer)
+        self.nursery.start_soon(self._run_timer)
         try:
-            async with trio.open_nursery() as nursery:
-                self.nursery = self._tasks.nursery = nursery
-                self._lifecycle.call_on_drain(self._timer.change)
-                nursery.start_soon(self._timer.run)
-                self._free_writer()
-                try:
-                    await self._read(initial)
-                finally:  # from here on the nursery may close at any time
-                    self._writer_is_free = self._responses.is_idle = False
-                await self._lifecycle.turn()
-                nursery.cancel_scope.cancel()
-        finally:
-            self._lifecycle.forget_call(self._timer.change)
-            self._protocol.end()
-            # They refer to this object; see `H2Adapter.end`.
-            del self._protocol, self._streams, self._responses, self._timer
+            await self._read(source, first.more)
+        finally:  # from here on the nursery may close at any time, so `flush` must start no task
+            self._is_closed = True
+        await self._lifecycle.turn()
+        self.nursery.cancel_scope.cancel()
 
-    # -- Reading
+    def release(self) -> None:
+        """Cancel the open calls and break reference cycles, after the nursery has closed."""
+        self._lifecycle.forget_call(self._wake_timer)
+        self._responses.is_idle = False
+        self._protocol.end()
+        del self._protocol, self._streams, self._responses
 
-    async def _read(self, initial: bytes) -> None:
-        """Read until the peer is gone, or has broken a rule and been sent GOAWAY."""
-        try:
-            if initial and not self._handle(initial):
-                await self._catch_up()
-            if not self._protocol.is_open and not await self._opened():
-                return
-            while await self._lifecycle.ready_sockets.feed(self._stream, self._handle):
-                await self._catch_up()
-        except ConnectionFault as fault:
-            self._log.debug("connection fault", peer=self._peer.address, reason=fault.why)
-            self._protocol.fail(fault)
-            self._finish()
-            await self._discard_input()
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass
+    # -- Input
 
-    def _take_lone_message(self, data: bytes) -> bool:
-        """Hand one message to its stream; False if `data` is anything else.
+    async def _read(self, source: Input, initial: bytes) -> None:
+        """Read until the peer disconnects, or has violated the protocol and been sent GOAWAY."""
+        io = self._lifecycle.io
+        with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+            try:
+                while await io.feed(source, self, initial):
+                    initial = b""
+                    await self._catch_up()
+            except ConnectionFault as fault:
+                self._log.debug("connection fault", peer=self._peer.address, reason=fault.why)
+                self._protocol.fail(fault)
+                self._has_failed = True
+                self.nursery.cancel_scope.deadline = self._now() + FLUSH_SECONDS
+                self.flush()
+                await io.feed(source, _Discard())
 
-        Between members nearly every read brings one message, and `_step` is made for many calls.
+    def receive(self, data: bytes) -> bool:
+        """Handle one chunk; False if `_catch_up` has to follow.  See `Consumer.receive`."""
+        if self._streams.consumer is not None and self._receive_lone_message(data):
+            return True
+        self._protocol.receive(data)
+        return self._handle_input()
+
+    def end_batch(self) -> bool:
+        """Let the handlers finish; False if `_catch_up` has to follow."""
+        if self._rests:
+            began = self._now()
+            rests, self._rests = self._rests, []
+            for rest in rests:
+                wait = rest()
+                if wait is not None:
+                    self._waits.append(wait)
+            self._steps.ended("calls", began)
+        return not self._waits
+
+    def _receive_lone_message(self, data: bytes) -> bool:
+        """Pass one message to its stream's consumer; False if `data` is anything else.
+
+        Between members nearly every chunk is one message, and `_step` is made for many calls.
         """
         call = self._streams.consumer
         if call is None or not call.is_between_messages:
@@ -154,238 +225,250 @@ class Connection:
         message = self._protocol.lone_message(data, call.stream_id)
         if message is None:
             return False
-        now = self._clock.current_time()
+        now = self._now()
         self._pings.heard(now)
         call.take(message)
-        self._flush()  # what gives the windows back
+        if self._responses.output_bytes:  # WINDOW_UPDATE
+            self.flush()
         self._steps.ended("calls", now)
         return True
 
-    async def _opened(self) -> bool:
-        """Wait for preface and SETTINGS; False if they are late.  Mostly `repeat` has fed them."""
-        receive = receiver_of(self._stream)
-        with trio.move_on_after(OPENING_SECONDS):
-            while not self._protocol.is_open:
-                data = bytes(await receive(READ_BYTES))
-                if not data:
-                    break
-                if not self._handle(data):
-                    await self._catch_up()
-        return self._protocol.is_open
-
-    async def _discard_input(self) -> None:
-        """Read and drop what the peer sends until it stops; the writer limits the time."""
-        rest = LINGER_BYTES
-        with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-            while rest > 0 and (data := await self._stream.receive_some(READ_BYTES)):
-                rest -= len(data)
-
-    def _handle(self, data: bytes) -> bool:
-        """Handle bytes from the socket; False if `_catch_up` has to follow."""
-        if self._take_lone_message(data):
-            return True
-        self._protocol.receive(data)
-        return self._go_on()
-
-    def _go_on(self) -> bool:
-        """Handle one batch of calls after the other; False if something has to be waited for."""
-        more = True
-        while more:
-            more = self._step()
-            if self._waits or self._is_stuck:
-                self._has_more = more
+    def _handle_input(self) -> bool:
+        """Handle the protocol's input step by step; False if too much output waits."""
+        while True:
+            self._has_more = self._step()
+            if not self._responses.is_idle and self._is_stuck:
                 return False
-        return True
+            if not self._has_more:
+                return True
 
     async def _catch_up(self) -> None:
-        """Wait for what `_handle` could not wait for, and handle the rest of the input."""
-        is_behind = True
-        while is_behind:
-            waits, self._waits = self._waits, []
-            for wait in waits:
-                await wait
+        """Wait until the connection may read again, and handle the input that is left."""
+        while True:
+            while self._waits:
+                await self._waits.pop(0)
             while self._is_stuck:
-                await self._writable.park()
-            is_behind = self._has_more and not self._go_on()
+                self._flushed = trio.Event()
+                await self._flushed.wait()
+                self._flushed = None
+            if not self._has_more:
+                return
+            try:
+                self._handle_input()
+            finally:
+                self.end_batch()
 
     def _step(self) -> bool:
-        """Handle one batch of calls, and send what can be answered; True if there is more input."""
+        """Submit up to `Limits.calls_in_batch` calls and flush; True if there is more input."""
         protocol, requests, responses = self._protocol, self._protocol.requests, self._responses
-        now = self._clock.current_time()
+        now = self._now()
         self._pings.heard(now)
         if now >= self._refilled_at + REFILL_SECONDS:
             protocol.refill_share(min(1.0, REFILL_SHARE * (now - self._refilled_at)))
             self._refilled_at = now
-        responses.is_idle = False  # responses need not wake the writer: `_flush` follows
+        responses.is_idle = False  # `flush` follows
         more = protocol.step(now)
-        rests: list[Rest] = []
         for batch in requests.ready:
             calls, batch.calls = batch.calls, []
             if responses.has_cancelled:
                 calls = [call for call in calls if not call.closed]
             rest = batch.handler.submit(calls)
             if rest is not None:
-                rests.append(rest)
+                self._rests.append(rest)
         requests.ready.clear()
         responses.has_cancelled = False
         for event in protocol.h2_adapter.events:
             self._streams.handle(event)
         if protocol.pings:
-            self._check_pings(now)
+            count, protocol.pings = protocol.pings, 0
+            has_streams = protocol.is_busy or len(self._streams) > 0
+            self._pings.check_client_pings(count, now, has_streams=has_streams)
         if protocol.bandwidth_pings.unanswered:
-            self._timer.answer_bandwidth_pings(now)
-        if requests.soonest < self._timer.next_sweep:
-            self._timer.change()
-        self._flush()
-        for rest in rests:
-            wait = rest()
-            if wait is not None:
-                self._waits.append(wait)
+            self._acknowledge_bandwidth_pings(now)
+        if requests.soonest < self._next_sweep:
+            self._wake_timer()
+        self.flush()
         self._steps.ended("calls", now)
-        if protocol.peer_leaves:
-            self.wake_writer()  # it ends the connection if no call is under way
         return more
 
     @property
     def _is_stuck(self) -> bool:
-        """Whether the socket takes nothing and more than `Limits.output_bytes` waits for it.
+        """Whether more than `Limits.output_bytes` wait for the socket.
 
-        Replies that wait for the peer's windows alone do not count: WINDOW_UPDATEs must be read.
+        Responses that wait only for the peer's windows do not count: WINDOW_UPDATEs must be read.
         """
-        if self._writer_is_free:
-            return False
-        waiting = len(self._unsent) + self._responses.output_bytes + self._protocol.send_queue.size
-        return waiting > self._limits.output_bytes
-
-    def _check_pings(self, now: float) -> None:
-        protocol = self._protocol
-        count, protocol.pings = protocol.pings, 0
-        self._pings.check_client_pings(
-            count, now, has_streams=protocol.is_busy or len(self._streams) > 0
-        )
-
-    # -- Writing
-
-    def wake_writer(self) -> None:
-        self._responses.is_idle = False
-        if self._writer_is_free:
-            self._writer_is_free = False
-            if self._writer is None:
-                self.nursery.start_soon(self._write)
-            else:
-                trio.lowlevel.reschedule(self._writer)
-
-    def send_soon(self) -> None:
-        """Send the output when the present input is handled, if need be by the writer."""
-        if self._writer_is_free and not self._is_flush_due:
-            self._is_flush_due = self._after_input(self._flush)
-            if not self._is_flush_due:
-                self.wake_writer()
-
-    def _flush(self) -> None:
-        """Send all output now, as far as the socket takes it; the writer sends the rest."""
-        self._is_flush_due = False
-        if not self._writer_is_free:
-            return
-        if not self._responses.output_bytes and not self._protocol.send_queue.ready:
-            self._responses.is_idle = True
-            return
-        if self._send_now is None or self._ending:
-            self.wake_writer()
-            return
-        data = self._responses.take(BURST_BYTES)
-        sent = self._send_now(data)
-        self._count_responses()
-        if sent < len(data):
-            self._unsent = data[sent:]
-        if self._unsent or self._protocol.send_queue.ready:
-            self.wake_writer()
-        else:
-            self._responses.is_idle = True
-            self._responses.taken()
-        if self._is_over:
-            self._finish()
-
-    def _count_responses(self) -> None:
-        """Count the responses in the output just taken; they give budgets back."""
         responses = self._responses
-        if responses.answers:
-            self._protocol.refill(responses.answers)
-            self._pings.sent()
-            self._registry.sent_bytes += responses.message_bytes
-            responses.answers = responses.message_bytes = 0
+        waiting = self._unsent_bytes + responses.output_bytes + self._protocol.send_queue.size
+        return not responses.is_idle and waiting > self._limits.output_bytes
 
-    async def _write(self) -> None:
-        self._writer = trio.lowlevel.current_task()
+    # -- For the protocol; see `Transport`
+
+    def submit(self, calls: list[UnaryCall]) -> None:
+        self._tasks.submit(calls)
+
+    def cancel_task(self, stream_id: int) -> None:
+        self._tasks.cancel(stream_id)
+
+    def status_sent(self) -> None:
+        self._pings.sent()
+
+    def peer_progress(self) -> int:
+        return self._sender.progress()
+
+    # -- Output
+
+    def flush_soon(self) -> None:
+        """Have the output written after the current step, unless a flush is due already."""
+        if not self._is_closed and self._responses.is_idle:
+            self._responses.is_idle = False
+            self._lifecycle.io.flush_soon(self.flush)
+
+    def flush(self) -> None:
+        """Write the output, as far as the socket accepts it without waiting.
+
+        The caller may be working for another connection, so errors go to this one's nursery.
+        """
+        if self._is_blocked or self._is_closed:
+            return
+        responses, protocol, queue = self._responses, self._protocol, self._protocol.send_queue
         try:
-            while True:
-                data = self._unsent or self._responses.take(BURST_BYTES)
-                self._unsent = b""
-                self._count_responses()
-                if data:
-                    await self._send(data)
-                    self._responses.taken()
-                    if self._writable:
-                        self._writable.unpark_all()
-                elif self._ending or self._is_over:
-                    break
-                else:
-                    await self._writer_has_work()
-            await self._linger()
+            if responses.output_bytes or queue.ready:
+                data = responses.take(BURST_BYTES)
+                sent = self._send_now(data) if data else 0
+                if responses.answers:  # responses refill the budgets
+                    protocol.refill(responses.answers)
+                    self._pings.sent()
+                    self._registry.sent_bytes += responses.message_bytes
+                    responses.answers = responses.message_bytes = 0
+                if sent < len(data):
+                    self._unsent_bytes = len(data) - sent
+                    self._block(self._send_remainder, data[sent:])
+                    return
+                responses.taken()
+        except Exception as error:
+            self._block(_raise, error)
+            return
+        responses.is_idle = True
+        if queue.ready and queue.has_window:  # other connections write before the next burst
+            self.flush_soon()
+        elif (protocol.peer_leaves or not protocol.is_accepting) and self._is_over:
+            self._block(self._close)
+        if self._flushed is not None:
+            self._flushed.set()
+
+    def _block(self, task: Callable[..., Awaitable[None]], *arguments: object) -> None:
+        """Stop flushing, and leave the stream to a task."""
+        self._is_blocked, self._responses.is_idle = True, False
+        self.nursery.start_soon(task, *arguments)
+
+    async def _send_remainder(self, data: bytes) -> None:
+        try:
+            await self._sender.send_all(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            pass
-        self.nursery.cancel_scope.cancel()
-
-    async def _send(self, data: bytes) -> None:
-        """Send output of the writer, without a task switch if the socket takes it and it is all."""
-        sent = 0 if self._send_now is None else self._send_now(data)
-        if sent < len(data):
-            await self._sender.send_all(data[sent:])
-        elif self._protocol.send_queue.ready:
-            await trio.lowlevel.checkpoint()
-
-    async def _linger(self) -> None:
-        """Let the peer read the last output: closing a socket with unread bytes resets it."""
-        with trio.move_on_after(LINGER_SECONDS):
-            if isinstance(self._stream, trio.abc.HalfCloseableStream):
-                await self._stream.send_eof()
-            await trio.sleep_forever()  # the reader cancels this when the peer has closed
-
-    def _free_writer(self) -> None:
-        self._writer_is_free = self._responses.is_idle = True
-        # What is left in the queue waits for the peer's windows, so the reader must go on.
-        if self._writable:
-            self._writable.unpark_all()
-
-    async def _writer_has_work(self) -> None:
-        self._free_writer()
-
-        def abort(_: object) -> trio.lowlevel.Abort:
-            self._writer_is_free = self._responses.is_idle = False
-            return trio.lowlevel.Abort.SUCCEEDED
-
-        await trio.lowlevel.wait_task_rescheduled(abort)
-
-    # -- The end
-
-    def drain(self) -> None:
-        """See `TimedConnection`."""
-        self._protocol.goodbye()
-        self._streams.stop()
-        self.wake_writer()
+            self.nursery.cancel_scope.cancel()
+            return
+        self._unsent_bytes = 0
+        self._responses.taken()
+        if self._flushed is not None:
+            self._flushed.set()
+        self._is_blocked = False
+        self.flush()
 
     @property
     def _is_over(self) -> bool:
-        """Whether one side wants to end the connection, and no call is left to wait for."""
+        """Whether a connection on which either side has sent GOAWAY has no call to wait for."""
         protocol, streams = self._protocol, self._streams
-        if (protocol.is_accepting and not protocol.peer_leaves) or protocol.is_busy:
+        if self._has_failed:
+            return True
+        if protocol.is_busy:
             return False
         return (not protocol.is_accepting and not streams.will_end) or (
             protocol.peer_leaves and not len(streams)
         )
 
-    def _finish(self) -> None:
-        """End the connection once the output is sent, after FLUSH_SECONDS at the latest."""
-        self._ending = True
-        self.nursery.cancel_scope.deadline = trio.current_time() + FLUSH_SECONDS
-        self.wake_writer()
+    async def _close(self) -> None:
+        """Let the peer read the last output: closing a socket with unread input resets it."""
+        gone = (trio.BrokenResourceError, trio.ClosedResourceError)
+        with trio.move_on_after(LINGER_SECONDS), suppress(*gone):
+            if isinstance(self._stream, trio.abc.HalfCloseableStream):
+                await self._stream.send_eof()
+            await trio.sleep_forever()  # `run` cancels this when the peer has closed
+        self.nursery.cancel_scope.cancel()
+
+    # -- Timer
+
+    def _wake_timer(self) -> None:
+        """Notify the timer that it may have an earlier deadline."""
+        self._timer_changed.set()
+
+    async def _run_timer(self) -> None:
+        protocol, pings = self._protocol, self._pings
+        opens_by, is_draining = self._now() + OPENING_SECONDS, False
+        while True:
+            if self._lifecycle.is_draining and not is_draining:
+                is_draining = True
+                protocol.goodbye()
+                self._streams.stop()
+                self.flush_soon()
+            self._next_sweep = protocol.requests.soonest
+            self._timer_changed = trio.Event()
+            self._wakes_at = min(
+                self._next_sweep,
+                pings.next_check,
+                protocol.bandwidth_pings.deadline,
+                math.inf if protocol.is_open else opens_by,
+            )
+            with trio.move_on_at(self._wakes_at):
+                await self._timer_changed.wait()
+                continue
+            now = self._now()
+            if pings.is_dead(now) or (not protocol.is_open and now >= opens_by):
+                self.nursery.cancel_scope.cancel()
+            elif pings.should_ping(now):
+                self._responses.put(frame(Type.PING, 0, 0, PING))
+                self.flush_soon()
+            self._acknowledge_bandwidth_pings(now)
+            if now >= self._next_sweep:
+                self._expire_calls(now)
+                await trio.sleep(SWEEP_SECONDS)
+
+    def _acknowledge_bandwidth_pings(self, now: float) -> None:
+        """Send the acknowledgements that are due, or set the timer for them."""
+        protocol, pings = self._protocol, self._protocol.bandwidth_pings
+        answers = pings.take_answers(now, is_output_waiting=protocol.send_queue.size > 0)
+        if answers:
+            self._responses.put(answers)
+            self.flush_soon()
+        elif pings.deadline < self._wakes_at:
+            self._wake_timer()
+
+    def _expire_calls(self, now: float) -> None:
+        soonest = math.inf
+        for call in list(self._responses.open.values()):
+            if call.deadline is None:
+                continue
+            if call.deadline > now:
+                soonest = min(soonest, call.deadline)
+                continue
+            call.refuse(DeadlineExceeded())
+            call.close()
+            self._tasks.cancel(call.stream_id)
+        self._protocol.requests.soonest = soonest
+
+
+class _Discard:
+    """A `Consumer` that drops up to LINGER_BYTES, while the peer has yet to read our GOAWAY."""
+
+    def __init__(self) -> None:
+        self._left = LINGER_BYTES
+
+    def receive(self, data: bytes) -> bool:
+        self._left -= len(data)
+        return self._left > 0
+
+    def end_batch(self) -> bool:
+        return True
+
+
+async def _raise(error: Exception) -> None:
+    raise error

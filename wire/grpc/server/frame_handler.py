@@ -19,8 +19,8 @@ from trioetcd.wire.grpc.server.request_headers import (
     ClassifiedHeaders,
     HeaderClassifier,
 )
-from trioetcd.wire.grpc.server.responses import Responses
-from trioetcd.wire.grpc.server.service import BatchHandler, Registry
+from trioetcd.wire.grpc.server.responses import Responses, Transport
+from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.grpc.server.unary_requests import UnaryRequests
 from trioetcd.wire.http2 import bandwidth_pings
 from trioetcd.wire.http2.budget import Budget, ResetBudget
@@ -53,8 +53,9 @@ class FrameHandler:
     Invariant: a stream belongs to `requests` and `responses`, or to h2, and never to both.
     """
 
-    def __init__(self, registry: Registry, limits: Limits, peer: Peer, tasks: BatchHandler) -> None:
-        """`tasks` takes the calls of unary methods that are coroutines."""
+    def __init__(
+        self, registry: Registry, limits: Limits, peer: Peer, transport: Transport
+    ) -> None:
         self.pings = 0  # received; the connection's keepalive policy has not counted them yet
         self.bandwidth_pings = bandwidth_pings.BandwidthPings()  # the connection answers them
         self.is_open = False  # preface and SETTINGS have come
@@ -66,9 +67,11 @@ class FrameHandler:
         encoder = StatelessEncoder()
         self.h2 = new_connection(limits, encoder)
         self.send_queue = SendQueue(self.h2)
-        self.responses = Responses(self.h2, encoder, self.send_queue, limits.output_bytes)
+        self.responses = Responses(
+            transport, self.h2, encoder, self.send_queue, limits.output_bytes
+        )
         self.requests = UnaryRequests(
-            registry, limits, tasks, self.responses, self._controls, self._resets
+            registry, limits, transport, self.responses, self._controls, self._resets
         )
         self.h2_adapter = H2Adapter(self.h2, self.responses, self.requests, self._resets)
         self._receive_window = ConnectionWindow(self.h2, self.responses, limits.connection_window)

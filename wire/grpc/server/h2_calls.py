@@ -34,9 +34,11 @@ class ConnectionTasks(Protocol):
 
     nursery: trio.Nursery
 
-    def wake_writer(self) -> None: ...
+    def flush_soon(self) -> None: ...
 
-    def send_soon(self) -> None: ...
+    def status_sent(self) -> None: ...
+
+    def peer_progress(self) -> int: ...
 
     def error_response(self, path: str, error: Exception) -> EtcdError:
         """Return the error that the client is sent for a handler's exception."""
@@ -86,17 +88,13 @@ class H2Calls:
         for http_call in self._http_calls.values():
             http_call.stop()
 
-    def wake_writer(self) -> None:
-        """Append what h2 has to send to the output, and wake the writer."""
+    def flush_soon(self) -> None:
+        """Append what h2 has to send to the output, and have the output written."""
         self._protocol.responses.put_h2()
-        self._connection.wake_writer()
+        self._connection.flush_soon()
 
-    def send_soon(self) -> None:
-        """Have the send queue sent, after what h2 has to send."""
-        self._connection.send_soon()
-
-    def socket_taken(self) -> int:
-        return self._protocol.responses.socket_taken()
+    def peer_progress(self) -> int:
+        return self._connection.peer_progress()
 
     # -- What h2 reports
 
@@ -198,16 +196,16 @@ class H2Calls:
             del self._streams[stream.stream_id]
             self._forget(stream.stream_id)
             stream.method.counts.end(status)
-            self.wake_writer()
+            self.flush_soon()
 
     def _end(self, stream_id: int, headers: Headers, status: Status, text: str) -> None:
         """Send the trailers, with `headers` in front if those have not been sent."""
         trailers = [*headers, *status_headers(status, text)]
         with suppress(h2.exceptions.ProtocolError):  # the peer has reset it
             self.h2.send_headers(stream_id, trailers, end_stream=True)
-            self._protocol.responses.sent_status()
+            self._connection.status_sent()
             self.stop_sending(stream_id)
-        self.wake_writer()
+        self.flush_soon()
 
     def stop_sending(self, stream_id: int) -> None:
         """Tell a client that is still sending that it has its response already, RFC 9113 §8.1."""
@@ -240,7 +238,7 @@ class H2Calls:
             await http_call.run(self._http_handler, self._peer, self._connection.error_response)
         finally:
             self._close_http_call(http_call)
-            self.wake_writer()
+            self.flush_soon()
 
     def _close_http_call(self, http_call: HTTPCall) -> None:
         http_call.close()
@@ -260,7 +258,7 @@ class H2Calls:
             self.h2.send_headers(http_call.stream_id, ((b":status", b"413"),), end_stream=True)
             self.stop_sending(http_call.stream_id)
         self._close_http_call(http_call)
-        self.wake_writer()
+        self.flush_soon()
 
     async def _run_refusal(self, http_call: HTTPCall, response: HTTPResponse) -> None:
         """Answer a request that the client may still be sending."""
@@ -270,7 +268,7 @@ class H2Calls:
                 self.stop_sending(http_call.stream_id)
         finally:
             self._close_http_call(http_call)
-            self.wake_writer()
+            self.flush_soon()
 
 
 Handler = Callable[[StreamingCall], Awaitable[None]]

@@ -28,10 +28,10 @@ from trioetcd.wire.http2.frames import (
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.net.streams import end_and_drain
+from trioetcd.wire.port.io_loop import Input
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle
-from trioetcd.wire.port.transport import receiver_of, sender_of
+from trioetcd.wire.port.transport import sender_of
 
-READ_BYTES = 65536
 MAX_PREFACE_BYTES = 512  # Go's clients send 50, browsers 100
 MAX_KNOWN = 256  # different prefaces in the cache; each kind of client has its own
 GOODBYE = frame(Type.GOAWAY, 0, 0, bytes(4) + Code.NO_ERROR.to_bytes(4, "big"))
@@ -41,7 +41,7 @@ class ClientPreface(NamedTuple):
     """What a client has sent so far, and all that the server has to send in return."""
 
     received: bytes
-    answer: bytes
+    response: bytes
     is_open: bool  # preface and SETTINGS have come
 
 
@@ -65,7 +65,7 @@ class PrefaceCache:
     def _parse(self, received: bytes) -> ClientPreface | None:
         if not _is_preface(received):
             return None
-        protocol = ServerProtocol(Registry(), self._limits, Peer(), _NoCalls())
+        protocol = ServerProtocol(Registry(), self._limits, Peer(), NoConnection())
         protocol.receive(received)
         try:
             protocol.step(0.0)
@@ -74,8 +74,21 @@ class PrefaceCache:
         return ClientPreface(received, protocol.responses.take(0), protocol.is_open)
 
 
-class _NoCalls:
+class NoConnection:
+    """The `Transport` of a protocol that has no socket: its owner takes the output."""
+
     def submit(self, calls: list[UnaryCall]) -> None: ...
+
+    def cancel_task(self, stream_id: int) -> None: ...
+
+    def flush(self) -> None: ...
+
+    def flush_soon(self) -> None: ...
+
+    def status_sent(self) -> None: ...
+
+    def peer_progress(self) -> int:
+        return 0
 
 
 def _is_preface(received: bytes) -> bool:
@@ -97,81 +110,89 @@ class FirstCall(NamedTuple):
 
     preface: ClientPreface | None  # received before, and answered
     more: bytes  # received after it, and not handled
-    heard_at: float
+    received_at: float  # Trio time of the last input
 
 
 class IdleConnection:
-    """One connection until its client's first call; `run` is the whole of it."""
+    """One connection until its client's first call; a `Consumer` of the port's I/O loop."""
 
     def __init__(
         self,
         stream: trio.abc.Stream,
+        source: Input,
         prefaces: PrefaceCache,
         lifecycle: ConnectionLifecycle,
         interval: float,
     ) -> None:
         """After `interval` seconds of silence the client has to be pinged."""
         self._stream = stream
+        self._source = source
         self._prefaces = prefaces
         self._lifecycle = lifecycle
         self._interval = interval or math.inf
-        self._send_now = sender_of(stream)
         self._preface: ClientPreface | None = None
-        self._heard_at = trio.current_time()
-        self._is_sending = False
+        self._received_at = trio.current_time()
+        self._scope = trio.CancelScope()  # ends the wait for input
+        self._unsent = b""  # of the response to the preface
+        self._more = b""  # the first input that is no part of the preface
 
     async def run(self, initial: bytes, opening: float) -> FirstCall | None:
-        """Answer the client's preface; return its first call, or None when the connection is over.
+        """Respond to the client's preface; return its first call, or None if the connection closes.
 
-        `initial` has been read already.  Preface and SETTINGS have to come in `opening` seconds.
+        `initial` has been read already.  Preface and SETTINGS must arrive in `opening` seconds.
         """
-        receive = receiver_of(self._stream, self._lifecycle.ready_sockets.wait_readable)
-        with trio.CancelScope(deadline=self._heard_at + opening) as scope:
-            self._lifecycle.call_on_drain(scope.cancel)
+        lifecycle = self._lifecycle
+        with self._scope as scope:
+            scope.deadline = self._received_at + opening
+            lifecycle.call_on_drain(scope.cancel)
             try:
-                if self._lifecycle.is_draining:
+                if lifecycle.is_draining:
                     scope.cancel()
-                while data := initial or bytes(await receive(READ_BYTES)):
+                while not self._more:
+                    if not await lifecycle.io.feed(self._source, self, initial):
+                        return None
                     initial = b""
-                    self._heard_at = trio.current_time()
-                    if not await self._answer(data):
-                        return FirstCall(self._preface, data, self._heard_at)
-                    if self._is_open:
-                        scope.deadline = self._heard_at + self._interval
-                return None
+                    if self._unsent:
+                        await self._stream.send_all(self._unsent)
+                        self._unsent = b""
+                        self._wait_for_first_call()
             except (trio.BrokenResourceError, trio.ClosedResourceError):
                 return None
             finally:
-                self._lifecycle.forget_call(scope.cancel)
-        return await self._interrupted()
+                lifecycle.forget_call(scope.cancel)
+        if self._unsent:
+            return None
+        if not self._more and lifecycle.is_draining:
+            await self._stream.send_all(GOODBYE)
+            await end_and_drain(self._stream)
+            return None
+        if self._more or self._is_open:  # without input, it is time for a ping
+            return FirstCall(self._preface, self._more, self._received_at)
+        return None
 
     @property
     def _is_open(self) -> bool:
         return self._preface is not None and self._preface.is_open
 
-    async def _answer(self, data: bytes) -> bool:
-        """Answer `data` if it is part of the preface; else return False."""
+    def receive(self, data: bytes) -> bool:
+        """Respond to `data` if it is a part of the preface; see `Consumer.receive`."""
+        self._received_at = trio.current_time()
         before = self._preface
         preface = self._prefaces.find(data if before is None else before.received + data)
         if preface is None:
+            self._more = data
             return False
         self._preface = preface
-        await self._send(preface.answer if before is None else preface.answer[len(before.answer) :])
+        if response := preface.response[0 if before is None else len(before.response) :]:
+            self._unsent = response[sender_of(self._stream)(response) :]
+        if not self._unsent:
+            self._wait_for_first_call()
+        return not self._unsent
+
+    def _wait_for_first_call(self) -> None:
+        """Lift the deadline for the preface if that is complete."""
+        if self._is_open:
+            self._scope.deadline = self._received_at + self._interval
+
+    def end_batch(self) -> bool:
         return True
-
-    async def _send(self, answer: bytes) -> None:
-        sent = self._send_now(answer) if answer and self._send_now is not None else 0
-        if sent < len(answer):
-            self._is_sending = True
-            await self._stream.send_all(answer[sent:])
-            self._is_sending = False
-
-    async def _interrupted(self) -> FirstCall | None:
-        """End the connection if the server drains; else it is time for a ping, which h2 sends."""
-        if self._is_sending:
-            return None
-        if self._lifecycle.is_draining:
-            await self._send(GOODBYE)
-            await end_and_drain(self._stream)
-            return None
-        return FirstCall(self._preface, b"", self._heard_at) if self._is_open else None

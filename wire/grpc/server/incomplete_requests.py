@@ -104,8 +104,7 @@ class IncompleteRequest:
         if increment > 0:
             self.window += increment
             self._responses.put(window_update(self._stream, increment))
-            if self._responses.is_idle:
-                self._responses.wake()
+            self._responses.transport.flush_soon()
 
     def message(self, limit: int) -> bytes:
         """Return the message of a request that has ended.

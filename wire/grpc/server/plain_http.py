@@ -67,7 +67,7 @@ class HTTPCall(stream_output.StreamOutput):
             return
         if self._is_admitted:
             self._connection.h2.increment_flow_control_window(self._owed, self.stream_id)
-            self._connection.wake_writer()
+            self._connection.flush_soon()
             self._owed = 0
         else:
             self._connection.admission.ask(self, self._size)
@@ -142,7 +142,7 @@ class HTTPCall(stream_output.StreamOutput):
             connection.send_headers(self.stream_id, self.response_headers, end_stream=True)
         else:
             connection.end_stream(self.stream_id)
-        self._connection.wake_writer()
+        self._connection.flush_soon()
 
     def set_head(self, status: int, headers: list[tuple[bytes, bytes]]) -> None:
         """Set status and headers, which are sent with the first piece of the body or the end."""

@@ -10,8 +10,9 @@ from __future__ import annotations
 
 import struct
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
+from typing import Protocol
 
 import trio
 from h2.connection import H2Connection
@@ -19,7 +20,7 @@ from h2.connection import H2Connection
 from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
 from trioetcd.wire.grpc.metadata import encode_message
-from trioetcd.wire.grpc.server.service import UnaryCall
+from trioetcd.wire.grpc.server.service import BatchHandler, UnaryCall
 from trioetcd.wire.grpc.server.stalled_clients import wait_unless_stalled
 from trioetcd.wire.http2.frames import (
     HEADER,
@@ -94,11 +95,28 @@ class QueuedResponse:
             self.responses.forget_window(self.stream_id)
 
 
-def _do_nothing(*_: object) -> None: ...
+class Transport(BatchHandler, Protocol):
+    """What the protocol needs of its connection.  `submit` runs methods that are coroutines."""
 
+    def cancel_task(self, stream_id: int) -> None:
+        """Cancel the coroutine of a call, if it has one."""
+        ...
 
-def _nothing() -> int:
-    return 0
+    def flush(self) -> None:
+        """Write the output now, as far as the socket accepts it."""
+        ...
+
+    def flush_soon(self) -> None:
+        """Have the output written after the current step."""
+        ...
+
+    def status_sent(self) -> None:
+        """Note that a response without a message was added to the output."""
+        ...
+
+    def peer_progress(self) -> int:
+        """See `Sender.progress`."""
+        ...
 
 
 class Responses:
@@ -110,12 +128,14 @@ class Responses:
 
     def __init__(
         self,
+        transport: Transport,
         connection: H2Connection,
         encoder: StatelessEncoder,
         send_queue: SendQueue,
         output_bytes: int,
     ) -> None:
         """`output_bytes`: with more than that waiting, `is_backlogged` is true."""
+        self.transport = transport
         self._output_bytes = output_bytes
         self._room = trio.lowlevel.ParkingLot()
         self.open: dict[int, UnaryCall] = {}
@@ -129,19 +149,13 @@ class Responses:
         self.queued_bytes = 0  # of `queued`
         self.sent_bytes = 0  # of responses that have been in the send queue
         self.has_cancelled = False  # a call was closed that its handler may not have got yet
-        self.is_idle = False  # the writer waits: call `wake` after adding output
-        self._is_corked = False  # the writer waits, and must not be woken before `uncork`
+        self.is_idle = False  # no flush is due: call `flush_soon` after adding output
+        self._is_corked = False  # `uncork` will flush
         self._h2 = connection
         self._output: list[Piece] = []
         self._windows: dict[int, int] = {}  # of streams whose window is not the initial one
         self._initial = connection.remote_settings.initial_window_size
         self._most = 0  # bytes of the largest DATA frame that every new stream may send
-        # Set by the connection.
-        self.wake: Callable[[], None] = _do_nothing  # wakes the writer
-        self.flush: Callable[[], None] = _do_nothing  # sends the output, now if possible
-        self.cancel_task: Callable[[int], None] = _do_nothing  # the client has cancelled this call
-        self.socket_taken: Callable[[], int] = _nothing  # see `Sender.taken`
-        self.sent_status: Callable[[], None] = _do_nothing  # a response without a message was sent
         self.settings_changed()
 
     # -- Answers
@@ -174,7 +188,7 @@ class Responses:
             if self._windows:
                 self._windows.pop(stream_id, None)
         if self.is_idle:
-            self.wake()
+            self.transport.flush_soon()
 
     def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
         """Send OK and a long message without joining it; see `UnaryCall.reply_in_pieces`."""
@@ -189,7 +203,7 @@ class Responses:
         self.answers += 1
         self._queue(call.stream_id, size, (PREFIX.pack(0, count), *pieces))
         if self.is_idle:
-            self.wake()
+            self.transport.flush_soon()
 
     def _queue(self, stream_id: int, size: int, pieces: Iterable[bytes]) -> None:
         """Put a response of `size` bytes, prefix and message, into the send queue."""
@@ -205,7 +219,7 @@ class Responses:
         """Send what was kept back; see `Responder.uncork`."""
         if self._is_corked:
             self._is_corked = False
-            self.flush()
+            self.transport.flush()
 
     def refuse(self, call: UnaryCall, status: Status, text: str) -> None:
         """Send a status and no message; see `UnaryCall.refuse`."""
@@ -214,11 +228,11 @@ class Responses:
         self.answers += 1
         self.put_status(call.stream_id, status, text)
         if self.is_idle:
-            self.wake()
+            self.transport.flush_soon()
 
     def put_status(self, stream_id: int, status: Status, text: str) -> None:
         """Add a whole response that has a status and no message."""
-        self.sent_status()
+        self.transport.status_sent()
         self._windows.pop(stream_id, None)
         block = self.encoder.encode(
             [
@@ -238,7 +252,7 @@ class Responses:
             call.method.counts.end(Status.CANCELLED)
             call.close()
             self.has_cancelled = True
-            self.cancel_task(stream_id)
+            self.transport.cancel_task(stream_id)
         elif stream_id in self.queued:
             self.queued_bytes -= self.queued.pop(stream_id).size
             self.send_queue.drop(stream_id)
@@ -251,8 +265,6 @@ class Responses:
         self._output.clear()
         self.output_bytes = 0
         self.taken()
-        self.wake = self.flush = self.cancel_task = _do_nothing
-        self.socket_taken = _nothing
 
     # -- Output, in order
 
@@ -283,7 +295,9 @@ class Responses:
 
     async def wait_for_backlog(self) -> None:
         """Wait until `is_backlogged` is false; see `Responder.wait_for_backlog`."""
-        await wait_unless_stalled(self._until_room, lambda: (self.sent_bytes, self.socket_taken()))
+        await wait_unless_stalled(
+            self._until_room, lambda: (self.sent_bytes, self.transport.peer_progress())
+        )
 
     async def _until_room(self) -> None:
         while self.is_backlogged:

@@ -24,7 +24,8 @@ import struct
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
 from trioetcd.wire.grpc.server.frame_handler import FrameHandler
 from trioetcd.wire.grpc.server.request_headers import CallHeaders
-from trioetcd.wire.grpc.server.service import BatchHandler, Registry, UnaryCall
+from trioetcd.wire.grpc.server.responses import Transport
+from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.http2.frames import (
     HEADER,
     HEADER_BYTES,
@@ -59,9 +60,10 @@ class ServerProtocol(FrameHandler):
     `ConnectionFault`, call `fail`, send what there is and close.
     """
 
-    def __init__(self, registry: Registry, limits: Limits, peer: Peer, tasks: BatchHandler) -> None:
-        """`tasks` takes the calls of unary methods that are coroutines."""
-        super().__init__(registry, limits, peer, tasks)
+    def __init__(
+        self, registry: Registry, limits: Limits, peer: Peer, transport: Transport
+    ) -> None:
+        super().__init__(registry, limits, peer, transport)
         self._registry = registry
         self._buffer = b""
         self._at = 0  # in `_buffer`: where the first frame starts that has not been handled

@@ -11,7 +11,6 @@ There are three kinds of method:
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -178,10 +177,11 @@ class ServerStream(Protocol):
 
 
 Rest = Callable[[], Awaitable[None] | None]
-"""What a handler has left to do when the answers that it has given are sent.
+"""What a handler has left to do at the end of the batch.
 
-It may return something to be awaited before the connection reads on, which gives back-pressure.
-Neither may raise.
+By then the calls of all connections that had input are submitted, and the responses given so far
+are written.  It is called in the same step as `submit`.  It may return an awaitable, which the
+connection awaits before it reads again; that gives back-pressure.  Neither may raise.
 """
 
 
@@ -288,8 +288,6 @@ class Registry:
         self._services: set[str] = set()
         self.received_bytes = 0  # of request messages
         self.sent_bytes = 0  # of response messages
-        # Entered while calls of several connections come in one step, for handlers that join them.
-        self.together: AbstractContextManager[object] = nullcontext()
 
     @property
     def services(self) -> frozenset[str]:

@@ -33,12 +33,10 @@ class StreamConnection(Protocol):
     admission: RequestAdmission
     consumer: StreamingCall | None  # its handler takes each message in the step that reads it
 
-    def wake_writer(self) -> None: ...
+    def flush_soon(self) -> None: ...
 
-    def send_soon(self) -> None: ...
-
-    def socket_taken(self) -> int:
-        """See `Sender.taken`."""
+    def peer_progress(self) -> int:
+        """See `Sender.progress`."""
         ...
 
 
@@ -61,12 +59,12 @@ class StreamOutput:
         if self._h2_stream.closed:
             return  # the peer has reset the stream; the handler's cancellation is under way
         self._connection.send_queue.add(self, data)
-        self._connection.send_soon()
+        self._connection.flush_soon()
 
     @property
     def taken(self) -> int:
         """Changes while the peer takes something, as `unsent` does; see `stalled_clients.py`."""
-        return self._connection.socket_taken()
+        return self._connection.peer_progress()
 
     async def drained(self, below: int) -> None:
         """Wait until fewer than `below` bytes are unsent."""

@@ -107,7 +107,7 @@ class StreamingCall(StreamOutput):
         invariant(self._receiver is None, "two tasks receive from one stream")
         self._receiver = trio.lowlevel.current_task()
         if self.method.answers_each_message:
-            self._connection.wake_writer()  # it ends a draining connection once no reply is due
+            self._connection.flush_soon()  # it ends a draining connection once no reply is due
 
         def abort(_: object) -> trio.lowlevel.Abort:
             self._receiver = None
@@ -240,7 +240,7 @@ class StreamingCall(StreamOutput):
     def _open(self, count: int) -> None:
         if not self._h2_stream.closed and not self.ended:
             self._connection.h2.increment_flow_control_window(count, self.stream_id)
-            self._connection.wake_writer()
+            self._connection.flush_soon()
 
     def _wake(self) -> None:
         if self._receiver is not None:

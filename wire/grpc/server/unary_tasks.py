@@ -13,21 +13,17 @@ from trioetcd.wire.support.log import Log
 
 
 class UnaryTasks:
-    """The `BatchHandler` of one connection for all methods that have no handler of their own.
+    """The `BatchHandler` of one connection for all methods that have no handler of their own."""
 
-    `nursery` is set by the connection before the first call.
-    """
-
-    nursery: trio.Nursery
-
-    def __init__(self, log: Log) -> None:
+    def __init__(self, nursery: trio.Nursery, log: Log) -> None:
+        self._nursery = nursery
         self._log = log
         self._scopes: dict[int, trio.CancelScope] = {}  # by stream, of calls that are under way
 
     def submit(self, calls: list[UnaryCall]) -> None:
         """Start a task for each call; see `BatchHandler.submit`."""
         for call in calls:
-            self.nursery.start_soon(self._run, call)
+            self._nursery.start_soon(self._run, call)
 
     async def _run(self, call: UnaryCall) -> None:
         unary = call.method.unary

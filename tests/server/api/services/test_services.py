@@ -27,7 +27,10 @@ from trioetcd.wire.errors import (
     RequestTooLarge,
     UnknownHealthService,
 )
+from trioetcd.wire.grpc.server.service import Context, UnaryCall, finish
+from trioetcd.wire.grpc.server.single_call import ResponseSlot
 from trioetcd.wire.http import HTTPRequest
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, healthpb
 
 RANGE = etcdserverpb.RangeRequest
@@ -332,25 +335,28 @@ async def test_a_read_that_there_is_no_room_for_is_refused(node: Node, caller: C
 async def test_writes_of_several_connections_in_one_step_are_one_proposal(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ):
-    raft, proposed, revisions = node.parts.raft, [], []
+    raft, proposed = node.parts.raft, []
     try_propose = raft.try_propose
 
     def count(entries, *arguments, **options):
         proposed.append(len(entries))
         return try_propose(entries, *arguments, **options)
 
-    async def put(connection: Caller, key: bytes) -> None:
-        revisions.append((await connection.put(key)).header.revision)
-
     monkeypatch.setattr(raft, "try_propose", count)
-    async with trio.open_nursery() as nursery:
-        with node.registry.together:
-            for key in (b"a", b"b", b"c"):
-                nursery.start_soon(put, Caller(node), key)
-            await trio.testing.wait_all_tasks_blocked()
-            assert proposed == []
+    method = node.registry.methods[b"/etcdserverpb.KV/Put"]
+    context, request = Context(method.path, {}, Peer()), b"\x0a\x01k"
+    slots = [ResponseSlot() for _ in range(3)]
+    rests = [
+        method.batch.submit([UnaryCall(slot, 1, method, context, request, None)]) for slot in slots
+    ]
+    assert proposed == []
+    for rest in rests:
+        await finish(rest)
+    for slot in slots:
+        await slot.answered.wait()
     assert proposed == [3]
-    assert sorted(revisions) == [2, 3, 4]
+    responses = [etcdserverpb.PutResponse.FromString(slot.message) for slot in slots]
+    assert [response.header.revision for response in responses] == [2, 3, 4]
 
 
 async def test_writes_that_nobody_answers_time_out(autojump_clock, node: Node):

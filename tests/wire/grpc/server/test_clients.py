@@ -14,11 +14,10 @@ import grpc
 import pytest
 import trio
 
+from tests.wire.single_connection import new_lifecycle, serve_alone
 from trioetcd.wire.errors import FutureRevision
-from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb, mvccpb
-from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 from trioetcd.wire.support.log import NullLog
 
 ETCDCTL = "/usr/bin/etcdctl"
@@ -104,7 +103,7 @@ async def _held(call: UnaryCall) -> bytes:
 @asynccontextmanager
 async def serving(registry: Registry) -> AsyncIterator[str]:
     async def handle(stream: trio.SocketStream) -> None:
-        await serve_connection(stream, registry, log=NullLog())
+        await serve_alone(stream, registry, log=NullLog())
 
     async with trio.open_nursery() as nursery:
         listeners = await nursery.start(partial(trio.serve_tcp, handle, 0, host="127.0.0.1"))
@@ -232,13 +231,13 @@ async def test_grpcio_reads_a_long_stream(registry):
 
 async def test_grpcio_is_drained_and_comes_back(registry):
     """A drained connection's client reconnects without a failed call."""
-    lives, connections = [ConnectionLifecycle() for _ in range(2)], 0
+    lives, connections = [new_lifecycle() for _ in range(2)], 0
 
     async def handle(stream: trio.SocketStream) -> None:
         nonlocal connections
         connections += 1
         lifecycle = lives[connections - 1]
-        await serve_connection(stream, registry, log=NullLog(), lifecycle=lifecycle)
+        await serve_alone(stream, registry, log=NullLog(), lifecycle=lifecycle)
 
     async with trio.open_nursery() as nursery:
         listeners = await nursery.start(partial(trio.serve_tcp, handle, 0, host="127.0.0.1"))

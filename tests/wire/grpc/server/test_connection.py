@@ -27,12 +27,11 @@ from tests.wire.hostile.peer import (
     settings,
     window_update,
 )
+from tests.wire.single_connection import new_lifecycle, serve_alone
 from trioetcd.wire.errors import NoLeader, Status
-from trioetcd.wire.grpc.server.entry import serve_connection
 from trioetcd.wire.grpc.server.service import ServerStream, UnaryCall
 from trioetcd.wire.http2.keepalive import KeepAlive
 from trioetcd.wire.http2.limits import Limits
-from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 from trioetcd.wire.support.log import NullLog
 
 HEADER_TABLE_SIZE, INITIAL_WINDOW, MAX_FRAME = 1, 4, 5
@@ -307,7 +306,7 @@ async def test_a_client_that_answers_pings_is_kept(autojump_clock):
 
 @pytest.mark.parametrize("path", [HELD, STREAM])
 async def test_draining_lets_calls_finish_and_takes_no_new_ones(path, autojump_clock):
-    server, lifecycle = EchoServer(), ConnectionLifecycle()
+    server, lifecycle = EchoServer(), new_lifecycle()
     async with attacked(server, lifecycle=lifecycle) as peer:
         await peer.hello()
         await peer.send(headers(1, path), data(1, message(b"x"), end=path == HELD))
@@ -330,7 +329,7 @@ async def test_draining_lets_calls_finish_and_takes_no_new_ones(path, autojump_c
 
 async def test_a_client_that_still_sends_can_read_the_last_answer(autojump_clock):
     """Closing with something unread would reset the connection, and take the answer with it."""
-    server, lifecycle = EchoServer(), ConnectionLifecycle()
+    server, lifecycle = EchoServer(), new_lifecycle()
     async with attacked(server, lifecycle=lifecycle) as peer:
         await peer.hello()
         await peer.send(call(1, path=HELD))
@@ -347,7 +346,7 @@ async def test_a_client_that_still_sends_can_read_the_last_answer(autojump_clock
 @pytest.mark.parametrize("ends", [True, False])
 async def test_draining_waits_for_due_replies_on_a_long_lived_stream(ends, autojump_clock):
     """As a lease's keep-alive does: some clients end it behind one request, others never do."""
-    server, lifecycle, may_reply = EchoServer(), ConnectionLifecycle(), trio.Event()
+    server, lifecycle, may_reply = EchoServer(), new_lifecycle(), trio.Event()
 
     async def reply(stream: ServerStream) -> None:
         while (asked := await stream.receive()) is not None:
@@ -371,7 +370,7 @@ async def test_draining_waits_for_due_replies_on_a_long_lived_stream(ends, autoj
 
 
 async def test_draining_does_not_wait_for_a_long_lived_stream_without_due_replies(autojump_clock):
-    server, lifecycle = EchoServer(), ConnectionLifecycle()
+    server, lifecycle = EchoServer(), new_lifecycle()
 
     async def reply(stream: ServerStream) -> None:
         while (asked := await stream.receive()) is not None:
@@ -391,7 +390,7 @@ async def test_draining_does_not_wait_for_a_long_lived_stream_without_due_replie
 
 
 async def test_draining_an_idle_connection_closes_it(autojump_clock):
-    lifecycle = ConnectionLifecycle()
+    lifecycle = new_lifecycle()
     async with attacked(lifecycle=lifecycle) as peer:
         await peer.hello()
         await peer.settled()
@@ -472,7 +471,7 @@ async def test_many_answers_are_one_write(at_once, autojump_clock):
     ours, theirs = trio.testing.memory_stream_pair()
     counting = Counting(theirs)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(lambda: serve_connection(counting, server.registry, log=NullLog()))
+        nursery.start_soon(lambda: serve_alone(counting, server.registry, log=NullLog()))
         await ours.send_all(PREFACE + settings())
         await trio.testing.wait_all_tasks_blocked()
         counting.writes = 0

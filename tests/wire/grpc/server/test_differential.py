@@ -29,6 +29,7 @@ from tests.wire.hostile.peer import (
     request_fields,
 )
 from trioetcd.wire.errors import Status
+from trioetcd.wire.grpc.server.idle_connection import NoConnection
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
 from trioetcd.wire.http2.frames import ConnectionFault
@@ -139,7 +140,7 @@ def laned(data: bytes, cuts: list[int]) -> Outcome:
     silent = Silent()
     registry.batch(silent, LANE)
     registry.stream(STREAM, _never, "bidi_stream")
-    protocol = ServerProtocol(registry, LIMITS, Peer(), silent)
+    protocol = ServerProtocol(registry, LIMITS, Peer(), NoConnection())
     protocol.responses.take(1)
     watch(protocol, outcome)
     try:

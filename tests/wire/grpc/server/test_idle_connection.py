@@ -14,9 +14,9 @@ import trio.testing
 
 from tests.wire.hostile.peer import ECHO, STREAM, TASK, EchoServer, RawPeer, call, raw
 from tests.wire.ports import EchoPort
+from tests.wire.single_connection import new_lifecycle, serve_alone
 from trioetcd.wire.errors import Status
-from trioetcd.wire.grpc.server.connection import Connection
-from trioetcd.wire.grpc.server.entry import serve_connection
+from trioetcd.wire.grpc.server.connection import Connection, serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1
@@ -267,7 +267,7 @@ async def test_a_call_after_any_preface_is_answered(pieces: list[bytes], autojum
     ours, theirs = trio.testing.memory_stream_pair()
     async with trio.open_nursery() as nursery:
         server = EchoServer()
-        nursery.start_soon(lambda: serve_connection(theirs, server.registry, log=NullLog()))
+        nursery.start_soon(lambda: serve_alone(theirs, server.registry, log=NullLog()))
         peer = RawPeer(ours)
         for piece in pieces:
             await ours.send_all(piece)
@@ -287,9 +287,7 @@ async def test_a_silent_client_is_pinged(
     began = trio.current_time()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(
-            lambda: serve_connection(
-                theirs, EchoServer().registry, log=NullLog(), keep_alive=policy
-            )
+            lambda: serve_alone(theirs, EchoServer().registry, log=NullLog(), keep_alive=policy)
         )
         await ours.send_all(HELLO)
         while await ours.receive_some():
@@ -301,14 +299,13 @@ async def test_a_silent_client_is_pinged(
 
 
 async def test_each_pass_of_the_event_loop_has_new_turns():
-    lifecycle, had = ConnectionLifecycle(), list[int]()
+    lifecycle, had = new_lifecycle(), list[int]()
 
     async def take(number: int) -> None:
         await lifecycle.turn()
         had.append(number)
 
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(lifecycle.run_turns)
+    async with lifecycle.running(), trio.open_nursery() as nursery:
         await trio.testing.wait_all_tasks_blocked()
         for number in range(MANY):
             nursery.start_soon(take, number)
@@ -321,9 +318,8 @@ async def test_each_pass_of_the_event_loop_has_new_turns():
 
 
 async def test_no_connection_waits_for_a_turn_while_draining():
-    lifecycle = ConnectionLifecycle()
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(lifecycle.run_turns)
+    lifecycle = new_lifecycle()
+    async with lifecycle.running(), trio.open_nursery() as nursery:
         await trio.testing.wait_all_tasks_blocked()
         for _ in range(5 * TURNS):
             nursery.start_soon(lifecycle.turn)

@@ -7,10 +7,10 @@ import trio
 from h2.errors import ErrorCodes as E
 
 from tests.wire.hostile.peer import attacked, block, call, data, raw, rst
+from tests.wire.single_connection import new_lifecycle
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 
 
 def get(
@@ -169,7 +169,7 @@ async def test_requests_that_only_resemble_grpc_are_plain_http(content_type, aut
 
 
 async def test_an_endless_response_can_end_properly_when_the_server_stops(autojump_clock):
-    stopped, lifecycle = trio.Event(), ConnectionLifecycle()
+    stopped, lifecycle = trio.Event(), new_lifecycle()
 
     async def play(sender: BodySender) -> None:
         await sender.begin(200, [])

@@ -128,19 +128,19 @@ async def test_a_socket_counts_what_its_peer_has_taken():
             nursery.start_soon(sender.send_all, bytes(64 << 20))
             await until_still(sender)
             for _ in range(3):
-                before = sender.taken()
+                before = sender.progress()
                 left = 1 << 20
                 while left > 0:
                     left -= len(await peer.receive_some(left))
                 await until_still(sender)
-                assert sender.taken() > before
+                assert sender.progress() > before
             nursery.cancel_scope.cancel()
 
 
 async def until_still(sender: Sender) -> None:
     with trio.fail_after(20):
         before = -1
-        while (taken := sender.taken()) != before:
+        while (taken := sender.progress()) != before:
             before = taken
             await trio.sleep(0.2)
 
@@ -154,5 +154,5 @@ async def test_a_stream_without_a_count_is_sent_in_pieces():
         counts = set()
         while received < 20_000:
             received += len(await theirs.receive_some(1000))
-            counts.add(sender.taken())
+            counts.add(sender.progress())
     assert len(counts) > 3

@@ -19,8 +19,7 @@ from trioetcd.actors.raft.types import Result, Results
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.wire.errors import EtcdError, RequestTimeout, Stopped
-from trioetcd.wire.grpc.server.service import Responder, UnaryCall
-from trioetcd.wire.support.invariant import invariant
+from trioetcd.wire.grpc.server.service import Responder, Rest, UnaryCall
 
 
 class _Joined(NamedTuple):
@@ -47,19 +46,26 @@ class PendingProposals:
         self._slow = slow
         self._clock = trio.lowlevel.current_clock()
         self._open: dict[ProposalTiming, list[UnaryCall]] = {}  # each batch has its own timing
-        self._joined: _Joined | None = None  # in a block of `__enter__`
+        self._joined: _Joined | None = None  # added, and not proposed yet
 
     def __len__(self) -> int:
         """The number of calls that wait for their results."""
         return sum(map(len, self._open.values()))
 
-    def propose(self, entries: list[bytes], calls: list[UnaryCall]) -> Awaitable[None] | None:
-        """Propose a batch.  If raft's inbox is full, return what waits for room in it."""
+    def add(self, entries: list[bytes], calls: list[UnaryCall]) -> Rest:
+        """Add one connection's writes to the next proposal; return the function that makes it."""
         connection = calls[0].connection
-        if self._joined is not None:
+        if not self._proposals.raft.has_room:  # each connection has to wait by itself
+            return partial(self._propose, entries, calls, (connection,))
+        if self._joined is None:
+            self._joined = _Joined(entries, calls, [connection])
+        else:
             self._joined.add(entries, calls, connection)
-            return None
-        return self._propose(entries, calls, (connection,))
+        return self._propose_joined
+
+    def _propose_joined(self) -> Awaitable[None] | None:
+        joined, self._joined = self._joined, None
+        return None if joined is None else self._propose(*joined)
 
     def _propose(
         self, entries: list[bytes], calls: list[UnaryCall], connections: Sequence[Responder]
@@ -80,16 +86,6 @@ class PendingProposals:
         except ActorStopped:
             if not reply.done:
                 reply.refuse(Stopped())
-
-    def __enter__(self) -> None:
-        """Join what is proposed in the block, in which nothing may be awaited."""
-        if self._proposals.raft.has_room:  # else each connection has to wait by itself
-            self._joined = _Joined([], [], [])
-
-    def __exit__(self, *_: object) -> None:
-        joined, self._joined = self._joined, None
-        if joined is not None and joined.calls:
-            invariant(self._propose(*joined) is None, "raft still has room")
 
     def _applied(self, timing: ProposalTiming, results: Results) -> None:
         calls = self._open.pop(timing, None)

@@ -110,7 +110,6 @@ class KVService:
 
     def register(self, registry: Registry) -> None:
         registry.batch(self, *self._take)
-        registry.together = self._pending
         registry.unary("/etcdserverpb.KV/Compact", self.compact)
         registry.stream("/etcdserverpb.KV/RangeStream", self._range_stream.serve, "server_stream")
 
@@ -148,7 +147,7 @@ class KVService:
         if batch.waiting_reads:
             self._ask_for_currency(batch.waiting_reads)
         if batch.entries:
-            return partial(self._pending.propose, batch.entries, batch.proposers)
+            return self._pending.add(batch.entries, batch.proposers)
         return None
 
     async def _check_on(self, batch: _Batch) -> None:

@@ -1,0 +1,166 @@
+"""The I/O loop of a port, with each poller: batches, pauses, errors and output."""
+
+from __future__ import annotations
+
+import socket
+import sys
+from collections import Counter
+from contextlib import ExitStack, asynccontextmanager
+
+import pytest
+import trio
+import trio.testing
+
+from trioetcd.wire.port import io_loop
+from trioetcd.wire.port.io_loop import BATCH_CONNECTIONS, IOLoop
+
+POLLERS = ["StreamPoller", "EpollPoller"] if sys.platform == "linux" else ["StreamPoller"]
+
+
+@pytest.fixture(params=POLLERS)
+async def loop(request, autojump_clock) -> IOLoop:
+    return IOLoop(getattr(io_loop, request.param)())
+
+
+class Recorder:
+    """One connection: records what the loop does with it; some chunks are commands."""
+
+    def __init__(self, loop: IOLoop, events: list, ours: socket.socket, theirs: socket.socket):
+        self.loop, self.events, self.theirs = loop, events, theirs
+        self.source = loop.attach(trio.SocketStream(trio.socket.from_stdlib_socket(ours)))
+        self.scope = trio.CancelScope()
+        self.received = b""
+        self.pauses = 0
+        self.result = None
+        self._last = b""
+
+    def receive(self, data: bytes) -> bool:
+        self.events.append("receive")
+        self.received += data
+        self._last = data
+        if data == b"fail":
+            raise ValueError("receive")
+        if data == b"cancel":
+            self.scope.cancel()
+        if data == b"output":
+            self.loop.flush_soon(lambda: self.events.append("flush"))
+        return data != b"pause"
+
+    def end_batch(self) -> bool:
+        self.events.append("end")
+        if self._last == b"fail late":
+            raise ValueError("end_batch")
+        return self._last != b"pause late"
+
+    async def run(self) -> None:
+        with self.scope:
+            try:
+                while await self.loop.feed(self.source, self):
+                    self.pauses += 1
+                self.result = "closed"
+            except ValueError as error:
+                self.result = str(error)
+
+
+@asynccontextmanager
+async def connected(loop: IOLoop, count: int):
+    events: list[str] = []
+    with ExitStack() as stack:
+        pairs = [map(stack.enter_context, socket.socketpair()) for _ in range(count)]
+        async with trio.open_nursery() as nursery:
+            await nursery.start(loop.run)
+            recorders = [Recorder(loop, events, *pair) for pair in pairs]
+            for recorder in recorders:
+                nursery.start_soon(recorder.run)
+            await trio.testing.wait_all_tasks_blocked()
+            yield recorders, events
+            nursery.cancel_scope.cancel()
+
+
+async def send(recorders: list[Recorder], *chunks: bytes) -> None:
+    for recorder, chunk in zip(recorders, chunks, strict=False):
+        recorder.theirs.send(chunk)
+    await trio.testing.wait_all_tasks_blocked()
+
+
+async def test_input_of_several_connections_is_one_batch_and_its_output_follows(loop):
+    async with connected(loop, 3) as (recorders, events):
+        await send(recorders, b"output", b"b", b"c")
+        assert events == [*["receive"] * 3, *["end"] * 3, "flush"]
+        assert [one.received for one in recorders] == [b"output", b"b", b"c"]
+
+
+async def test_a_batch_has_a_limited_number_of_connections(loop):
+    async with connected(loop, 2 * BATCH_CONNECTIONS + 1) as (recorders, events):
+        await send(recorders, *[b"x"] * len(recorders))
+        full = ["receive"] * BATCH_CONNECTIONS + ["end"] * BATCH_CONNECTIONS
+        assert events == [*full, *full, "receive", "end"]
+
+
+async def test_a_slow_batch_is_cut_short_and_the_rest_follows(loop, monkeypatch):
+    monkeypatch.setattr(io_loop, "BATCH_SECONDS", -1)
+    async with connected(loop, 3) as (recorders, events):
+        await send(recorders, b"output", b"b", b"c")
+        assert [event for event in events if event != "flush"] == ["receive", "end"] * 3
+        assert events.count("flush") == 1
+
+
+async def test_a_consumer_pauses_only_its_own_connection(loop):
+    async with connected(loop, 3) as (recorders, _):
+        await send(recorders, b"pause", b"pause late", b"c")
+        await send(recorders, b"a", b"b", b"c")
+        assert [one.pauses for one in recorders] == [1, 1, 0]
+        assert [one.received for one in recorders] == [b"pausea", b"pause lateb", b"cc"]
+
+
+async def test_errors_and_closes_concern_only_their_own_connection(loop):
+    async with connected(loop, 5) as (recorders, events):
+        recorders[4].theirs.close()
+        await send(recorders, b"fail", b"fail late", b"cancel", b"d")
+        await send(recorders, b"a", b"b", b"c", b"d")
+        assert [one.result for one in recorders] == ["receive", "end_batch", None, None, "closed"]
+        assert recorders[2].scope.cancelled_caught
+        assert [one.received for one in recorders[2:4]] == [b"cancel", b"dd"]
+        assert events.count("end") == events.count("receive")
+
+
+@pytest.mark.parametrize("passes", range(4))
+async def test_a_cancellation_loses_no_input(loop, passes):
+    async with connected(loop, 1) as ([recorder], _):
+        recorder.theirs.send(b"a")
+        for _ in range(passes):
+            await trio.lowlevel.checkpoint()
+        recorder.scope.cancel()
+        await trio.testing.wait_all_tasks_blocked()
+        recorder.theirs.close()
+        assert not await loop.feed(recorder.source, recorder)
+        assert recorder.received == b"a"
+
+
+async def test_output_between_batches_is_flushed_a_round_at_a_time(loop):
+    flushes = Counter()
+
+    def flush() -> None:
+        flushes[trio.lowlevel.current_task().name] += 1
+        if flushes.total() < 3:
+            loop.flush_soon(flush)
+
+    async with connected(loop, 0):
+        loop.flush_soon(flush)
+        assert not flushes
+        await trio.testing.wait_all_tasks_blocked()
+        assert list(flushes.values()) == [3]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="there is no epoll")
+async def test_a_chunk_takes_one_step_of_one_task():
+    class Steps(trio.abc.Instrument):
+        def before_task_step(self, task):
+            steps.append(task.name)
+
+    steps: list[str] = []
+    async with connected(IOLoop(io_loop.EpollPoller()), 2) as (recorders, events):
+        trio.lowlevel.add_instrument(Steps())
+        await send(recorders, b"output", b"output")
+        assert events.count("flush") == 2
+        assert len([name for name in steps if "IOLoop" in name or "Recorder" in name]) == 1

@@ -1,0 +1,356 @@
+"""Reads and writes for all HTTP/2 connections of one port.
+
+One task reads from every connection that has input, in one step.  That step is a *batch*:
+
+1. Each connection is given the chunk that was read for it (`Consumer.receive`).
+2. Each of these connections is notified that the batch is complete (`Consumer.end_batch`).  So
+   requests that arrive on many connections at the same time can become one raft proposal.
+3. The output that the batch has caused on any connection is written (`flush_soon`).
+
+A second task writes the output that arises between batches.  A connection's own task runs only when
+it has to wait for something: waking it for each chunk would cost about as much as a small request.
+
+Which connections have input is up to a `Poller`, a part of the network seam.
+"""
+
+from __future__ import annotations
+
+import select
+import sys
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+import trio
+
+from trioetcd.wire.net.network import UnixListener
+from trioetcd.wire.net.streams import SocketInput
+from trioetcd.wire.port.transport import input_of, receiver_of
+
+# When thousands of clients send or disconnect at once, all other tasks wait for the batch.
+BATCH_CONNECTIONS = 64
+BATCH_SECONDS = 0.005  # of reading, or of writing, after which other tasks run
+READ_BYTES = 65536
+LONG_READ_BYTES = 2 * READ_BYTES  # after a long chunk, so that a value of 64 KiB takes one read
+STORED_CHUNKS = 2  # per connection of `StreamPoller`, which receives while a chunk awaits its batch
+
+
+class Consumer(Protocol):
+    """Handles a connection's input without waiting.
+
+    Both methods return False to stop the input, so that the connection's own task continues.
+    """
+
+    def receive(self, data: bytes) -> bool: ...
+
+    def end_batch(self) -> bool:
+        """Finish the work of `receive`; called even if that has returned False or raised."""
+        ...
+
+
+class Input(Protocol):
+    """The input of one connection.
+
+    Both functions return b"" at the end of the stream, and None if there is no input.
+    """
+
+    @property
+    def read(self) -> Callable[[int], bytes | None]:
+        """Reads up to so many bytes without waiting.  Raises trio.BrokenResourceError."""
+        ...
+
+    @property
+    def ahead(self) -> Callable[[], bytes | None]:
+        """Returns input that is in memory already, which a poller does not report."""
+        ...
+
+
+class IOLoop:
+    """The reading and the writing task of a port; they must outlive its connections."""
+
+    def __init__(self, poller: Poller) -> None:
+        self._poller = poller
+        self._now = trio.lowlevel.current_clock().current_time
+        # Invariant: while this is not empty, a batch is open or the writing task is awake.
+        self._due: deque[Callable[[], None]] = deque()
+        self._writer = trio.lowlevel.ParkingLot()
+        self._is_in_batch = False
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Read and write until cancelled."""
+        self._poller.open()
+        try:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._write)
+                task_status.started()
+                await self._read()
+        finally:
+            self._poller.close()
+
+    # -- Reading
+
+    def attach(self, stream: trio.abc.Stream) -> Input:
+        """Return the input of a new connection, for all calls of `feed`."""
+        return self._poller.attach(stream)
+
+    async def feed(self, source: Input, consumer: Consumer, initial: bytes = b"") -> bool:
+        """Pass `initial` and further input to `consumer` until it stops the input.
+
+        Returns False at the end of the stream.  A cancellation loses no input.  The stream must not
+        be closed during the call.
+
+        Raises:
+            trio.BrokenResourceError: the connection is broken.
+            Exception: `consumer` has raised it.
+        """
+        subscription = Subscription(source, consumer)
+        try:
+            if (data := initial or source.ahead()) is not None:
+                subscription.read(data)
+                subscription.end_batch()
+            if subscription.is_active:
+                with subscription.scope:
+                    await self._poller.watch(subscription)
+        finally:
+            subscription.is_active = False
+            if subscription.error is not None:
+                raise subscription.error
+        return not subscription.is_at_end
+
+    async def _read(self) -> None:
+        while True:
+            ready = await self._poller.wait()
+            while ready := self._read_batch(ready):
+                await trio.lowlevel.checkpoint()
+
+    def _read_batch(self, ready: list[Subscription]) -> list[Subscription]:
+        """Handle one batch; return the connections for which there was no time."""
+        self._is_in_batch = True
+        until, batch = self._now() + BATCH_SECONDS, []
+        for subscription in ready:
+            batch.append(subscription)
+            if subscription.is_active:
+                subscription.read()
+                if self._now() > until:
+                    break
+        for subscription in batch:
+            subscription.end_batch()
+        if self._due:
+            self._flush()
+            if self._due:
+                self._writer.unpark()
+        self._is_in_batch = False
+        return ready[len(batch) :]
+
+    # -- Writing
+
+    def flush_soon(self, flush: Callable[[], None]) -> None:
+        """Call `flush` at the end of the open batch, or else in the event loop's next pass.
+
+        So one write to a socket carries all the output of a step.  `flush` must not raise.
+        """
+        if not self._due and not self._is_in_batch:
+            self._writer.unpark()
+        self._due.append(flush)
+
+    async def _write(self) -> None:
+        while True:
+            if self._due:
+                await trio.lowlevel.checkpoint()
+            else:
+                await self._writer.park()
+            self._flush()
+
+    def _flush(self) -> None:
+        """Call the functions that are due, for up to BATCH_SECONDS; not those added meanwhile."""
+        until = self._now() + BATCH_SECONDS
+        for _ in range(len(self._due)):
+            self._due.popleft()()
+            if self._now() > until:
+                break
+
+
+class Subscription:
+    """One call of `IOLoop.feed`.  It keeps the errors of its connection from all others."""
+
+    __slots__ = (
+        "_consumer",
+        "_is_in_batch",
+        "_limit",
+        "error",
+        "is_active",
+        "is_at_end",
+        "scope",
+        "source",
+    )
+
+    def __init__(self, source: Input, consumer: Consumer) -> None:
+        self.source = source
+        self.scope = trio.CancelScope()  # in which the connection's own task waits
+        self.is_active = True
+        self.is_at_end = False
+        self.error: Exception | None = None
+        self._consumer = consumer
+        self._limit = READ_BYTES
+        self._is_in_batch = False
+
+    def read(self, data: bytes | None = None) -> None:
+        """Pass `data`, or else one chunk from the stream, to the consumer."""
+        source = self.source
+        try:
+            if data is None:
+                data = source.read(self._limit)
+            while data:
+                if len(data) > READ_BYTES // 2:
+                    self._limit = LONG_READ_BYTES
+                self._is_in_batch = True
+                if not self._consumer.receive(data):
+                    self._stop()
+                    return
+                data = source.ahead()
+        except Exception as error:
+            self._stop(error)
+        else:
+            if data is not None:
+                self.is_at_end = True
+                self._stop()
+
+    def end_batch(self) -> None:
+        if self._is_in_batch:
+            self._is_in_batch = False
+            try:
+                if not self._consumer.end_batch():
+                    self._stop()
+            except Exception as error:
+                self._stop(error)
+
+    def _stop(self, error: Exception | None = None) -> None:
+        self.is_active = False
+        self.error = self.error or error
+        self.scope.cancel()
+
+
+# -- Pollers
+
+
+class Poller(Protocol):
+    """Finds the connections that have input."""
+
+    def open(self) -> None: ...
+
+    def close(self) -> None: ...
+
+    def attach(self, stream: trio.abc.Stream) -> Input: ...
+
+    async def watch(self, subscription: Subscription) -> None:
+        """Let `wait` report the subscription until it stops; runs in the connection's own task."""
+        ...
+
+    async def wait(self) -> list[Subscription]:
+        """Wait for input; return up to BATCH_CONNECTIONS subscriptions, each in its turn."""
+        ...
+
+
+def poller_for(listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> Poller:
+    """Return the fastest poller for the connections of these listeners."""
+    are_sockets = all(isinstance(one, trio.SocketListener | UnixListener) for one in listeners)
+    if sys.platform == "linux" and are_sockets:
+        return EpollPoller()
+    return StreamPoller()
+
+
+class StreamPoller:
+    """The poller for any stream: each connection's own task waits for chunks and stores them."""
+
+    def __init__(self) -> None:
+        self._ready: list[Subscription] = []
+        self._reader = trio.lowlevel.ParkingLot()
+
+    def open(self) -> None:
+        """There is nothing to open."""
+
+    def close(self) -> None:
+        self._ready.clear()
+
+    def attach(self, stream: trio.abc.Stream) -> Input:
+        return _StoredInput(stream)
+
+    async def watch(self, subscription: Subscription) -> None:
+        source = subscription.source
+        assert isinstance(source, _StoredInput)
+        while subscription.is_active:
+            chunk = bytes(await source.receive(READ_BYTES))
+            source.chunks.append(chunk)
+            self._ready.append(subscription)
+            self._reader.unpark()
+            if not chunk:
+                await trio.sleep_forever()
+            if len(source.chunks) >= STORED_CHUNKS:
+                await source.emptied.park()
+
+    async def wait(self) -> list[Subscription]:
+        if self._ready:
+            await trio.lowlevel.checkpoint()
+        else:
+            await self._reader.park()
+        ready, self._ready = self._ready[:BATCH_CONNECTIONS], self._ready[BATCH_CONNECTIONS:]
+        return ready
+
+
+class _StoredInput:
+    """The `Input` of `StreamPoller`."""
+
+    __slots__ = ("chunks", "emptied", "receive")
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self.receive = receiver_of(stream)
+        self.chunks: list[bytes] = []
+        self.emptied = trio.lowlevel.ParkingLot()
+
+    def read(self, limit: int) -> bytes | None:
+        return self.ahead()
+
+    def ahead(self) -> bytes | None:
+        if self.chunks:
+            return self.chunks.pop(0)
+        self.emptied.unpark()
+        return None
+
+
+if sys.platform == "linux":
+
+    class EpollPoller:
+        """The poller for sockets on Linux: Trio waits for one epoll that holds them all."""
+
+        _epoll: select.epoll  # between `open` and `close`
+
+        def __init__(self) -> None:
+            self._subscriptions: dict[int, Subscription] = {}  # by file descriptor
+
+        def open(self) -> None:
+            self._epoll = select.epoll()
+
+        def close(self) -> None:
+            self._epoll.close()
+
+        def attach(self, stream: trio.abc.Stream) -> Input:
+            source = input_of(stream)
+            assert source is not None, "a socket's listener accepts sockets"
+            return source
+
+        async def watch(self, subscription: Subscription) -> None:
+            source = subscription.source
+            assert isinstance(source, SocketInput)
+            self._epoll.register(source.descriptor, select.EPOLLIN)
+            self._subscriptions[source.descriptor] = subscription
+            try:
+                await trio.sleep_forever()
+            finally:
+                del self._subscriptions[source.descriptor]
+                if not self._epoll.closed:
+                    self._epoll.unregister(source.descriptor)
+
+        async def wait(self) -> list[Subscription]:
+            epoll, subscriptions = self._epoll, self._subscriptions
+            await trio.lowlevel.wait_readable(epoll.fileno())
+            return [subscriptions[descriptor] for descriptor, _ in epoll.poll(0, BATCH_CONNECTIONS)]
