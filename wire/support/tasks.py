@@ -87,3 +87,9 @@ def split(
     if isinstance(error, kinds):
         return BaseExceptionGroup("", [error]), None
     return None, error
+
+
+async def checkpoint_if_late() -> None:
+    """Raise Cancelled if the task's deadline has passed, even if Trio has not noticed that yet."""
+    if trio.current_effective_deadline() <= trio.current_time():
+        await trio.lowlevel.checkpoint()

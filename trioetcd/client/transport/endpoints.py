@@ -18,7 +18,6 @@ from google.protobuf.message import DecodeError
 from trioetcd.client.errors import advise, fate_of_write
 from trioetcd.client.transport.credentials import STALE, Credentials, GivenToken
 from trioetcd.client.transport.urls import address_of, without_password
-from trioetcd.wire.deadline import checkpoint_if_late
 from trioetcd.wire.errors import (
     AuthOldRevision,
     EtcdError,
@@ -31,6 +30,7 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import TRIES, Channel
 from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unseen
 from trioetcd.wire.http2.headers import Headers
+from trioetcd.wire.support.tasks import checkpoint_if_late
 
 # Members without a leader refuse such calls, and end such streams.
 HAS_LEADER = ((b"hasleader", b"true"),)

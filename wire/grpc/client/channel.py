@@ -21,7 +21,6 @@ from typing import Any, NamedTuple
 
 import trio
 
-from trioetcd.wire.deadline import checkpoint_if_late
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.connection import TOO_MANY_PINGS, ChannelConnection
@@ -30,6 +29,7 @@ from trioetcd.wire.grpc.client.headers import RequestHeaders
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address, Network
+from trioetcd.wire.support.tasks import checkpoint_if_late
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.failure_messages import handshake_words
 from trioetcd.wire.tls.stream import TLSStream

@@ -20,7 +20,6 @@ from typing import Any
 import trio
 from trio.lowlevel import current_task, wait_task_rescheduled
 
-from trioetcd.wire.deadline import time_left
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, ClientUnaryCall
 from trioetcd.wire.grpc.client.errors import CLOSED, ResponseHeaders, Unseen
 from trioetcd.wire.grpc.client.headers import RequestHeaders, timeout_field
@@ -142,7 +141,7 @@ class ChannelConnection:
             Unseen: the caller's cancel scopes leave no time; the next checkpoint raises Cancelled.
         """
         task = current_task()
-        seconds = time_left(task)
+        seconds = trio.current_effective_deadline() - trio.current_time()
         if seconds <= 0.0:
             self.pass_slot_on()
             raise Unseen("context deadline exceeded")
