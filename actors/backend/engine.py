@@ -12,7 +12,6 @@ from typing import Protocol
 from sortedcontainers import SortedDict
 
 from trioetcd.actors.backend.buckets import ALL, KEY
-from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
 
 Row = tuple[bytes, bytes]
 
@@ -202,13 +201,6 @@ class Snapshot(Protocol):
         """
         ...
 
-    def leaves(self, bucket: str) -> StoredLeaves | None:
-        """Return the same rows as LMDB has stored them, or None if there are few, or no file.
-
-        Reading them raises what `rows` does.
-        """
-        ...
-
     def close(self) -> None: ...
 
 
@@ -350,9 +342,6 @@ class MemorySnapshot:
 
     def rows(self, bucket: str) -> Iterator[Row]:
         return iter(self._buckets[bucket])
-
-    def leaves(self, bucket: str) -> StoredLeaves | None:
-        return None
 
     def close(self) -> None:
         self._buckets = {}

@@ -1,9 +1,10 @@
 """LMDB format check: whether a file is a complete LMDB database, without using LMDB.
 
 LMDB trusts its files.  It maps them and follows page numbers wherever they lead, so a truncated or
-altered file ends the process with SIGBUS instead of an error.  Therefore every reachable page is
-checked first: it is inside the file, it has the expected kind, and its contents lie within it. This
-takes less than a second for a million rows.
+altered file kills the process with SIGBUS instead of an error, and LMDB has no function that
+validates a file.  Therefore every reachable page is checked first: it is inside the file, it has
+the expected kind, and its contents lie within it.  This takes less than a second for a million
+rows.  No row is ever read this way, and files of another format version are rejected.
 
 Format (0.9, 64-bit, little-endian): pages 0 and 1 have a meta record each, and the one with the
 higher transaction number counts.  It names the root pages of two B-trees: the free list, and the
@@ -27,12 +28,12 @@ NO_PAGE = (1 << 64) - 1  # the root of an empty tree
 
 _META = struct.Struct("<16xII8xQ48s48sQQ")  # magic, version, map size, free list, main, last, txn
 _TREE = struct.Struct("<IHHQQQQQ")  # pad, flags, depth, branch, leaf, overflow pages, rows, root
-PAGE = struct.Struct("<QHHHH")  # number, pad, flags, lower, upper
+_PAGE = struct.Struct("<QHHHH")  # number, pad, flags, lower, upper
 _OVERFLOW = struct.Struct("<QHHI")  # number, pad, flags, pages
-NODE = struct.Struct("<HHHH")  # low, high, flags, key size
-PAGE_NUMBER = struct.Struct("<Q")
+_NODE = struct.Struct("<HHHH")  # low, high, flags, key size
+_PAGE_NUMBER = struct.Struct("<Q")
 
-BRANCH, LEAF, _LARGE, DIRTY = 0x01, 0x02, 0x04, 0x10  # flags of a page
+_BRANCH, _LEAF, _LARGE, _DIRTY = 0x01, 0x02, 0x04, 0x10  # flags of a page
 _VALUE_ELSEWHERE, _IS_TREE = 0x01, 0x02  # flags of a node
 
 
@@ -40,19 +41,19 @@ class UnusableDatabase(Exception):
     """A file that LMDB must not open.  The message says why, and names a remedy if there is one."""
 
 
-class Tree(NamedTuple):
+class _Tree(NamedTuple):
     """A B-tree, as described by the row that names it."""
 
     depth: int
     root: int
 
     @staticmethod
-    def of(record: bytes) -> Tree:
+    def of(record: bytes) -> _Tree:
         _, _, depth, _, _, _, _, root = _TREE.unpack(record)
-        return Tree(depth, root)
+        return _Tree(depth, root)
 
 
-def check_kind(head: bytes) -> int:
+def _check_kind(head: bytes) -> int:
     """Return the page size of the database that begins with `head` (100 bytes or more).
 
     Raises:
@@ -78,14 +79,14 @@ def check_database(data: memoryview) -> int:
     Raises:
         UnusableDatabase: the file is not an LMDB database, or is damaged.
     """
-    page_bytes = check_kind(bytes(data[: _META.size]))
+    page_bytes = _check_kind(bytes(data[: _META.size]))
     check = _Checker(data, page_bytes)
     try:
         free, main = check.newest_trees()
         for _ in check.rows(free):
             pass
         for record in check.rows(main):
-            for _ in check.rows(Tree.of(record)):
+            for _ in check.rows(_Tree.of(record)):
                 pass
     except struct.error as error:
         raise UnusableDatabase(f"is damaged: {error}") from error
@@ -101,7 +102,7 @@ class _Checker:
         self._pages = len(data) // page_bytes
         self.seen = bytearray(self._pages)  # 1 for pages that were reached
 
-    def newest_trees(self) -> tuple[Tree, Tree]:
+    def newest_trees(self) -> tuple[_Tree, _Tree]:
         """Return the free list and the main tree of the newer meta page."""
         if self._pages < 2:
             raise UnusableDatabase("is damaged: it ends inside its first two pages")
@@ -112,11 +113,11 @@ class _Checker:
             )
             if (magic, version) != (MAGIC, DATA_VERSION):
                 raise UnusableDatabase(f"is damaged: page {number} is no meta page")
-            found.append((transaction, Tree.of(free), Tree.of(main)))
+            found.append((transaction, _Tree.of(free), _Tree.of(main)))
         _, free_list, main_tree = max(found, key=lambda each: each[0])
         return free_list, main_tree
 
-    def rows(self, tree: Tree) -> Iterator[bytes]:
+    def rows(self, tree: _Tree) -> Iterator[bytes]:
         """Walk a tree, and yield the rows in it that are trees themselves."""
         if tree.root == NO_PAGE:
             return
@@ -133,8 +134,8 @@ class _Checker:
                 f"is damaged: page {number} is needed, but it ends after {self._pages} pages"
             )
         at = number * self._page_bytes
-        own, _, flags, *_ = PAGE.unpack_from(self._data, at)
-        if own != number or flags & ~DIRTY != kind or self.seen[number]:
+        own, _, flags, *_ = _PAGE.unpack_from(self._data, at)
+        if own != number or flags & ~_DIRTY != kind or self.seen[number]:
             raise UnusableDatabase(f"is damaged: page {number} is not what it should be")
         self.seen[number] = 1
         return at
@@ -142,25 +143,25 @@ class _Checker:
     def _nodes(self, number: int, kind: int) -> tuple[int, tuple[int, ...]]:
         """Return the position of a page, and the offsets of its nodes."""
         at = self._page(number, kind)
-        _, _, _, lower, upper = PAGE.unpack_from(self._data, at)
-        if not PAGE.size <= lower <= upper <= self._page_bytes:
+        _, _, _, lower, upper = _PAGE.unpack_from(self._data, at)
+        if not _PAGE.size <= lower <= upper <= self._page_bytes:
             raise UnusableDatabase(f"is damaged: the bounds of page {number}")
-        nodes = struct.unpack_from(f"<{(lower - PAGE.size) // 2}H", self._data, at + PAGE.size)
-        if nodes and (min(nodes) < upper or max(nodes) > self._page_bytes - NODE.size):
+        nodes = struct.unpack_from(f"<{(lower - _PAGE.size) // 2}H", self._data, at + _PAGE.size)
+        if nodes and (min(nodes) < upper or max(nodes) > self._page_bytes - _NODE.size):
             raise UnusableDatabase(f"is damaged: a node of page {number}")
         return at, nodes
 
     def _children(self, number: int) -> Iterator[int]:
-        at, nodes = self._nodes(number, BRANCH)
+        at, nodes = self._nodes(number, _BRANCH)
         for node in nodes:
-            low, high, top, key_bytes = NODE.unpack_from(self._data, at + node)
-            if node + NODE.size + key_bytes > self._page_bytes:
+            low, high, top, key_bytes = _NODE.unpack_from(self._data, at + node)
+            if node + _NODE.size + key_bytes > self._page_bytes:
                 raise UnusableDatabase(f"is damaged: a node of page {number}")
             yield low | high << 16 | top << 32
 
     def _leaf(self, number: int) -> Iterator[bytes]:
-        at, nodes = self._nodes(number, LEAF)
-        data, page_bytes, unpack = self._data, self._page_bytes, NODE.unpack_from
+        at, nodes = self._nodes(number, _LEAF)
+        data, page_bytes, unpack = self._data, self._page_bytes, _NODE.unpack_from
         for node in nodes:
             low, high, flags, key_bytes = unpack(data, at + node)
             size = low | high << 16
@@ -168,8 +169,8 @@ class _Checker:
             if not flags:
                 if value + size > page_bytes:
                     raise UnusableDatabase(f"is damaged: a row of page {number}")
-            elif flags == _VALUE_ELSEWHERE and value + PAGE_NUMBER.size <= page_bytes:
-                self._large(PAGE_NUMBER.unpack_from(data, at + value)[0], size)
+            elif flags == _VALUE_ELSEWHERE and value + _PAGE_NUMBER.size <= page_bytes:
+                self._large(_PAGE_NUMBER.unpack_from(data, at + value)[0], size)
             elif flags == _IS_TREE and size == _TREE.size and value + size <= page_bytes:
                 yield bytes(data[at + value : at + value + size])
             else:
@@ -181,7 +182,7 @@ class _Checker:
         pages = _OVERFLOW.unpack_from(self._data, at)[3]
         rest = slice(number + 1, number + pages)
         if (
-            pages * self._page_bytes < PAGE.size + size
+            pages * self._page_bytes < _PAGE.size + size
             or rest.stop > self._pages
             or any(self.seen[rest])
         ):

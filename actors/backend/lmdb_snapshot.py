@@ -24,15 +24,12 @@ import lmdb
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import Row
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION, OpenDatabase
-from trioetcd.actors.backend.lmdb_format import Tree
-from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.support import durable_files
 
 MIN_GROWTH_BYTES = 8 << 20  # growth of the database before a snapshot is copied
 GROWTH_PART = 16  # the growth must also be this part of the database: 1/16
 META_PAGES = 2
-MIN_DEPTH = 3  # of a tree whose leaves are worth copying: some hundred kilobytes
 READ_BYTES = 1 << 20  # copied at a time where the kernel has no copy_file_range
 NO_KERNEL_COPY = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 
@@ -89,21 +86,6 @@ class LMDBSnapshot:
                 else:
                     return
         raise self._refusal()
-
-    def leaves(self, bucket: str) -> StoredLeaves | None:
-        if self._transaction is None:
-            raise self._refusal()
-        stat = self._transaction.stat(self.opened.databases[bucket])
-        if stat["depth"] < MIN_DEPTH:
-            return None
-        tree = Tree.of(self._transaction.get(bucket.encode()) or b"")
-        has_large = stat["overflow_pages"] > 0
-        return StoredLeaves(self._read_file, self.opened.page_bytes, tree, has_large=has_large)
-
-    def _read_file(self, at: int, size: int) -> bytes:
-        if self._transaction is None:
-            raise self._refusal()
-        return os.pread(self.opened.file, size, at)
 
     def _refusal(self) -> Refused:
         return Refused(Status.UNAVAILABLE, self._loss)

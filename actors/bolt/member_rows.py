@@ -19,7 +19,6 @@ from trioetcd.actors.backend.buckets import (
     TERM,
 )
 from trioetcd.actors.backend.engine import Row, Snapshot
-from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
 from trioetcd.actors.bolt.reader import BoltReader
 from trioetcd.actors.bolt.snapshot_contents import buckets_of, rows_for_new_cluster
 from trioetcd.actors.cluster.ids import format_id
@@ -63,16 +62,14 @@ def rows_of_member(
 
 def buckets_for_etcd(
     snapshot: Snapshot, cluster_version: str = ""
-) -> Iterator[tuple[bytes, Iterable[Row] | StoredLeaves]]:
+) -> Iterator[tuple[bytes, Iterable[Row]]]:
     """Yield the buckets of a bbolt file that etcd 3.4 and later can start from.
 
     `cluster_version` replaces the stored one.  The storage version is left out: 3.5 refuses a file
     that has one, and 3.6 adds it.
     """
     for name, rows in buckets_of(snapshot, ""):
-        if isinstance(rows, StoredLeaves):
-            pass  # a large bucket
-        elif name == META.encode():
+        if name == META.encode():
             rows = [row for row in rows if row[0] != STORAGE_VERSION]
         elif name == CLUSTER.encode() and cluster_version:
             rows = sorted((dict(rows) | {VERSION_KEY: cluster_version.encode()}).items())

@@ -17,14 +17,9 @@ Source: bbolt internal/common (page.go, meta.go, inode.go, bucket.go).
 from __future__ import annotations
 
 import struct
-from array import array
 from collections.abc import Sequence
 from itertools import chain
-from operator import add
 from typing import NamedTuple
-
-from trioetcd.actors.backend.lmdb_format import NODE
-from trioetcd.actors.backend.lmdb_leaves import Nodes
 
 PAGE_BYTES = 4096  # of files written here; files of etcd may have any of PAGE_SIZES
 PAGE_SIZES = tuple(1 << bits for bits in range(9, 17))
@@ -95,23 +90,6 @@ def encode_leaf(number: int, rows: Sequence[Row], flags: int, overflow: int) -> 
     header = HEADER.pack(number, LEAF, len(rows), overflow)
     table = struct.pack(f"<{len(elements)}I", *elements)
     return b"".join((header, table, *chain.from_iterable(rows)))
-
-
-def encode_nodes(number: int, nodes: Nodes, overflow: int) -> bytes:
-    """Return a leaf page with its padding, for rows as LMDB has stored them.
-
-    Their headers remain between them, which no position refers to.
-    """
-    count = len(nodes.starts)
-    # From each element to its key: the rest of the table, the nodes before, and the node's header.
-    distances = range(ELEMENT_BYTES * count + NODE.size, NODE.size, -ELEMENT_BYTES)
-    table = array("I", bytes(ELEMENT_BYTES * count))  # all flags are 0
-    table[1::4] = array("I", map(add, nodes.starts, distances))
-    table[2::4] = array("I", nodes.key_sizes)
-    table[3::4] = array("I", nodes.value_sizes)
-    header = HEADER.pack(number, LEAF, count, overflow)
-    size = HEADER.size + ELEMENT_BYTES * count + len(nodes.data)
-    return b"".join((header, table, nodes.data, bytes(PAGE_BYTES * (overflow + 1) - size)))
 
 
 def encode_branch(number: int, children: Sequence[Child], overflow: int) -> bytes:

@@ -34,7 +34,6 @@ from trioetcd.actors.backend.buckets import (
     TERM,
 )
 from trioetcd.actors.backend.engine import Snapshot
-from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
 from trioetcd.actors.backend.name_keys import BUCKETS, MAX_KEY_BYTES, name_key, name_of
 from trioetcd.actors.bolt.pages import Row
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
@@ -48,9 +47,7 @@ _KVS = b"\x12"  # the tag of RangeResponse.kvs
 _MEMBERSHIP = (MEMBERS, MEMBERS_REMOVED, CLUSTER)
 
 
-def buckets_of(
-    snapshot: Snapshot, storage_version: str
-) -> Iterator[tuple[bytes, Iterable[Row] | StoredLeaves]]:
+def buckets_of(snapshot: Snapshot, storage_version: str) -> Iterator[tuple[bytes, Iterable[Row]]]:
     """Yield all buckets for a snapshot file, in the order of their names.
 
     `storage_version` is the value of a row that etcd has since 3.6.
@@ -62,7 +59,7 @@ def buckets_of(
         elif name in BUCKETS:
             yield name.encode(), _by_name(snapshot.rows(name))
         else:
-            yield name.encode(), snapshot.leaves(name) or snapshot.rows(name)
+            yield name.encode(), snapshot.rows(name)
 
 
 def _by_name(rows: Iterable[Row]) -> list[Row]:

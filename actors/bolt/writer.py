@@ -9,8 +9,7 @@ write and to read than the first pass does, and it takes disk space.
 Trees are built from below.  Rows fill a leaf.  A full leaf gets the next page number, and its first
 key goes to the branch above it, which fills in turn.  Only one page per level is in memory.
 
-Large buckets of an LMDB file come as `StoredLeaves`.  Each of their groups becomes one leaf, whose
-table of rows is new and whose rows are copied as they are.  Pure.
+Pure.
 Source: bbolt node.go (split, spill), bucket.go (inlineable).
 """
 
@@ -20,10 +19,8 @@ from array import array
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain, groupby, islice
-from operator import attrgetter
+from itertools import chain, islice
 
-from trioetcd.actors.backend.lmdb_leaves import LeafGroup, StoredLeaves
 from trioetcd.actors.bolt.pages import (
     BUCKET,
     BUCKET_HEADER,
@@ -38,7 +35,6 @@ from trioetcd.actors.bolt.pages import (
     encode_inline,
     encode_leaf,
     encode_meta,
-    encode_nodes,
 )
 
 PAGE_CAPACITY = PAGE_BYTES - HEADER.size
@@ -48,13 +44,13 @@ FIRST_PAGE = 3  # the first page after the metas and the freelist
 LAYOUT_PAGES = 64  # laid out in one step: some thousand rows, or one that is larger
 MIN_CHILDREN = 2  # bbolt panics when it deletes a row below a branch that has only one child
 
-Leaf = tuple[bytes, int, "list[Row] | LeafGroup | None"]
+Leaf = tuple[bytes, int, list[Row] | None]
 """First key, size of the rows in the page, and the rows; None while the file is laid out."""
 
 Cutter = Callable[[Iterable[Row]], Iterator[Leaf]]
 """Divides the rows of a tree into leaves, at least one."""
 
-Buckets = Callable[[], Iterable[tuple[bytes, "Iterable[Row] | StoredLeaves"]]]
+Buckets = Callable[[], Iterable[tuple[bytes, Iterable[Row]]]]
 """Returns bucket names in order, each with its rows in order.  Every call must return the same."""
 
 
@@ -64,13 +60,11 @@ class Page:
 
     number: int
     overflow: int  # number of following pages that are part of this one
-    rows: list[Row] | LeafGroup | None  # rows of a leaf
+    rows: list[Row] | None  # rows of a leaf
     children: list[Child] | None  # children of a branch
     flags: int = 0  # flags of every row
 
     def encode(self) -> bytes:
-        if isinstance(self.rows, LeafGroup):
-            return encode_nodes(self.number, self.rows.nodes, self.overflow)
         if self.rows is not None:
             page = encode_leaf(self.number, self.rows, self.flags, self.overflow)
         else:
@@ -159,17 +153,13 @@ def _cut(leaves: Iterator[array[int]], rows: Iterable[Row]) -> Iterator[Leaf]:
 
 
 def _trees(
-    buckets: Iterable[tuple[bytes, Iterable[Row] | StoredLeaves]],
+    buckets: Iterable[tuple[bytes, Iterable[Row]]],
     numbers: _PageNumbers,
     cut: Cutter,
 ) -> Generator[Page, None, int]:
     """Yield the pages of all buckets and of the bucket that lists them.  Returns its root."""
     roots: list[Row] = []
     for name, rows in buckets:
-        if isinstance(rows, StoredLeaves):
-            root = yield from _tree(_take_over(rows, cut), numbers, 0)
-            roots.append((name, BUCKET_HEADER.pack(root, 0)))
-            continue
         rest = iter(rows)
         first, is_all = _first_rows(rest)
         if is_all:
@@ -178,16 +168,6 @@ def _trees(
             root = yield from _tree(cut(chain(first, rest)), numbers, 0)
             roots.append((name, BUCKET_HEADER.pack(root, 0)))
     return (yield from _tree(cut(roots), numbers, BUCKET))
-
-
-def _take_over(groups: StoredLeaves, cut: Cutter) -> Iterator[Leaf]:
-    """Make one leaf of each group, and cut the rows of groups that have large values."""
-    for has_large, run in groupby(groups, attrgetter("has_large")):
-        if has_large:
-            yield from cut(chain.from_iterable(group.rows() for group in run))
-        else:
-            for group in run:
-                yield group.first_key, ELEMENT_BYTES * group.count + group.bytes, group
 
 
 def _first_rows(rows: Iterator[Row]) -> tuple[list[Row], bool]:

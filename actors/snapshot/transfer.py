@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from typing import Protocol
 
 from trioetcd.actors.backend.engine import Row
-from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
 from trioetcd.actors.raft.types import SnapshotMetadata
 
 
@@ -24,10 +23,6 @@ class OutgoingSnapshot(Protocol):
 
     def rows(self, bucket: str) -> Iterator[Row]:
         """The rows of one bucket, in order."""
-        ...
-
-    def leaves(self, bucket: str) -> StoredLeaves | None:
-        """The same rows as LMDB has stored them; see `actors/backend/engine.py`."""
         ...
 
     def close(self) -> None: ...

@@ -103,9 +103,6 @@ class FakeSource:
     def rows(self, bucket: str) -> Iterator[tuple[bytes, bytes]]:
         return iter(())
 
-    def leaves(self, bucket: str) -> None:
-        return None
-
     def close(self) -> None:
         self.open_now -= 1
 

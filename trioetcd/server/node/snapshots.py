@@ -12,7 +12,6 @@ import trio
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import Engine, Row, Snapshot
-from trioetcd.actors.backend.lmdb_leaves import StoredLeaves
 from trioetcd.actors.raft.types import SnapshotMetadata
 from trioetcd.actors.snapshot.files import SnapshotBroken
 from trioetcd.actors.snapshot.rows import RowWriter, chunks, metadata_of
@@ -43,9 +42,6 @@ class BackendSnapshot:
 
     def rows(self, bucket: str) -> Iterator[Row]:
         return self._snapshot.rows(bucket)
-
-    def leaves(self, bucket: str) -> StoredLeaves | None:
-        return self._snapshot.leaves(bucket)
 
     def close(self) -> None:
         self._snapshot.close()
