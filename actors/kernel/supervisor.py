@@ -134,7 +134,11 @@ class ChildEnded(Exception):
 
 
 class Supervisor:
-    """Runs `children` until it is cancelled, or all of them have ended for good, or one fails."""
+    """Runs `children` until it is cancelled, or all of them have ended for good, or one fails.
+
+    A supervisor that is created without children waits for those that `start_child` adds, and does
+    not return when they have ended.
+    """
 
     def __init__(
         self,
@@ -149,6 +153,7 @@ class Supervisor:
         """Allow `burst` restarts in `period` seconds; `on_failure` is called for every failure."""
         self._node = node
         self._children = list(children)
+        self._is_dynamic = not children
         self._strategy = strategy
         self._burst = burst
         self._period = period
@@ -171,16 +176,15 @@ class Supervisor:
             self._node.children.append(child.node)
 
     def start_child(self, child: Child) -> None:
-        """Add a child to a running supervisor, without waiting.
+        """Add a child, without waiting for its start; before `run`, it starts with the others.
 
         It is supervised like the others, and removed from the tree once it has ended for good.
         """
-        nursery = self._nursery
-        assert nursery is not None, "children can be added only to a running supervisor"
         self._children.append(child)
         self._added.add(child)
         self._add_node(child)
-        nursery.start_soon(self._start, [child])
+        if self._nursery is not None:
+            self._nursery.start_soon(self._start, [child])
 
     def _remove(self, child: Child) -> None:
         if child in self._added:
@@ -217,7 +221,9 @@ class Supervisor:
 
     async def _watch(self) -> None:
         while self._failure is None and (
-            self._endings or any(child.node.state is ActorState.RUNNING for child in self._children)
+            self._is_dynamic
+            or self._endings
+            or any(child.node.state is ActorState.RUNNING for child in self._children)
         ):
             await self._changed.wait()
             self._changed = trio.Event()

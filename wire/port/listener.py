@@ -118,9 +118,13 @@ class Port:
                     scope.deadline = self._drain_deadline
                 for half_open in self._half_open:
                     half_open.cancel()
-                with trio.CancelScope(shield=True):
-                    for listener in self._listeners:
-                        await listener.aclose()
+                await self.close_listeners()
+
+    async def close_listeners(self) -> None:
+        """Close the listeners, even in a cancelled scope; `run` does so when it stops."""
+        with trio.CancelScope(shield=True):
+            for listener in self._listeners:
+                await listener.aclose()
 
     async def _accept(self, listener: Acceptor, connections: trio.Nursery) -> None:
         is_short = False

@@ -250,6 +250,19 @@ async def test_a_child_may_come_later_and_go_for_good():
     assert stage.notes == ["b ends", "a ends"]
 
 
+async def test_a_supervisor_without_children_waits_for_them():
+    stage, root = Stage(), TreeNode("top")
+    group = Supervisor(root, [], strategy=Strategy.ONE_FOR_ONE, burst=0, period=60.0)
+    group.start_child(Child("a", stage.actor("a"), Restart.TRANSIENT))
+    async with trio.open_nursery() as nursery:
+        await nursery.start(group.run)
+        stage.return_instead = True
+        await stage.kill("a")
+        await trio.testing.wait_all_tasks_blocked()
+        assert (root.state.value, root.children) == ("running", [])
+        nursery.cancel_scope.cancel()
+
+
 async def test_a_child_that_came_later_and_cannot_start_ends_the_group():
     async def broken(*, task_status: trio.TaskStatus[None]) -> None:
         raise RuntimeError("cannot")

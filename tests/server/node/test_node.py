@@ -54,10 +54,11 @@ async def test_a_member_reports_the_release_that_it_is_told_to():
 
 
 async def test_the_tree_is_all_running():
-    async with open_node(NodeSettings()) as node:
+    async with open_node(NodeSettings()) as node, node.client() as client:
+        await client.put("a", "1")
         shown = node.tree.as_dict()
-        groups = {child["name"]: child["children"] for child in shown["children"]}
-        assert list(groups) == ["durable", "derived", "peers", "edge"]
+        groups = {child["name"]: child.get("children", []) for child in shown["children"]}
+        assert list(groups) == ["durable", "derived", "peers", "edge", "transport"]
         states = {actor["name"]: actor["state"] for group in groups.values() for actor in group}
         assert set(states.values()) == {"running"}
         assert {"wal", "backend", "mvcc", "raft", "lessor", "watch-hub"} <= set(states)

@@ -29,7 +29,7 @@ from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.corruption import Inconsistent
 from trioetcd.server.node.embedded_node import accepting, bound, open_node_client
 from trioetcd.server.node.late_pages import add_late_pages
-from trioetcd.server.node.ports import PeerTLS, listen_to_members
+from trioetcd.server.node.ports import PeerTLS, Transport, open_peer_ports
 from trioetcd.server.node.publication import publish
 from trioetcd.server.node.real_seams import open_engine, real_seams
 from trioetcd.server.node.recovery import StartError, Storage, has_log, open_storage
@@ -60,6 +60,7 @@ class Node:
         )
         add_late_pages(self.web, parts)
         self.log = log
+        self.transport = Transport(self._log_failure)
         self.stopped = trio.Event()  # set when it was removed from its cluster and has ended
         # The failure that ended it, with names of the tree.
         self.failure: ExceptionGroup | None = None
@@ -72,18 +73,19 @@ class Node:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until cancelled, until a vital part fails, or until the member is removed from its
         cluster."""
-
-        def note(name: str, error: BaseException) -> None:
-            self.log.error("actor failed", actor=name, error=describe(error))
-
+        root = build_tree(self.parts, self.tree, self._log_failure)
+        root.start_child(self.transport.child)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._leave_when_removed, nursery.cancel_scope)
             try:
-                await build_tree(self.parts, self.tree, note).run(task_status=task_status)
+                await root.run(task_status=task_status)
             except ExceptionGroup as failure:
                 self.failure = failure
                 raise
         self.stopped.set()
+
+    def _log_failure(self, name: str, error: BaseException) -> None:
+        self.log.error("actor failed", actor=name, error=describe(error))
 
     async def _leave_when_removed(self, scope: trio.CancelScope) -> None:
         """End a while after this member was removed: until then, others that have not applied the
@@ -246,11 +248,12 @@ async def start_node(
         except BadTokenOptions as error:
             raise StartError(str(error)) from error
         built()
+        if serve_early is None and (settings.joins or len(settings.bootstrap_cluster) > 1):
+            bind = open_peer_ports(node.parts, seams.network, tls.server)
+            node.transport.start("peer-port", await stack.enter_async_context(bind))
         async with _named(node), outer_nursery() as nursery:
             if serve_early is not None:
                 await serve_early(node, nursery)
-            elif settings.joins or len(settings.bootstrap_cluster) > 1:
-                await listen_to_members(node.parts, seams.network, tls.server, nursery)
             await nursery.start(node.run)
             await node.defragment_at_start()
             if settings.check_initially:

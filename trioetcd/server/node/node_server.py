@@ -23,7 +23,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.tokens import token_settings
 from trioetcd.server.node.collector import spare_collector
 from trioetcd.server.node.freed_memory import keep_freed_memory
-from trioetcd.server.node.node import Node, handing_over
+from trioetcd.server.node.node import Node
 from trioetcd.server.node.ports import Answers, PeerTLS, make_port, peer_answers
 from trioetcd.server.node.recovery import StartError
 from trioetcd.wire.grpc.server.service import Registry
@@ -88,15 +88,11 @@ async def serve_node(config: ServerConfig, log: Log, open_node: OpenNode) -> Asy
             serve_early=partial(_serve_early, config.listen, places, tls, log),
             built=spare_collector,
         ) as node,
-        trio.open_nursery() as nursery,
     ):
         keep_freed_memory()
-        for port in _client_ports(config, node, places, tls, log):
-            await nursery.start(port.run)
+        node.transport.start("client-port", _client_ports(config, node, places, tls, log))
         _announce(config, places, log)
-        async with handing_over(node):
-            yield node
-        nursery.cancel_scope.cancel()
+        yield node
 
 
 @asynccontextmanager
@@ -128,11 +124,9 @@ async def _serve_early(
     """Serve other members and monitoring, before this member has joined its cluster."""
     pages, clock = node.web.monitoring().handle, node.parts.unix_seconds
     for_metrics = Answers(Registry(), pages, listen.limits, listen.keep_alive, clock, 0.0)
-    for port in (
-        *_ports(places.peers, peer_answers(node.parts), tls.peers.server, log),
-        *_ports(places.metrics, for_metrics, tls.clients, log),
-    ):
-        await nursery.start(port.run)
+    peers = _ports(places.peers, peer_answers(node.parts), tls.peers.server, log)
+    node.transport.start("peer-port", peers)
+    node.transport.start("metrics-port", _ports(places.metrics, for_metrics, tls.clients, log))
     for url in listen.peer_urls:
         log.info("serving peer traffic", address=str(parse_url(url)))
     for url in listen.metrics_urls:

@@ -1,14 +1,16 @@
-"""Makes ports for clients and members, with the services and pages behind them."""
+"""The transport of a member: its supervised ports, and the services behind them."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.actors.kernel import ActorState, Child, Restart, Strategy, Supervisor, TreeNode
 from trioetcd.server.node.components import Components
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
 from trioetcd.wire.grpc.server.connection import serve_connection
@@ -46,6 +48,78 @@ PEER_LIMITS = Limits(
 )
 # Members ping often, so that a connection to a vanished member ends soon.
 PEER_KEEP_ALIVE = KeepAlive(interval=10.0, timeout=10.0, min_time=0.1, without_stream=0.1)
+
+
+class Transport:
+    """The supervisor of a member's ports.  A port that fails ends the member.
+
+    Ports stop in the reverse order of their start.  So client ports drain first, while the peer
+    ports and all actors still work for their open calls.
+    """
+
+    def __init__(self, on_failure: Callable[[str, BaseException], None]) -> None:
+        self._node = TreeNode("transport")
+        self._supervisor = Supervisor(
+            self._node, [], strategy=Strategy.ONE_FOR_ONE, burst=0, period=0, on_failure=on_failure
+        )
+        self.child = Child(self._node.name, self._run, own_node=self._node)
+        self._has_started = False
+
+    async def _run(self, *, task_status: trio.TaskStatus[None]) -> None:
+        self._has_started = True
+        await self._supervisor.run(task_status=task_status)
+
+    def start(self, name: str, ports: Sequence[Port]) -> None:
+        """Serve `ports` for as long as the member runs; `name` is shown in the supervision tree."""
+        self._start(name, _PortGroup(ports))
+
+    @asynccontextmanager
+    async def serving(self, name: str, ports: Sequence[Port]) -> AsyncIterator[None]:
+        """Like `start`, but drain and close the ports at the end of the block at the latest."""
+        group = _PortGroup(ports)
+        try:
+            if not self._start(name, group):
+                for port in ports:  # so that clients are refused
+                    await port.close_listeners()
+            yield
+        finally:
+            await group.stop()
+
+    def _start(self, name: str, group: _PortGroup) -> bool:
+        """Add the group as a child; False if the member has stopped."""
+        if self._has_started and self._node.state not in (ActorState.STARTING, ActorState.RUNNING):
+            return False
+        if group.ports:
+            self._supervisor.start_child(Child(name, group.run, Restart.TRANSIENT))
+        return True
+
+
+class _PortGroup:
+    """Ports that start, drain and stop together: one child of `Transport`."""
+
+    def __init__(self, ports: Sequence[Port]) -> None:
+        self.ports = ports
+        self._scope = trio.CancelScope()
+        self._stopped: trio.Event | None = None  # once `run` has begun
+
+    async def run(self, *, task_status: trio.TaskStatus[None]) -> None:
+        if self._scope.cancel_called:  # the listeners may be closed already
+            return
+        self._stopped = trio.Event()
+        try:
+            with self._scope:
+                async with trio.open_nursery() as nursery:
+                    for port in self.ports:
+                        await nursery.start(port.run)
+                    task_status.started()
+        finally:
+            self._stopped.set()
+
+    async def stop(self) -> None:
+        self._scope.cancel()
+        if self._stopped is not None:
+            with trio.CancelScope(shield=True):  # the ports limit the time for draining
+                await self._stopped.wait()
 
 
 @dataclass(frozen=True)
@@ -208,14 +282,18 @@ def peer_answers(parts: Components) -> Answers:
     )
 
 
-async def listen_to_members(
-    parts: Components, network: Network, tls: ServerTLS | None, nursery: trio.Nursery
-) -> None:
-    """Listen on the peer URLs that the member advertises."""
-    for url in parts.settings.peer_urls:
-        address = parse_url(url)
-        listeners = await network.listen(address)
-        port = make_port(
-            listeners, peer_answers(parts), tls if address.secure else None, parts.log_to
-        )
-        await nursery.start(port.run)
+@asynccontextmanager
+async def open_peer_ports(
+    parts: Components, network: Network, tls: ServerTLS | None
+) -> AsyncIterator[list[Port]]:
+    """Bind the peer URLs that the member advertises, until the end of the block."""
+    ports: list[Port] = []
+    try:
+        for url in parts.settings.peer_urls:
+            address = parse_url(url)
+            listeners, secured = await network.listen(address), tls if address.secure else None
+            ports.append(make_port(listeners, peer_answers(parts), secured, parts.log_to))
+        yield ports
+    finally:
+        for port in ports:
+            await port.close_listeners()
