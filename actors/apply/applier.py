@@ -382,13 +382,11 @@ def is_done_without_ranges(refusal: EtcdError, cluster_version: str) -> bool:
 
 
 def remove_ranges(request: etcdserverpb.TxnRequest) -> None:
-    """Remove all ranges from a transaction, and from the transactions inside it."""
+    """Remove the ranges from a transaction's branches.  Like etcd, keep those of nested ones."""
     for branch in (request.success, request.failure):
         for at in reversed(range(len(branch))):
             if branch[at].HasField("request_range"):
                 del branch[at]
-            elif branch[at].HasField("request_txn"):
-                remove_ranges(branch[at].request_txn)
 
 
 class CheckedTxns:

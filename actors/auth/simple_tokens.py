@@ -2,7 +2,8 @@
 
 A token ends in the index of the log entry that made it.  So a member that has not applied this
 entry knows that it cannot judge the token yet.  Each member measures by itself when a token was
-last used.
+last used.  etcd 3.5.3 and later end the same token in the index of the entry before; both forms
+are accepted.
 Source: etcd server/auth/simple_token.go.
 """
 
@@ -58,6 +59,8 @@ class SimpleTokens:
 
         Returns None if the token is unknown or expired.
         """
+        if token not in self._tokens:
+            token = shift_index(token, 1)
         found = self._tokens.pop(token, None)
         if found is None:
             return None
@@ -70,10 +73,8 @@ class SimpleTokens:
 
     def known_at(self, token: str) -> int:
         """Return the log index that must be applied before a token can be judged, or 0."""
-        _, dot, index = token.partition(".")
-        if not dot or not index.isascii() or not index.isdecimal() or len(index) > 20:
-            return 0
-        return int(index) if int(index) > self._applied() else 0
+        index = _index_of(token)
+        return index if index > self._applied() else 0
 
     def forget_user(self, username: str) -> None:
         self._tokens = {
@@ -91,3 +92,14 @@ class SimpleTokens:
             if deadline > now:
                 break
             del self._tokens[token]
+
+
+def shift_index(token: str, by: int) -> str:
+    """Return a simple token with another log index; any other text is returned as it is."""
+    index = _index_of(token)
+    return f"{token.partition('.')[0]}.{index + by}" if index else token
+
+
+def _index_of(token: str) -> int:
+    index = token.partition(".")[2]
+    return int(index) if index.isascii() and index.isdecimal() and len(index) <= 20 else 0

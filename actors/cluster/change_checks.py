@@ -10,12 +10,15 @@ api/membership/cluster.go (IsReadyTo…), api/v3rpc/member.go.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable
+from ipaddress import IPv6Address
 
 from trioetcd.actors.cluster.ids import member_id
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.urls import BadURL, check_urls
+from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType
 from trioetcd.wire.errors import (
     InvalidMemberURLs,
@@ -28,6 +31,8 @@ from trioetcd.wire.errors import (
 
 HEALTH_INTERVAL = 5.0  # seconds; etcd's value
 READY_SHARE = 0.9  # share of the leader's log that a learner needs to become a voter; etcd's value
+_HOST_URL = re.compile(r"(https?|unixs?)://([\w.-]*|\[(?P<ipv6>[\da-f:.]+)\]):\d+", re.ASCII | re.I)
+_PATH_URL = re.compile(r"unixs?:[\w./-]+", re.ASCII)
 
 
 # -- Changes to propose
@@ -67,6 +72,29 @@ def promotion(member_id: int) -> ConfChange:
 
 
 # -- Checks
+
+
+def check_urls_for_etcd(peer_urls: Collection[str], etcd_releases: Collection[str]) -> None:
+    """Check that etcd members of these releases can parse the URLs; they panic if they cannot.
+
+    Raises:
+        InvalidMemberURLs: there is no URL, or one is not of a plain form that they all accept.
+    """
+    if not etcd_releases:
+        return
+    accept_paths = not any(is_below(release, "3.6.0") for release in etcd_releases)
+    if not peer_urls or not all(_is_plain(url.strip(), accept_paths) for url in peer_urls):
+        raise InvalidMemberURLs()
+
+
+def _is_plain(url: str, accept_paths: bool) -> bool:
+    found = _HOST_URL.fullmatch(url)
+    if found is None:
+        return accept_paths and _PATH_URL.fullmatch(url) is not None
+    try:
+        return not found["ipv6"] or bool(IPv6Address(found["ipv6"]))
+    except ValueError:
+        return False
 
 
 def check_learners(membership: Membership, member: Member, most: int) -> None:

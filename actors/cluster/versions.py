@@ -7,7 +7,7 @@ Source: etcd server/etcdserver/version/monitor.go, downgrade.go.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 Version = tuple[int, int, int]
 
@@ -62,6 +62,20 @@ def has_rules_of_3_5(cluster_version: str) -> bool:
     The latest patch releases of 3.5 have some of these rules changed.
     """
     return bool(cluster_version) and is_below(cluster_version, "3.6.0")
+
+
+def may_include_3_4(cluster_version: str, own_release: str, etcd_releases: Collection[str]) -> bool:
+    """Whether a member may run etcd 3.4, or join with it later and read the log.
+
+    `etcd_releases` are those of the members that are known to run etcd.  They and this member's
+    reported release decide until the cluster has a version.  An etcd 3.5 member counts like 3.4
+    then: it can read the same entries, and writes them itself.
+    """
+    if any(not is_below(release, "3.7.0") for release in etcd_releases):
+        return False
+    if cluster_version not in ("", LOWEST):
+        return is_below(cluster_version, "3.5.0")
+    return is_below(own_release, "3.5.0") or any(is_below(one, "3.6.0") for one in etcd_releases)
 
 
 def can_downgrade(current: str, target: str) -> bool:

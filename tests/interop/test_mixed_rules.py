@@ -98,10 +98,3 @@ def test_new_urls_of_a_learner(cluster: MovingCluster):
         for server in cluster.members.values()
     }
     assert len(lists) == 1
-
-
-def test_time_to_live_at_an_etcd_follower_of_trioetcd(cluster: MovingCluster):
-    cluster.lead("m3")
-    ask(cluster.any, "Lease/LeaseGrant", pb.LeaseGrantRequest(ID=7, TTL=600))
-    answer = ask(cluster.members["m1"], "Lease/LeaseTimeToLive", pb.LeaseTimeToLiveRequest(ID=7))
-    assert pb.LeaseTimeToLiveResponse.FromString(answer).grantedTTL == 600

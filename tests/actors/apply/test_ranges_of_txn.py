@@ -15,14 +15,12 @@ __all__ = ["state"]  # a fixture
 KEYS = 2000
 
 
-def entry(puts: int) -> bytes:
+def entry(puts: int, *, nested: bool = False) -> bytes:
     request = pb.TxnRequest()
     for number in range(puts):
         request.success.add().request_put.key = b"%d" % number
-    inner = request.success.add().request_txn
-    for txn in (request, inner):
-        range_ = txn.success.add().request_range
-        range_.key, range_.revision = b"a", 1000
+    range_ = (request.success.add().request_txn if nested else request).success.add().request_range
+    range_.key, range_.revision = b"a", 1000
     return wrap(tag_of("txn"), request.SerializeToString(), header_field(7))
 
 
@@ -40,6 +38,12 @@ def test_the_rest_is_done_where_etcd_may_share_the_log(
         result = run_to_end(state.applier.finish(data, long.work))
     assert isinstance(result, FutureRevision)
     assert state.store.revision == revision
+
+
+def test_an_unreadable_range_in_a_nested_transaction_changes_nothing(state: ReplicatedState):
+    state.membership.set_version("3.5.0")
+    assert isinstance(state.applier.apply(entry(1, nested=True), 5), FutureRevision)
+    assert state.store.revision == 1
 
 
 @pytest.mark.parametrize("step_keys", [100, 2 * KEYS])

@@ -7,6 +7,7 @@ import pytest
 from trioetcd.actors.cluster.versions import (
     cluster_version_of,
     decide_cluster_version,
+    may_include_3_4,
     parse_version,
 )
 
@@ -30,6 +31,30 @@ def test_it_is_that_of_the_oldest_member(
     current: str, servers: list[str | None], decided: str | None
 ):
     assert decide_cluster_version(current, servers) == decided
+
+
+@pytest.mark.parametrize(
+    ("cluster", "own", "etcd", "expected"),
+    [
+        ("3.4.0", "3.6.0", [], True),
+        ("3.5.0", "3.5.0", ["3.5.1"], False),
+        *(
+            (undecided, *case)
+            for undecided in ("", "3.0.0")
+            for case in [
+                ("3.6.0", [], False),
+                ("3.4.0", [], True),
+                ("3.6.0", ["3.4.23"], True),
+                ("3.6.0", ["3.5.1"], True),
+                ("3.6.0", ["3.6.14"], False),
+                ("3.7.0", ["3.7.1"], False),
+                ("3.4.0", ["3.7.1"], False),
+            ]
+        ),
+    ],
+)
+def test_v2_requests_are_written_for_etcd_3_4_and_never_for_3_7(cluster, own, etcd, expected):
+    assert may_include_3_4(cluster, own, etcd) is expected
 
 
 def test_patches_do_not_count():

@@ -1,28 +1,21 @@
 """Log entries for clusters that etcd 3.4 may read.
 
-etcd 3.4 reads members' names and the cluster's version from requests of the v2 API.  It stops at
-those of the v3 API.
+etcd 3.4 reads members' names and the cluster's version from requests of the v2 API, and panics on
+those of the v3 API.  etcd 3.7 does the opposite; 3.5 and 3.6 read both.
 """
 
 from __future__ import annotations
 
 from trioetcd.actors.apply.v2_request import attributes_request, version_request
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.versions import is_below
+from trioetcd.actors.cluster.versions import may_include_3_4
 from trioetcd.server.peer.links import Links
 from trioetcd.wire.pb import membershippb
 
-FIRST_WITH_V3 = "3.5.0"
-
 
 def may_hold_3_4(membership: Membership, links: Links) -> bool:
-    """Whether a member may run etcd 3.4, or join with it later and read the log.
-
-    The cluster's version in the log tells; before it is decided, the present members do.
-    """
-    if not membership.version:
-        return bool(links.etcd_members)
-    return is_below(membership.version, FIRST_WITH_V3)
+    """Whether a member may run etcd 3.4, or join with it later and read the log."""
+    return may_include_3_4(membership.version, membership.own_release, links.etcd_members.values())
 
 
 def attributes(

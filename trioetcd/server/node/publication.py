@@ -26,8 +26,8 @@ async def publish(parts: Components, log: Log) -> None:
             if parts.raft.status.leader == 0:
                 await _leader_known(parts, log)
             with trio.move_on_after(settings.request_timeout):
-                if settings.joins or parts.links.etcd_members:  # the log has the cluster's version
-                    await parts.reads.current()
+                if settings.joins or len(parts.membership.members) > 1:
+                    await parts.reads.current()  # the cluster's version decides the entry's form
                 v2 = may_hold_3_4(parts.membership, parts.links)
                 words = attributes(parts.member_id, settings.name, settings.client_urls, v2=v2)
                 await parts.proposals.propose(*words)

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 import trio
 
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.versions import decide_cluster_version, versions_match_target
+from trioetcd.actors.cluster.versions import decide_cluster_version, is_below, versions_match_target
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.node.legacy_attributes import cluster_version, may_hold_3_4
@@ -47,10 +47,10 @@ class VersionDuty:
             if undecided and None in versions and looks < FIRST_LOOKS:
                 await trio.sleep(QUICK_SECONDS)
                 continue
-            decided = decide_cluster_version(self._membership.version, versions)
-            if decided is not None:
+            if self._membership.downgrade_target:
+                await self._advance_downgrade(versions)
+            elif decided := decide_cluster_version(self._membership.version, versions):
                 await self._propose(decided)
-            await self._end_downgrade(versions)
             await trio.sleep(LOOK_SECONDS)
 
     async def _versions(self) -> dict[int, str | None]:
@@ -79,14 +79,20 @@ class VersionDuty:
             return None
         return answer.decode("ascii", "replace")
 
-    async def _end_downgrade(self, versions: Iterable[str | None]) -> None:
-        """End an announced downgrade once every member runs the announced release."""
+    async def _advance_downgrade(self, versions: Iterable[str | None]) -> None:
+        """Lower the cluster's version, and end the downgrade once all members run its release.
+
+        Members of etcd 3.6 and later need the lower version first: it makes them convert their
+        databases for the older release.
+        """
         target = self._membership.downgrade_target
-        if not target or not versions_match_target(target, versions):
+        is_complete = versions_match_target(target, versions)
+        is_awaited = bool(self._links.etcd_members) and not is_below(target, "3.5.0")
+        if (is_complete or is_awaited) and self._membership.version != target:
+            await self._propose(target)
+        if not is_complete or self._membership.version != target:
             return
         self._log.info("the cluster has been downgraded", cluster_version=target)
-        if self._membership.version != target:
-            await self._propose(target)
         request = membershippb.DowngradeInfoSetRequest(enabled=False)
         try:
             await self._proposals.propose("downgrade_info_set", request.SerializeToString())

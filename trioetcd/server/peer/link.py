@@ -116,6 +116,8 @@ class LinkSettings:
 class MemberLink:
     """Base class of links: the member's URLs, whether it is connected, and when the link ends."""
 
+    etcd_release = ""  # empty for a trioetcd member
+
     def __init__(
         self, peer: NodeID, urls: Sequence[str], around: LinkSettings, traffic: Traffic
     ) -> None:

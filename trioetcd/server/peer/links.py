@@ -70,19 +70,20 @@ class Links:
             self._met[peer] = tuple(urls)
             self._changed.set()
 
-    def note_kind(self, peer: NodeID, *, is_etcd: bool) -> None:
-        """Record whether a member runs etcd; its link is replaced if that has changed."""
-        if self._kinds.note(peer, is_etcd=is_etcd):
+    def note_kind(self, peer: NodeID, *, etcd_release: str) -> None:
+        """Record a member's release of etcd, empty for trioetcd; a change replaces its link."""
+        if self._kinds.note(peer, etcd_release):
             self._changed.set()
 
     @property
-    def etcd_members(self) -> list[NodeID]:
-        """The members that are known to run etcd."""
-        return [peer for peer in {**self._met, **self._wanted} if self._kinds.is_etcd(peer)]
+    def etcd_members(self) -> dict[NodeID, str]:
+        """The members that are known to run etcd, with their releases."""
+        release_of = self._kinds.etcd_release
+        return {peer: release_of(peer) for peer in self._met | self._wanted if release_of(peer)}
 
     def _tell_etcd_members(self) -> None:
         """Log that the cluster has become mixed, or has ceased to be."""
-        before, self._told = self._told, self.etcd_members
+        before, self._told = self._told, list(self.etcd_members)
         if self._told and self._told != before:
             self._around.log.warning(
                 "the cluster has members of Go's etcd: mixed operation is for the time of a move",
@@ -129,7 +130,7 @@ class Links:
             elif (
                 link.is_retiring
                 or link.urls != wanted[peer]
-                or isinstance(link, PeerLink) == self._kinds.is_etcd(peer)
+                or link.etcd_release != self._kinds.etcd_release(peer)
             ):
                 link.scope.cancel()
                 del self._links[peer]
@@ -141,7 +142,7 @@ class Links:
 
     def _made(self, peer: NodeID, urls: tuple[str, ...]) -> AnyLink:
         traffic = self.traffic.of(peer)
-        if self._kinds.is_etcd(peer):
+        if self._kinds.etcd_release(peer):
             return self._kinds.link(peer, urls, traffic)
         return PeerLink(peer, urls, self._around, traffic)
 
@@ -150,9 +151,9 @@ class Links:
         while True:
             await trio.sleep(KIND_SECONDS)
             if link.active_since is None:
-                is_etcd = await self._kinds.ask(link.urls)
-                if is_etcd is not None and self._links.get(link.peer) is link:
-                    self.note_kind(link.peer, is_etcd=is_etcd)
+                release = await self._kinds.ask(link.urls)
+                if release is not None and self._links.get(link.peer) is link:
+                    self.note_kind(link.peer, etcd_release=release)
 
     async def _run(
         self, link: AnyLink, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED

@@ -42,6 +42,7 @@ MAX_MESSAGE_BYTES = 512 << 20  # of one gRPC message between members; etcd's
 _CLUSTER, _FROM, _TO = b"trioetcd-cluster-id", b"trioetcd-from", b"trioetcd-to"
 _VERSION, _URLS = b"trioetcd-version", b"trioetcd-peer-urls"
 _FORMAT = b"trioetcd-format"
+TOKEN = b"token"  # of the client for which a promotion is forwarded
 _ETCD_WORDS = {"APPEND": "App", "REPLY": "Resp", "PROPOSE": "Prop", "SNAPSHOT": "Snap"}
 
 

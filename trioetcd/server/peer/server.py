@@ -51,8 +51,8 @@ class Acquaintances(Protocol):
         """Note a caller of this cluster."""
         ...
 
-    def note_kind(self, peer: NodeID, *, is_etcd: bool) -> None:
-        """Record whether a member runs etcd."""
+    def note_kind(self, peer: NodeID, *, etcd_release: str) -> None:
+        """Record a member's release of etcd, empty for trioetcd."""
         ...
 
 
@@ -128,7 +128,7 @@ class PeerService:
                 error=str(refusal),
             )
             raise refusal
-        self._acquaintances.note_kind(caller.sender, is_etcd=False)
+        self._acquaintances.note_kind(caller.sender, etcd_release="")
         self._acquaintances.meet(caller.sender, caller.urls)
         return caller
 

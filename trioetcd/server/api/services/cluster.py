@@ -21,23 +21,26 @@ from trioetcd.actors.cluster.change_checks import (
     check_learners,
     check_promote,
     check_remove,
+    check_urls_for_etcd,
     new_member,
     promotion,
     removal,
     update,
 )
 from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.core.ready import Status
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Message, MessageType, NodeID
 from trioetcd.server.api.pipeline.header import HeaderWriter
-from trioetcd.server.api.pipeline.permissions import Permissions
+from trioetcd.server.api.pipeline.permissions import AUTHORIZATION, BEARER, Permissions
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
 from trioetcd.server.api.services.maintenance import transfer_leadership
 from trioetcd.server.peer.links import Links
-from trioetcd.server.peer.protocol import PROMOTE
+from trioetcd.server.peer.protocol import PROMOTE, TOKEN
+from trioetcd.wire import errors
 from trioetcd.wire.errors import (
     EtcdError,
     LearnerNotReady,
@@ -45,18 +48,23 @@ from trioetcd.wire.errors import (
     MemberNotLearner,
     NotEnoughStartedMembers,
     NotLeader,
+    Refused,
     RequestTimeout,
     Stopped,
     UnhealthyCluster,
 )
 from trioetcd.wire.grpc.client.errors import TimedOut, Unavailable
-from trioetcd.wire.grpc.server.service import Registry, UnaryCall
+from trioetcd.wire.grpc.server.service import Context, Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
 _SERVICE = "/etcdserverpb.Cluster"
 RETRY_SECONDS = 0.1  # between attempts to have a leader promote a learner
 TRANSFER_SECONDS = 2.0  # to transfer the leadership before the leader is removed
+_ASK_THE_LEADER = (
+    "etcdserver: the leader runs etcd, which accepts a forwarded promotion only with a user's "
+    "token and from release 3.6: ask the leader directly"
+)
 _CHANGES = {
     ConfChangeType.ADD_NODE: "ConfChangeAddNode",
     ConfChangeType.REMOVE_NODE: "ConfChangeRemoveNode",
@@ -121,6 +129,7 @@ class ClusterService:
 
     async def member_add(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.MemberAddRequest, call)
+        check_urls_for_etcd(request.peerURLs, self._links.etcd_members.values())
         member = new_member(
             request.peerURLs, is_learner=request.isLearner, unix_seconds=int(self._unix_seconds())
         )
@@ -182,6 +191,7 @@ class ClusterService:
 
     async def member_update(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.MemberUpdateRequest, call)
+        check_urls_for_etcd(request.peerURLs, self._links.etcd_members.values())
         await self._change(update(request.ID, request.peerURLs))
         response = etcdserverpb.MemberUpdateResponse(members=self._members())
         return self._headers.write(0) + response.SerializeToString()
@@ -192,7 +202,7 @@ class ClusterService:
         with trio.move_on_after(self._timeout) as waiting:
             while True:
                 try:
-                    await self._promote_at_leader(request.ID)
+                    await self._promote_at_leader(request.ID, call.context)
                     break
                 except (NotLeader, Unavailable, TimedOut):
                     await trio.sleep(RETRY_SECONDS)
@@ -201,16 +211,36 @@ class ClusterService:
         response = etcdserverpb.MemberPromoteResponse(members=self._members())
         return self._headers.write(0) + response.SerializeToString()
 
-    async def _promote_at_leader(self, member: NodeID) -> None:
-        status = self._raft.status
-        if status.is_leader:
+    async def _promote_at_leader(self, member: NodeID, client: Context) -> None:
+        if self._raft.status.is_leader:
             await self.promote(member)
             return
-        channel = self._links.channel(status.leader)
+        leader = self._raft.status.leader
+        channel = self._links.channel(leader)
         if channel is None:
             raise Unavailable("the leader is not reached", maybe_sent=False)
-        introduction = self._links.introduction(status.leader)
-        await channel.unary(PROMOTE, b"%x" % member, metadata=introduction)
+        token = self._token_of(client)  # an etcd leader checks the permission again
+        metadata = (*self._links.introduction(leader), *(((TOKEN, token),) if token else ()))
+        try:
+            await channel.unary(PROMOTE, b"%x" % member, metadata=metadata)
+        except NotLeader:
+            if leader == self._raft.status.leader and not self._can_identify(leader, token):
+                raise Refused(errors.Status.FAILED_PRECONDITION, _ASK_THE_LEADER) from None
+            raise
+        await self._reads.current()  # so that the response lists the member as a voter
+
+    def _token_of(self, client: Context) -> bytes:
+        given = client.metadata.get(TOKEN.decode()) or client.metadata.get(AUTHORIZATION)
+        if not given or not self._permissions.auth.enabled:
+            return b""
+        return given[0].removeprefix(BEARER.encode())
+
+    def _can_identify(self, leader: NodeID, token: bytes) -> bool:
+        """Whether the leader can tell that the user of a forwarded promotion is permitted."""
+        release = self._links.etcd_members.get(leader)
+        if release is None or not self._permissions.auth.enabled:
+            return True
+        return bool(token) and not is_below(release, "3.6.0")
 
     async def promote(self, member: NodeID) -> None:
         """Promote a learner, on the leader.  Raises EtcdError."""

@@ -6,15 +6,17 @@ Source: etcd server/etcdserver/api/rafthttp/http.go, stream.go; api/etcdhttp/pee
 from __future__ import annotations
 
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Protocol
 
 import trio
+from google.protobuf.message import DecodeError
 
 from trioetcd.actors.cluster.formats import FORMAT, Formats
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import parse_version
+from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.server.peer.protocol import HASH_KV, LEASE_RENEW, LEASE_TIME_TO_LIVE, PROMOTE
 from trioetcd.server.peer.rafthttp.http_client import FORMAT_HEADER, LEAST_VERSION
@@ -24,7 +26,14 @@ from trioetcd.server.peer.rafthttp.rpc_translation import as_first_field, first_
 from trioetcd.server.peer.rafthttp.snapshot_receiver import SnapshotFiles, SnapshotUnusable
 from trioetcd.server.peer.rafthttp.streams import APPENDS, MESSAGE
 from trioetcd.server.peer.server import Question
-from trioetcd.wire.errors import EtcdError, LeaseNotFound, MemberNotFound
+from trioetcd.wire.errors import (
+    EtcdError,
+    LearnerNotReady,
+    LeaseNotFound,
+    MemberNotFound,
+    MemberNotLearner,
+    RequestTimeout,
+)
 from trioetcd.wire.http import BodySender, HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
@@ -35,8 +44,11 @@ if TYPE_CHECKING:
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _JSON = (b"content-type", b"application/json")
 _PROTOBUF = (b"content-type", b"application/protobuf")
+_CLUSTER_ID = b"x-etcd-cluster-id"
 _STREAM = "/raft/stream/"
 _PROMOTE = "/members/promote/"
+_ID_DIGITS = 20  # of a decimal uint64
+_PROMOTION_STATUS = {MemberNotFound: 404, LearnerNotReady: 412, RequestTimeout: 408}
 _MINE = (FORMAT_HEADER, b"%d" % FORMAT)
 
 
@@ -47,9 +59,11 @@ class Raft(Protocol):
 
 
 class _Refused(Exception):
-    def __init__(self, status: int, words: str, *, as_json: bool = False) -> None:
-        body = json.dumps({"message": words}) if as_json else words
-        headers = [_JSON if as_json else _TEXT, _MINE]
+    def __init__(self, status: int, text: str, *, as_json: bool = False, allow: str = "") -> None:
+        body = json.dumps({"message": text}) if as_json else text
+        headers = [_JSON if as_json else _TEXT]
+        if allow:
+            headers.append((b"allow", allow.encode()))
         self.response = HTTPResponse(status, body.encode() + b"\n", headers)
 
 
@@ -79,27 +93,35 @@ class EtcdPages:
         self._unix_seconds = unix_seconds
         self._log = log
         self._is_receiving = False
-        self._pages: dict[str, Callable[[HTTPRequest], Awaitable[HTTPResponse]]] = {
-            "/raft": self._message,
-            "/raft/probing": self._probing,
-            "/leases": self._renew,
-            "/leases/internal": self._time_to_live,
-            "/members/hashkv": self._hash_kv,
-            "/downgrade/enabled": self._downgrade,
+        self._routes: dict[str, tuple[str, HTTPHandler]] = {  # method and handler, by path
+            "/raft": ("POST", self._message),
+            _STREAM: ("GET", self._stream),
+            "/raft/probing": ("GET", self._probing),
+            "/leases": ("POST", self._renew),
+            "/leases/internal": ("POST", self._time_to_live),
+            "/members/hashkv": ("GET", self._hash_kv),
+            _PROMOTE: ("POST", self._promote),
+            "/downgrade/enabled": ("GET", self._downgrade),
         }
 
     async def handle(self, request: HTTPRequest) -> HTTPResponse:
-        path = request.path
+        path = next(filter(request.path.startswith, (_STREAM, _PROMOTE)), request.path)
+        if path not in self._routes:
+            return await self._others(request)
+        method, handler = self._routes[path]
         try:
-            if path.startswith(_STREAM):
-                response = self._stream(request, path.removeprefix(_STREAM))
-            elif path.startswith(_PROMOTE):
-                response = await self._promote(path.removeprefix(_PROMOTE))
-            else:
-                response = await self._pages.get(path, self._others)(request)
+            if request.method != method:
+                raise _Refused(405, "Method Not Allowed", allow=method)
+            response = await handler(request)
         except _Refused as refusal:
             response = refusal.response
-        response.add_headers([(b"x-etcd-cluster-id", b"%x" % self._membership.cluster_id)])
+        return self._identified(response)
+
+    def _identified(self, response: HTTPResponse) -> HTTPResponse:
+        """Add this member's identity.  etcd ignores the status of a stream without a version."""
+        cluster = (_CLUSTER_ID, b"%x" % self._membership.cluster_id)
+        version = (b"x-server-version", self._membership.own_release.encode())
+        response.add_headers([cluster, version, _MINE])
         return response
 
     # -- Raft
@@ -112,7 +134,7 @@ class EtcdPages:
         except ValueError:
             raise _Refused(400, "invalid X-Server-From") from None
         if FORMAT_HEADER in headers:  # a trioetcd member that takes this one for an etcd member
-            self._links.note_kind(sender, is_etcd=False)
+            self._links.note_kind(sender, etcd_release="")
             raise _Refused(421, "this member speaks gRPC with trioetcd's members")
         release = headers.get(b"x-server-version", b"2.0.0").decode("ascii", "replace")
         least = headers.get(b"x-min-cluster-version", b"2.0.0").decode("ascii", "replace")
@@ -124,9 +146,19 @@ class EtcdPages:
                 local_member_server_version=self._membership.own_release,
             )
             raise _Refused(412, "incompatible version")
-        if headers.get(b"x-etcd-cluster-id") != b"%x" % self._membership.cluster_id:
-            raise _Refused(412, "cluster ID mismatch")
+        self._check_cluster(request)
         return sender
+
+    def _check_cluster(self, request: HTTPRequest) -> None:
+        theirs, own = _header(request, _CLUSTER_ID), f"{self._membership.cluster_id:x}"
+        if theirs != own:
+            self._log.warning(
+                "request cluster ID mismatch",
+                remote_peer_id=_header(request, b"x-server-from"),
+                remote_peer_cluster_id=theirs,
+                local_member_cluster_id=own,
+            )
+            raise _Refused(412, "cluster ID mismatch")
 
     def _is_compatible(self, release: str, least: str) -> bool:
         try:
@@ -140,16 +172,14 @@ class EtcdPages:
 
     def _meet(self, sender: NodeID, request: HTTPRequest) -> None:
         """Note that the sender is an etcd member, so that its link uses rafthttp."""
-        urls = (request.header(b"x-peerurls") or b"").decode("ascii", "replace")
-        self._links.note_kind(sender, is_etcd=True)
+        urls = _header(request, b"x-peerurls")
+        self._links.note_kind(sender, etcd_release=_header(request, b"x-server-version"))
         self._links.meet(sender, tuple(filter(None, urls.split(","))))
         self._formats.note(sender, FORMAT)  # etcd can store names of any length
 
-    def _stream(self, request: HTTPRequest, rest: str) -> HTTPResponse:
-        if request.method != "GET":
-            raise _Refused(405, "Method Not Allowed")
+    async def _stream(self, request: HTTPRequest) -> HTTPResponse:
         sender = self._admit(request)
-        kind = rest.partition("/")[0]
+        kind = request.path.removeprefix(_STREAM).partition("/")[0]
         if kind not in (MESSAGE, APPENDS):
             raise _Refused(404, "invalid path")
         if self._membership.is_removed(sender):
@@ -158,12 +188,12 @@ class EtcdPages:
             raise _Refused(412, "to field mismatch")
         self._meet(sender, request)
         link = self._links.link(sender)
-        if not isinstance(link, EtcdLink):  # the link is being made; the caller tries again
-            raise _Refused(404, "error sender not found")
-        version = (b"x-server-version", self._membership.own_release.encode())
+        release = _header(request, b"x-server-version")
+        if not isinstance(link, EtcdLink) or link.etcd_release != release:
+            raise _Refused(404, "error sender not found")  # until the link is made; it retries
 
         async def play(way: BodySender) -> None:
-            await way.begin(200, [version, _MINE])
+            await way.begin(200, [])
             await link.attach(kind, way)
 
         return HTTPResponse(stream_body=play, long_lived=True)
@@ -178,16 +208,14 @@ class EtcdPages:
         return HTTPResponse(204)
 
     def _admit_to_raft(self, request: HTTPRequest) -> None:
-        if request.method != "POST":
-            raise _Refused(405, "Method Not Allowed")
         sender = self._admit(request)
         if self._membership.is_removed(sender):
             raise _Refused(403, "cannot process message from removed member", as_json=True)
         self._meet(sender, request)
 
     def _step(self, message: Message) -> None:
-        if message.to != self._own:
-            raise _Refused(403, "cannot process message to mismatch member", as_json=True)
+        if message.to != self._own:  # not 403, on which the sender exits as a removed member
+            raise _Refused(412, "to field mismatch")
         if not self._raft.step((message,)):
             raise _Refused(500, "raft does not take the message now")
 
@@ -199,12 +227,12 @@ class EtcdPages:
                 raise _Refused(503, "another snapshot is being received")
             self._is_receiving = True
             try:
-                await self._receive(body, (request.header(b"x-server-from") or b"").decode())
+                await self._receive(body, _header(request, b"x-server-from"))
             finally:
                 self._is_receiving = False
         except _Refused as refusal:
-            return refusal.response
-        return HTTPResponse(204)
+            return self._identified(refusal.response)
+        return self._identified(HTTPResponse(204))
 
     async def _receive(self, body: AsyncIterator[bytes], sender: str) -> None:
         self._log.info("receiving database snapshot", remote_snapshot_sender_id=sender)
@@ -227,7 +255,7 @@ class EtcdPages:
 
     async def _probing(self, request: HTTPRequest) -> HTTPResponse:
         now = datetime.fromtimestamp(self._unix_seconds(), UTC).isoformat().replace("+00:00", "Z")
-        return HTTPResponse(200, json.dumps({"OK": True, "Now": now}).encode(), [_JSON, _MINE])
+        return HTTPResponse(200, json.dumps({"OK": True, "Now": now}).encode(), [_JSON])
 
     async def _renew(self, request: HTTPRequest) -> HTTPResponse:
         answer = await self._lease(LEASE_RENEW, request.body)
@@ -248,15 +276,19 @@ class EtcdPages:
             return await self._questions[path](payload)
         except LeaseNotFound:
             raise _Refused(404, "lease not found") from None
-        except EtcdError as error:
+        except DecodeError as error:
+            raise _Refused(400, f"error unmarshalling request: {error}") from error
+        except (EtcdError, ActorStopped) as error:  # the caller retries
             raise _Refused(400, str(error)) from error
 
     async def _hash_kv(self, request: HTTPRequest) -> HTTPResponse:
+        if request.header(_CLUSTER_ID):  # etcd 3.4 and 3.5 send none
+            self._check_cluster(request)
         try:
             revision = int(json.loads(request.body).get("revision", 0))
-        except (ValueError, AttributeError) as error:
+            asked = etcdserverpb.HashKVRequest(revision=revision).SerializeToString()
+        except (ValueError, TypeError, AttributeError) as error:
             raise _Refused(400, f"error unmarshalling request: {error}") from error
-        asked = etcdserverpb.HashKVRequest(revision=revision).SerializeToString()
         try:
             found = etcdserverpb.HashKVResponse.FromString(await self._questions[HASH_KV](asked))
         except EtcdError as error:
@@ -270,17 +302,25 @@ class EtcdPages:
         }
         return HTTPResponse(200, json.dumps(shown).encode(), [_JSON])
 
-    async def _promote(self, member: str) -> HTTPResponse:
+    async def _promote(self, request: HTTPRequest) -> HTTPResponse:
+        """Promote a learner.  The forwarding member has checked its client's permission."""
+        member = request.path.removeprefix(_PROMOTE)
+        if not (member.isascii() and member.isdigit() and len(member) <= _ID_DIGITS):
+            raise _Refused(404, f"member {member} not found in cluster")
         try:
             await self._questions[PROMOTE](b"%x" % int(member))
-        except ValueError:
-            raise _Refused(400, f"invalid member ID: {member}") from None
-        except MemberNotFound as error:
-            raise _Refused(404, str(error)) from error
+        except MemberNotLearner as error:  # the caller looks for this text
+            raise _Refused(412, "membership: can only promote a learner member") from error
         except EtcdError as error:
-            raise _Refused(412, str(error)) from error
-        return await self._others(HTTPRequest("GET", "/members"))
+            raise _Refused(_PROMOTION_STATUS.get(type(error), 500), str(error)) from error
+        members = b",".join(one.to_json() for one in self._membership.all)
+        return HTTPResponse(200, b"[%b]\n" % members, [_JSON])
 
     async def _downgrade(self, request: HTTPRequest) -> HTTPResponse:
+        """Read applied state: a read index needs a quorum, which may wait for the caller."""
         is_enabled = bool(self._membership.downgrade_target)
         return HTTPResponse(200, b"true" if is_enabled else b"false", [_TEXT])
+
+
+def _header(request: HTTPRequest, name: bytes) -> str:
+    return (request.header(name) or b"").decode("ascii", "replace")

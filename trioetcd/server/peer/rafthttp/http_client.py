@@ -20,7 +20,7 @@ from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.stream import TLSStream
 
 READ_BYTES = 256 * 1024
-MAX_ANSWER_BYTES = 64 << 20  # of an answer that is kept whole
+MAX_ANSWER_BYTES = 100 << 20  # of an answer that is kept whole; etcd's limit for a lease's keys
 LEAST_VERSION = "3.0.0"  # of a cluster that members of 3.x are in
 FORMAT_HEADER = b"x-trioetcd-format"  # sent only by trioetcd members, in requests and responses
 BROKEN = (OSError, trio.BrokenResourceError, trio.ClosedResourceError, h11.ProtocolError)

@@ -13,12 +13,18 @@ from dataclasses import replace
 
 import trio
 
+from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Message, MessageType, NodeID
 from trioetcd.server.peer.link import LinkSettings, MemberLink
 from trioetcd.server.peer.rafthttp.foreign_proposals import ForeignProposals
 from trioetcd.server.peer.rafthttp.http_client import BROKEN, Caller, Dialler
-from trioetcd.server.peer.rafthttp.messages import NotUnderstood, from_etcd, to_etcd
+from trioetcd.server.peer.rafthttp.messages import (
+    NotUnderstood,
+    from_etcd,
+    to_etcd,
+    without_v2_requests,
+)
 from trioetcd.server.peer.rafthttp.rpc_translation import EtcdRPCs
 from trioetcd.server.peer.rafthttp.snapshot_sender import send_snapshot
 from trioetcd.server.peer.rafthttp.stream_queue import KnownCommits, Outlet
@@ -50,12 +56,15 @@ class EtcdLink(MemberLink):
         self,
         peer: NodeID,
         urls: Sequence[str],
+        etcd_release: str,
         around: LinkSettings,
         caller: Caller,
         dialler: Dialler,
         traffic: Traffic,
     ) -> None:
         super().__init__(peer, urls, around, traffic)
+        self.etcd_release = etcd_release
+        self._reads_v2 = is_below(etcd_release, "3.6.0")
         self._caller = caller
         self._dialler = dialler
         self._outlets: dict[str, Outlet] = {}
@@ -83,6 +92,8 @@ class EtcdLink(MemberLink):
         outlet = outlet or self._outlets.get(MESSAGE)
         if is_append:
             self._commits.sent(message)
+            if not self._reads_v2:
+                message = without_v2_requests(message)
         if not (self._post(message) if outlet is None else outlet.put(message)) and is_append:
             self._around.raft.unreachable(self.peer)
 
@@ -166,7 +177,7 @@ class EtcdLink(MemberLink):
                 if message.type is MessageType.APPEND:
                     self._around.raft.unreachable(self.peer)
             else:
-                if answer.status == 403:
+                if answer.status == 403 and b"removed member" in answer.body:  # or a wrong id
                     self._around.removed()
 
     # -- Receiving

@@ -8,12 +8,15 @@ The protocol for etcd members is imported when it is needed: most clusters have 
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import trio
 
 from trioetcd.actors.cluster.formats import FORMAT
+from trioetcd.actors.cluster.versions import parse_version
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.peer.link import LinkSettings
 from trioetcd.server.peer.traffic import Traffic
@@ -29,33 +32,34 @@ ASK_SECONDS = 1.0
 class Kinds:
     def __init__(self, around: LinkSettings) -> None:
         self._around = around
-        self._etcd: set[NodeID] = set()
+        self._releases: dict[NodeID, str] = {}  # of the etcd members
         self._dialler: Dialler | None = None
 
-    def is_etcd(self, peer: NodeID) -> bool:
-        return peer in self._etcd
+    def etcd_release(self, peer: NodeID) -> str:
+        """The release of etcd that a member runs; empty for trioetcd, or if it is not known."""
+        return self._releases.get(peer, "")
 
-    def note(self, peer: NodeID, *, is_etcd: bool) -> bool:
-        """Record a member's kind; return whether it has changed."""
-        if is_etcd == (peer in self._etcd):
-            return False
-        if is_etcd:
-            self._etcd.add(peer)
-        else:
-            self._etcd.discard(peer)
-        return True
+    def note(self, peer: NodeID, etcd_release: str) -> bool:
+        """Record what a member runs; return whether that has changed."""
+        before = self._releases.pop(peer, "")
+        if etcd_release:
+            self._releases[peer] = etcd_release
+        return etcd_release != before
 
-    async def ask(self, urls: Sequence[str]) -> bool | None:
-        """Return whether an etcd member runs at these URLs; None if there is no answer."""
+    async def ask(self, urls: Sequence[str]) -> str | None:
+        """Return the `etcd_release` of the member at these URLs; None if there is no answer."""
         from trioetcd.server.peer.rafthttp.http_client import BROKEN, FORMAT_HEADER
 
         with trio.move_on_after(ASK_SECONDS):
             for url in urls:
-                try:
+                with suppress(*BROKEN, BadURL, ValueError, KeyError, TypeError):
                     answer = await self.dialler.ask(url, "GET", "/raft/probing")
-                except (*BROKEN, BadURL):
-                    continue
-                return answer.status == 200 and FORMAT_HEADER not in answer.headers
+                    if answer.status != 200 or FORMAT_HEADER in answer.headers:
+                        return ""
+                    answer = await self.dialler.ask(url, "GET", "/version")
+                    release: str = json.loads(answer.body)["etcdserver"]
+                    parse_version(release)
+                    return release
         return None
 
     def link(self, peer: NodeID, urls: Sequence[str], traffic: Traffic) -> EtcdLink:
@@ -64,7 +68,7 @@ class Kinds:
 
         around = self._around
         caller = Caller(around.own, around.own_urls, around.cluster_id, around.release, FORMAT)
-        return EtcdLink(peer, urls, around, caller, self.dialler, traffic)
+        return EtcdLink(peer, urls, self.etcd_release(peer), around, caller, self.dialler, traffic)
 
     @property
     def dialler(self) -> Dialler:

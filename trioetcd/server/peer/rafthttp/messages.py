@@ -6,8 +6,13 @@ Source: etcd-io/raft raftpb/raft.proto, raft.go.
 
 from __future__ import annotations
 
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
 from google.protobuf.message import DecodeError
 
+from trioetcd.actors.apply.operation import header_field, tag_of, wrap
+from trioetcd.actors.apply.v2_request import apply_v2, v2_of
 from trioetcd.actors.raft.types import (
     TRANSFER,
     ConfState,
@@ -19,7 +24,7 @@ from trioetcd.actors.raft.types import (
     SnapshotMetadata,
 )
 from trioetcd.actors.wal.records import conf_state_message
-from trioetcd.wire.pb import raftpb
+from trioetcd.wire.pb import membershippb, raftpb
 
 _TO_ETCD = {
     MessageType.PROPOSE: 2,
@@ -42,6 +47,9 @@ _ROUNDS = frozenset({MessageType.HEARTBEAT, MessageType.HEARTBEAT_REPLY})
 _READS = frozenset({MessageType.READ_INDEX, MessageType.READ_INDEX_REPLY})
 _LEADS = frozenset({MessageType.APPEND, MessageType.HEARTBEAT})
 _VOTES = frozenset({MessageType.VOTE, MessageType.PRE_VOTE})
+# An etcd follower forwards these to its leader, and panics if they have a term.
+_FORWARDED = frozenset({MessageType.PROPOSE, MessageType.READ_INDEX})
+_V2_TAGS = (b"\x08", b"\x12")  # Request.ID = 1; InternalRaftRequest.v2 = 2
 _TRANSFER = b"CampaignTransfer"
 _CONTEXT_BYTES = 8
 
@@ -60,7 +68,7 @@ def to_etcd(message: Message) -> raftpb.Message | None:
         type=number,
         to=message.to,
         sender=message.context if kind is MessageType.TRANSFER_LEADER else message.sender,
-        term=message.term,
+        term=0 if kind in _FORWARDED else message.term,
         logTerm=message.log_term,
         index=message.index,
         entries=[
@@ -81,6 +89,51 @@ def to_etcd(message: Message) -> raftpb.Message | None:
     elif kind is MessageType.VOTE and message.context == TRANSFER:
         made.context = _TRANSFER
     return made
+
+
+def without_v2_requests(append: Message) -> Message:
+    """Replace requests of the v2 API in an APPEND by v3 requests with the same effect.
+
+    A log has v2 requests from the time when the cluster had, or could have had, members of etcd 3.4
+    or 3.5.  etcd 3.7 panics on all of them, and 3.6 on those that change nothing.
+    """
+    if not any(entry.data.startswith(_V2_TAGS) for entry in append.entries):
+        return append
+    entries = [
+        entry._replace(data=_as_v3(entry.data)) if entry.type == EntryType.NORMAL else entry
+        for entry in append.entries
+    ]
+    return replace(append, entries=entries)
+
+
+def _as_v3(data: bytes) -> bytes:
+    request = v2_of(data) if data.startswith(_V2_TAGS) else None
+    if request is None or not request.Method:
+        return data
+    entry = _V3Entry(header_field(request.ID))
+    with suppress(ValueError):  # about v2 keys, which neither etcd 3.6 nor trioetcd stores
+        apply_v2(request, entry)
+    return entry.data
+
+
+@dataclass
+class _V3Entry:
+    """Records the effect of a v2 request as a v3 entry; one without effect stays empty."""
+
+    header: bytes
+    data: bytes = b""
+
+    def update_attributes(self, member_id: int, name: str, client_urls: list[str]) -> None:
+        request = membershippb.ClusterMemberAttrSetRequest(
+            member_ID=member_id,
+            member_attributes=membershippb.Attributes(name=name, client_urls=client_urls),
+        )
+        tag = tag_of("cluster_member_attr_set")
+        self.data = wrap(tag, request.SerializeToString(), self.header)
+
+    def set_version(self, version: str) -> None:
+        request = membershippb.ClusterVersionSetRequest(ver=version)
+        self.data = wrap(tag_of("cluster_version_set"), request.SerializeToString(), self.header)
 
 
 def parse(data: bytes) -> raftpb.Message:

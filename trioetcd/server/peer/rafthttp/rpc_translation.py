@@ -6,12 +6,20 @@ Source: etcd server/etcdserver/api/etcdhttp/peer.go; lease/leasehttp/http.go; co
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 
 import trio
 
-from trioetcd.server.peer.protocol import HASH_KV, LEASE_RENEW, LEASE_TIME_TO_LIVE, PROMOTE, VERSION
+from trioetcd.server.peer.protocol import (
+    HASH_KV,
+    LEASE_RENEW,
+    LEASE_TIME_TO_LIVE,
+    PROMOTE,
+    TOKEN,
+    VERSION,
+)
 from trioetcd.server.peer.rafthttp.http_client import BROKEN, Answer, Caller, Dialler
 from trioetcd.wire.errors import (
     EtcdError,
@@ -19,6 +27,7 @@ from trioetcd.wire.errors import (
     LeaseNotFound,
     MemberNotFound,
     MemberNotLearner,
+    NotLeader,
     NotPrimaryLessor,
     Refused,
     Status,
@@ -49,16 +58,16 @@ class EtcdRPCs:
         timeout: float | None = None,  # noqa: ASYNC109
     ) -> bytes:
         """Raises EtcdError."""
-        ask = {
+        translations: dict[str, Callable[[bytes], Awaitable[bytes]]] = {
             VERSION: self._version,
             HASH_KV: self._hash_kv,
             LEASE_RENEW: self._renew,
             LEASE_TIME_TO_LIVE: self._time_to_live,
-            PROMOTE: self._promote,
-        }[path]
+            PROMOTE: partial(self._promote, token=dict(metadata).get(TOKEN)),
+        }
         with trio.move_on_after(timeout or DEFAULT_SECONDS):
             try:
-                return await ask(request)
+                return await translations[path](request)
             except (*BROKEN, BadURL) as error:
                 raise Unavailable(str(error) or repr(error), maybe_sent=True) from error
             except (ValueError, KeyError) as error:
@@ -100,8 +109,10 @@ class EtcdRPCs:
         _check_lease(answer)
         return first_field(answer.body)
 
-    async def _promote(self, request: bytes) -> bytes:
-        answer = await self._ask("POST", f"/members/promote/{int(request, 16)}")
+    async def _promote(self, request: bytes, token: bytes | None) -> bytes:
+        path = f"/members/promote/{int(request, 16)}"
+        headers = ((b"authorization", token),) if token else ()
+        answer = await self.dialler.ask(self.url(), "POST", path, headers=headers)
         if answer.status != 200:
             raise _promotion_refusal(answer)
         return b""
@@ -135,7 +146,7 @@ def _promotion_refusal(answer: Answer) -> EtcdError:
         return LearnerNotReady()
     if "learner member" in words:
         return MemberNotLearner()
-    return Unavailable(words, maybe_sent=True)
+    return NotLeader()  # or the user lacks the permission: etcd says only "Internal Server Error"
 
 
 def _words(answer: Answer) -> str:

@@ -16,6 +16,7 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.bolt.member_rows import rows_of_member
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
+from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY
 from trioetcd.actors.cluster.v2_store import V2Store, read_v2_store
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.raft.types import Message, SnapshotMetadata
@@ -105,7 +106,9 @@ class SnapshotFiles:
 def _filling(
     engine: Engine, reader: BoltReader, metadata: SnapshotMetadata, members: V2Store
 ) -> Iterator[bool]:
-    for bucket, some in batches(rows_of_member(reader, metadata, members)):
+    cluster = dict(reader.rows(CLUSTER.encode())) if CLUSTER.encode() in reader.buckets else {}
+    rows = rows_of_member(reader, metadata, members, cluster.get(DOWNGRADE_KEY, b""))
+    for bucket, some in batches(rows):
         store_rows(engine, {bucket: some}, behind_all=bucket == KEY)
         yield True
 
