@@ -4,6 +4,7 @@
     python scripts/simulate.py --seeds 5000                   # three members
     python scripts/simulate.py --seeds 5000 --members 1 --jobs 4
     python scripts/simulate.py --seeds 5000 --bulk            # thousands of keys, much at once
+    python scripts/simulate.py --seeds 5000 --slow            # slow links and disks, no faults
     python scripts/simulate.py --seed 48213 --trace           # one again, line by line
 
 Prints the seeds that break a promise (see tests/sim/final_checks.py); exits 1 if there are any.
@@ -24,6 +25,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from tests.sim.bulk import Bulk, simulate_bulk
 from tests.sim.simulation import Outcome, Scenario, simulate
+from tests.sim.slowness import Slowness, simulate_slowness
 from trioetcd.testing.trace import Trace
 
 REPORT_EVERY = 10.0  # seconds
@@ -37,6 +39,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=0, help="the first of them (default: 0)")
     parser.add_argument("--seed", type=int, help="only this one")
     parser.add_argument("--bulk", action="store_true", help="see tests/sim/bulk.py")
+    parser.add_argument("--slow", action="store_true", help="see tests/sim/slowness.py")
     parser.add_argument(
         "--actions", help="of clients in bulk, as in list,compact (default: some, by the seed)"
     )
@@ -45,12 +48,18 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--clients", type=int, default=usual.clients)
     parser.add_argument("--seconds", type=float, default=usual.seconds, help="simulated")
     parser.add_argument("--trouble", type=float, default=usual.trouble, help="mean pause; 0: none")
+    for flag in ("--auth", "--real-storage"):
+        parser.add_argument(
+            flag, action=argparse.BooleanOptionalAction, help="default: by the seed"
+        )
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     parser.add_argument("--trace", action="store_true", help="show what happens")
     return parser.parse_args()
 
 
-def scenario_of(options: argparse.Namespace) -> Scenario | Bulk:
+def scenario_of(options: argparse.Namespace) -> Scenario | Bulk | Slowness:
+    if options.slow:
+        return Slowness(members=options.members)
     if options.bulk:
         kinds = tuple(options.actions.split(",")) if options.actions else ()
         faults = tuple(options.faults.split(","))
@@ -60,15 +69,21 @@ def scenario_of(options: argparse.Namespace) -> Scenario | Bulk:
         clients=options.clients,
         seconds=options.seconds,
         trouble=options.trouble or None,
+        auth=options.auth,
+        real_storage=options.real_storage,
     )
 
 
-def attempt(seed: int, scenario: Scenario | Bulk, *, trace: bool = False) -> Outcome | str:
+def attempt(
+    seed: int, scenario: Scenario | Bulk | Slowness, *, trace: bool = False
+) -> Outcome | str:
     """The outcome, or what is wrong, in words."""
     listener = Trace(print) if trace else None
     try:
         if isinstance(scenario, Bulk):
             return simulate_bulk(seed, scenario, listener)
+        if isinstance(scenario, Slowness):
+            return simulate_slowness(seed, scenario, listener)
         return simulate(seed, scenario, listener)
     except Exception as error:
         return f"seed {seed}: {in_short(error)}"
@@ -80,7 +95,7 @@ def in_short(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}"[:WORDS]
 
 
-def campaign(seeds: range, scenario: Scenario | Bulk, jobs: int) -> int:
+def campaign(seeds: range, scenario: Scenario | Bulk | Slowness, jobs: int) -> int:
     """Run them all; how many failed."""
     started = reported = time.monotonic()
     failed = operations = 0

@@ -1,20 +1,24 @@
 """A simulated cluster with its observer and clients, for simulations and scenarios.
 
-def test_something():
-    async def play(cluster: Cluster) -> None:
-        leader = await cluster.leader()
-        leader.lose_power()
-        ...
-    run_cluster(7, play, members=3)
+For example:
+
+    def test_something():
+        async def play(cluster: Cluster) -> None:
+            leader = await cluster.leader()
+            leader.lose_power()
+            ...
+
+        run_scenario(7, play, members=3)
 """
 
 from __future__ import annotations
 
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from dataclasses import replace
 from itertools import permutations
+from pathlib import Path
 from typing import Any
 
 import trio
@@ -24,25 +28,29 @@ from tests.sim.checker import Violation
 from tests.sim.member import FaultyMember
 from tests.sim.observer import Observer
 from tests.sim.process import processes
-from tests.sim.rpc import Connection
-from tests.sim.workload import Client, ClientRecords, open_client
+from tests.sim.real_storage import data_directories, small_segments
+from tests.sim.rpc import Connection, User
+from tests.sim.workload import PATIENT, Client, ClientRecords, open_client
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.member import Environment, find_leader
 from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.simulation import settings_of
 from trioetcd.testing.trace import Trace
 from trioetcd.trio_internals import repeatable
-from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
-from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
+from trioetcd.wire.grpc.client.channel import open_channel
 
 LOOK_SECONDS = 0.05  # between two looks at a condition
-_PATIENT = ChannelOptions(connect_seconds=3600.0, keep_alive=ClientKeepAlive(3600.0, 3600.0))
 
 
 class Cluster:
     """Members, which run in `nursery` once they are booted, with their network and notes."""
 
-    def __init__(self, rng: random.Random, trace: Trace, nursery: trio.Nursery) -> None:
+    def __init__(
+        self, rng: random.Random, trace: Trace, nursery: trio.Nursery, root: Path | None
+    ) -> None:
+        """With a `root`, members keep real files and LMDB below it."""
+        self._root = root
+        self.user: User | None = None  # of new clients, once authentication is enabled
         self.rng = rng
         self.trace = trace
         self.notes = ClientRecords(trace)
@@ -56,23 +64,26 @@ class Cluster:
         return random.Random(self.rng.getrandbits(64))
 
     def add(self, settings: NodeSettings) -> FaultyMember:
-        member = FaultyMember(self._environment, settings, self.generator())
+        directory = None if self._root is None else self._root / settings.name
+        member = FaultyMember(self._environment, settings, self.generator(), directory)
         self.members.append(member)
         return member
 
-    def client(self, number: int, *members: FaultyMember) -> AbstractAsyncContextManager[Client]:
+    def client(
+        self, number: int, *members: FaultyMember, patient: bool = False
+    ) -> AbstractAsyncContextManager[Client]:
         """A client, on a host of its own, of these members or of all."""
         addresses = [member.address for member in members or self.members]
         host = self.network.host(f"client{number}")
-        return open_client(number, host, addresses, self.generator(), self.notes)
+        return open_client(
+            number, host, addresses, self.generator(), self.notes, self.user, patient=patient
+        )
 
     @asynccontextmanager
     async def connect(self, member: FaultyMember) -> AsyncIterator[Connection]:
         """A connection to one member, from a host that no fault affects."""
         host = self.network.host("probe")
-        async with open_channel(
-            host, member.address, self.generator(), options=_PATIENT
-        ) as channel:
+        async with open_channel(host, member.address, self.generator(), options=PATIENT) as channel:
             yield Connection(channel)
 
     def slow_links(self, round_trip: float) -> None:
@@ -114,6 +125,7 @@ class Cluster:
             if member.is_up:
                 member.kill()
             await member.ended()
+            member.close_database()
         self.check()
 
 
@@ -122,7 +134,12 @@ def simple_settings(members: int) -> list[NodeSettings]:
 
 
 def run_scenario(
-    seed: int, play: Callable[[Cluster], Awaitable[None]], members: int = 3, **settings: Any
+    seed: int,
+    play: Callable[[Cluster], Awaitable[None]],
+    members: int = 3,
+    *,
+    real_storage: bool = False,
+    **settings: Any,
 ) -> None:
     """Run `play` once members with these settings serve."""
     chosen = [replace(usual, bcrypt_cost=4, **settings) for usual in simple_settings(members)]
@@ -131,7 +148,7 @@ def run_scenario(
         await cluster.until_serving(10 * chosen[0].election_timeout)
         await play(cluster)
 
-    run_cluster(seed, after_startup, lambda rng: chosen)
+    run_cluster(seed, after_startup, lambda rng: chosen, real_storage=real_storage)
 
 
 def run_cluster(
@@ -139,13 +156,15 @@ def run_cluster(
     play: Callable[[Cluster], Awaitable[None]],
     settings: Callable[[random.Random], list[NodeSettings]],
     trace: Trace | None = None,
+    *,
+    real_storage: bool = False,
 ) -> None:
     """Boot members with these settings, and run `play` with their cluster."""
 
-    async def main() -> None:
+    async def main(root: Path | None) -> None:
         rng = random.Random(seed)
         async with trio.open_nursery() as nursery:
-            cluster = Cluster(rng, trace or Trace(), nursery)
+            cluster = Cluster(rng, trace or Trace(), nursery, root)
             await nursery.start(cluster.network.run)
             for one in settings(rng):
                 cluster.add(one)
@@ -158,5 +177,10 @@ def run_cluster(
             await cluster.end()
             nursery.cancel_scope.cancel()
 
-    with repeatable(seed), processes():
-        trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+    with (
+        repeatable(seed),
+        processes(),
+        small_segments(),
+        data_directories() if real_storage else nullcontext() as root,
+    ):
+        trio.run(main, root, clock=trio.testing.MockClock(autojump_threshold=0))

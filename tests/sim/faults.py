@@ -13,6 +13,7 @@ import trio
 
 from tests.sim.member import FaultyMember
 from tests.sim.member_replacement import MemberReplacer
+from tests.sim.rpc import User
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.trace import Trace
@@ -36,13 +37,14 @@ class FaultInjector:
         trace: Trace,
         exchanges: trio.Nursery,
         kinds: Collection[str] = (),
+        operator: User | None = None,
     ) -> None:
         """`exchanges` is for replacements of members, which must be completed after the last fault.
-        Without `kinds` there are faults of all kinds.
+        Without `kinds` there are faults of all kinds.  `operator` is the user who replaces members.
         """
         self._members = members
         self._exchanges = exchanges
-        self._operator = MemberReplacer(members, network, rng, trace)
+        self._operator = MemberReplacer(members, network, rng, trace, operator)
         self._is_exchanging = False
         self._clients = clients
         self._network = network
@@ -159,7 +161,7 @@ class FaultInjector:
 
     async def _slow_disk(self) -> None:
         member = self._rng.choice(self._members)
-        member.slow_disk(self._rng.choice((0.005, 0.02, 0.1)))
+        member.slow_disk(self._rng.choice((0.005, 0.02, 0.1, 0.3, 0.7)))
         await self._seconds(0.5, 8)
         member.slow_disk(0.0)
 

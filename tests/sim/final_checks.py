@@ -4,6 +4,7 @@
 - all members have the same log and the same hash of everything;
 - every watch reported all events, in order and once;
 - no lease ended before its time was up, and each ended;
+- every snapshot holds only puts that are in the log of changes;
 - a lock had one holder at a time, and has none in the end.
 """
 
@@ -20,7 +21,7 @@ from tests.sim.lock_workload import LOCK, check_ownerships
 from tests.sim.serializability import FIRST_REVISION, Log, check_replay, decided, log_of
 from tests.sim.watches import check_watch
 from tests.sim.workload import LEASED, Client, ClientRecords, LeasedKey, event_of
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 LEASED_RANGE = LEASED, LEASED[:-1] + b"0"
 LOCK_RANGE = LOCK + b"/", LOCK + b"0"
@@ -74,7 +75,12 @@ async def final_events(client: Client, revision: int, compacted: int) -> list[Ev
         key=b"\0", range_end=b"\0", start_revision=first, fragment=True
     )
     request = etcdserverpb.WatchRequest(create_request=create).SerializeToString()
-    async with client.channel().stream("/etcdserverpb.Watch/Watch") as stream:
+    async with (
+        client.connection() as connection,
+        connection.channel.stream(
+            "/etcdserverpb.Watch/Watch", metadata=connection.metadata
+        ) as stream,
+    ):
         await stream.send(request)
         with trio.move_on_after(ANSWER_SECONDS):
             while revision >= first and (not found or found[-1].revision < revision):
@@ -100,6 +106,7 @@ def judge(findings: Findings) -> None:
         check_watch(watching, log, None if watching.is_over else findings.revision)
     for held in notes.leases:
         _check_lease(held, notes, log)
+    _check_backups(notes, log)
     check_ownerships(notes.lock_ownerships)
     _check_lock_is_free(log)
 
@@ -118,6 +125,14 @@ def check_members(findings: Findings) -> None:
             raise Violation(
                 f"a member tells otherwise than was applied: {set(told) ^ set(applied)}"
             )
+
+
+def _check_backups(notes: ClientRecords, log: Log) -> None:
+    for rows in notes.backups:
+        for row in rows:
+            event = event_of(mvccpb.Event(kv=row))
+            if event not in log.get(event.revision, ()):
+                raise Violation(f"a snapshot holds {event}, which was never applied")
 
 
 def _check_lock_is_free(log: Log) -> None:

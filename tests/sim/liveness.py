@@ -5,20 +5,18 @@ That holds however slow links and disks are, as long as the election timeout all
 
 from __future__ import annotations
 
-import hashlib
-
 import trio
 
+from tests.sim.admin_workload import take_snapshot
 from tests.sim.checker import Violation
 from tests.sim.cluster import Cluster
 from tests.sim.member import FaultyMember
-from tests.sim.rpc import Connection
+from tests.sim.rpc import ROOT, Connection
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import HTTPRequest
 
 TTL = 1_000_000  # seconds, so that no lease expires during the check
 REQUEST_TIMEOUTS = 60  # that all calls at one member may take together
-CHECKSUM_BYTES = 32  # the SHA-256 at the end of a snapshot
 
 
 async def check_liveness(cluster: Cluster, *members: FaultyMember) -> None:
@@ -26,7 +24,7 @@ async def check_liveness(cluster: Cluster, *members: FaultyMember) -> None:
     for member in members or cluster.members:
         assert member.node is not None
         async with cluster.connect(member) as connection:
-            calls = _Calls(connection, member)
+            calls = _Calls(cluster, connection, member)
             try:
                 with trio.fail_after(REQUEST_TIMEOUTS * member.settings.request_timeout):
                     await calls.run()
@@ -37,7 +35,8 @@ async def check_liveness(cluster: Cluster, *members: FaultyMember) -> None:
 
 
 class _Calls:
-    def __init__(self, connection: Connection, member: FaultyMember) -> None:
+    def __init__(self, cluster: Cluster, connection: Connection, member: FaultyMember) -> None:
+        self._observer = cluster.observer
         assert member.node is not None
         self._connection = connection
         self._call = connection.call
@@ -47,7 +46,7 @@ class _Calls:
 
     async def run(self) -> None:
         if self._node.parts.auth.enabled:
-            await self._connection.log_in("root", "root")
+            await self._connection.log_in(*ROOT)
         lease = (await self._call("Lease/LeaseGrant", TTL=TTL)).ID
         await self._keys(lease)
         await self._lock_and_election(lease)
@@ -72,6 +71,7 @@ class _Calls:
             self._expect((await watch.next()).canceled, False)
             self._expect([event.kv.key for event in (await watch.next()).events], [key])
         await self._call("KV/DeleteRange", key=key + b"/")
+        self._observer.look()  # before the history is gone
         await self._call("KV/Compact", revision=revision, physical=True)
 
     async def _lock_and_election(self, lease: int) -> None:
@@ -95,10 +95,8 @@ class _Calls:
         self._expect(list((await self._call("Maintenance/Status")).errors), [])
         await self._call("Maintenance/Defragment")
         await self._call("Maintenance/HashKV")
-        async with self._connection.stream("Maintenance/Snapshot", {}) as stream:
-            file = b"".join(response.blob for response in await stream.rest())
-        database, checksum = file[:-CHECKSUM_BYTES], file[-CHECKSUM_BYTES:]
-        self._expect(hashlib.sha256(database).digest(), checksum)
+        rows = await take_snapshot(self._connection)
+        self._expect(self._key in [row.key for row in rows], True)
 
     async def _health(self) -> None:
         for path in ("/health", "/readyz", "/livez"):

@@ -16,6 +16,7 @@ import trio
 
 from tests.sim.checker import Violation
 from tests.sim.history import NEVER
+from tests.sim.rpc import User
 from trioetcd.client import open_client
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
@@ -49,9 +50,13 @@ async def use_lock(
     rng: random.Random,
     turns: list[LockOwnership],
     trace: Trace,
+    user: User | None = None,
 ) -> None:
     """Acquire and release the lock until cancelled."""
-    async with open_client(*urls, network=network, rng=rng, options=IMPATIENT) as client:
+    name, password = user or (None, None)
+    async with open_client(
+        *urls, user=name, password=password, network=network, rng=rng, options=IMPATIENT
+    ) as client:
         while True:
             await trio.sleep(rng.expovariate(1 / MEAN_WORK))
             try:

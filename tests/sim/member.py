@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import random
+from pathlib import Path
 
 import trio
 
 from tests.sim.process import PausableProcess
+from tests.sim.real_storage import MirroredDisk, MountedLMDB
+from trioetcd.actors.backend.engine import Engine
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.disk import SimulatedDisk
+from trioetcd.testing.machine import Mount
 from trioetcd.testing.member import Environment, Member
 
 BUSY = 0.2  # of a busy member's turns take time
@@ -20,19 +24,44 @@ class FaultyMember(Member):
     _process: PausableProcess
 
     def __init__(
-        self, environment: Environment, settings: NodeSettings, rng: random.Random
+        self,
+        environment: Environment,
+        settings: NodeSettings,
+        rng: random.Random,
+        directory: Path | None = None,
     ) -> None:
+        """With a `directory` it uses real files and LMDB there."""
+        self._directory = directory
+        self._lmdb: MountedLMDB | None = None
         super().__init__(environment, settings, rng)
         self.turn_seconds = 0.0  # that its event loop is busy, on average, when a task is woken
 
     def new_process(self) -> PausableProcess:
         return PausableProcess(self._turn_seconds)
 
+    def new_disk(self) -> SimulatedDisk:
+        if self._directory is None:
+            return super().new_disk()
+        self.close_database()
+        return MirroredDisk(self._rng, self._directory)
+
+    def open_engine(self, mount: Mount, directory: Path) -> Engine:
+        if not isinstance(self.disk, MirroredDisk):
+            return super().open_engine(mount, directory)
+        self.close_database()
+        self._lmdb = MountedLMDB(mount, Path(self.disk.real_path(directory)))
+        return self._lmdb
+
+    def close_database(self) -> None:
+        """Close LMDB, which a boot that failed may have left open."""
+        if self._lmdb is not None:
+            self._lmdb.close()
+
     def replace_disk(self, settings: NodeSettings) -> None:
         """Replace it by a member with an empty disk, which is to be booted."""
         assert not self.is_up
         self.settings = settings
-        self.disk = SimulatedDisk(self._rng)
+        self.disk = self.new_disk()
         self._engine = None
 
     def lose_power_after(self, operations: int) -> None:

@@ -13,9 +13,16 @@ from dataclasses import replace
 import trio
 
 from tests.sim.member import FaultyMember
+from tests.sim.rpc import Connection, User
 from trioetcd.testing.network import SimulatedNetwork
 from trioetcd.testing.trace import Trace
-from trioetcd.wire.errors import EtcdError, MemberNotFound, MemberNotLearner, PeerURLExists
+from trioetcd.wire.errors import (
+    DeadlineExceeded,
+    EtcdError,
+    MemberNotFound,
+    MemberNotLearner,
+    PeerURLExists,
+)
 from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
 from trioetcd.wire.pb import etcdserverpb
 
@@ -36,7 +43,9 @@ class MemberReplacer:
         network: SimulatedNetwork,
         rng: random.Random,
         trace: Trace,
+        user: User | None = None,
     ) -> None:
+        self._user = user
         self._members = members
         self._host = network.host("operator")
         self._rng = rng
@@ -91,8 +100,14 @@ class MemberReplacer:
     async def _ask(self, member: FaultyMember, path: str, request: bytes) -> EtcdError | None:
         options = ChannelOptions(connect_seconds=1.0)
         async with open_channel(self._host, member.address, self._rng, options=options) as channel:
+            connection = Connection(channel)
             try:
-                await channel.unary(path, request, timeout=ANSWER_SECONDS)
+                with trio.fail_after(ANSWER_SECONDS):
+                    if self._user is not None:
+                        await connection.log_in(*self._user)
+                    await channel.unary(path, request, metadata=connection.metadata)
+            except trio.TooSlowError:
+                return DeadlineExceeded()
             except EtcdError as error:
                 return error
         return None

@@ -10,6 +10,9 @@ from trioetcd.wire.errors import DeadlineExceeded
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
 
+User = tuple[str, str]  # name and password
+ROOT = "root", "root"
+
 _PACKAGES = {"Lock": v3lockpb, "Election": v3electionpb}
 _MESSAGES = {"Compact": "Compaction", "Observe": "Leader", "RangeStream": "Range"}
 
@@ -30,11 +33,12 @@ class Connection:
     """A connection to one member.  Every call may raise EtcdError."""
 
     def __init__(self, channel: Channel) -> None:
-        self._channel = channel
+        self.channel = channel
         self.metadata: tuple[tuple[bytes, bytes], ...] = ()
         self.last_call = ""  # the method's name, for reports
 
     async def log_in(self, name: str, password: str) -> None:
+        self.metadata = ()
         response = await self.call("Auth/Authenticate", name=name, password=password)
         self.metadata = ((b"token", response.token.encode()),)
 
@@ -43,14 +47,14 @@ class Connection:
         self.last_call = name
         path, request, response = describe(name)
         payload = request(**fields).SerializeToString()
-        return response.FromString(await self._channel.unary(path, payload, metadata=self.metadata))
+        return response.FromString(await self.channel.unary(path, payload, metadata=self.metadata))
 
     @asynccontextmanager
     async def stream(self, name: str, /, *requests: dict[str, Any]) -> AsyncIterator[Responses]:
         """Open a stream and send requests on it."""
         self.last_call = name
         path, request, response = describe(name)
-        async with self._channel.stream(path, metadata=self.metadata) as stream:
+        async with self.channel.stream(path, metadata=self.metadata) as stream:
             for fields in requests:
                 await stream.send(request(**fields).SerializeToString())
             yield Responses(stream, response)
@@ -82,8 +86,8 @@ class Responses:
 
 
 async def enable_auth(connection: Connection) -> None:
-    """Enable authentication with the user "root", whose password is "root", and log in."""
+    """Enable authentication with the user ROOT, and log in."""
     await connection.call("Auth/UserAdd", name="root", password="root")
     await connection.call("Auth/UserGrantRole", user="root", role="root")
     await connection.call("Auth/AuthEnable")
-    await connection.log_in("root", "root")
+    await connection.log_in(*ROOT)

@@ -7,7 +7,9 @@ repeats its run.  A member can also be paused while the others go on (see `proce
 
     outcome = simulate(48213, Scenario(members=3))
 
-The run must keep etcd's promises; see `final_checks`.
+The seed also decides whether authentication is enabled, and whether the members use real files and
+LMDB (see `real_storage`).  The run must keep etcd's promises (see `final_checks`), and once the
+faults have stopped every kind of call must succeed (see `liveness`).
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from unittest.mock import patch
 
 import trio
 
+from tests.sim.admin_workload import WORKER, add_users, change_permissions, maintain
 from tests.sim.checker import Violation
 from tests.sim.cluster import LOOK_SECONDS, Cluster, run_cluster, simple_settings
 from tests.sim.faults import FaultInjector
@@ -32,8 +35,10 @@ from tests.sim.final_checks import (
     judge,
 )
 from tests.sim.history import Put, WatchRecord
+from tests.sim.liveness import check_liveness
 from tests.sim.lock_workload import use_lock
 from tests.sim.member import FaultyMember
+from tests.sim.rpc import ROOT, enable_auth
 from tests.sim.workload import KEYS, Client
 from trioetcd.actors.apply import actor as apply
 from trioetcd.actors.mvcc import comparisons, incremental_txn, store
@@ -65,6 +70,15 @@ class Scenario:
     seconds: float = 10.0
     pause: float = 0.05  # on average between a client's operations
     trouble: float | None = 1.0  # on average between disturbances; None: none
+    auth: bool | None = None  # None: the seed decides
+    real_storage: bool | None = None  # None: the seed decides
+
+    def decided(self, seed: int) -> Scenario:
+        """The scenario with what was left to the seed."""
+        rng = random.Random(seed)
+        chances = {"auth": 0.3, "real_storage": 0.4}
+        drawn = {name: rng.random() < chance for name, chance in chances.items()}
+        return replace(self, **{name: drawn[name] for name in drawn if getattr(self, name) is None})
 
 
 @dataclass
@@ -85,9 +99,12 @@ def simulate(seed: int, scenario: Scenario | None = None, trace: Trace | None = 
         Violation: a promise was broken.
         Exception: a member failed without a fault.
     """
-    world = _Simulation(seed, scenario or Scenario(), trace or Trace())
+    scenario = (scenario or Scenario()).decided(seed)
+    world = _Simulation(seed, scenario, trace or Trace())
     with small_steps() if seed % 2 else nullcontext():
-        run_cluster(seed, world.play, world.settings, world.trace)
+        run_cluster(
+            seed, world.play, world.settings, world.trace, real_storage=bool(scenario.real_storage)
+        )
     return world.outcome
 
 
@@ -121,6 +138,8 @@ class _Simulation:
 
     async def play(self, cluster: Cluster) -> None:
         self.cluster = cluster
+        if self.scenario.auth:
+            await self._enable_auth()
         async with trio.open_nursery() as watchers:
             async with trio.open_nursery() as writers:
                 await self._trouble(writers, watchers)
@@ -128,7 +147,16 @@ class _Simulation:
             findings = await self._settle()
             watchers.cancel_scope.cancel()
         judge(findings)
+        await check_liveness(cluster, cluster.rng.choice(cluster.members))
         self.outcome.digest = self.trace.digest
+
+    async def _enable_auth(self) -> None:
+        cluster = self.cluster
+        await cluster.until_serving(RECOVERY_SECONDS)
+        async with cluster.connect(await cluster.leader()) as connection:
+            await add_users(connection)
+            await enable_auth(connection)
+        cluster.user = WORKER
 
     def settings(self, rng: random.Random) -> list[NodeSettings]:
         heartbeat = rng.choice((0.1, 0.2))
@@ -140,6 +168,7 @@ class _Simulation:
                 heartbeat_interval=heartbeat,
                 election_timeout=10 * heartbeat,
                 pre_vote=pre_vote,
+                bcrypt_cost=4,
                 retention=retention,
                 lease_checkpoints=rng.random() < 0.5,
                 watch_progress_interval=3.0,
@@ -171,6 +200,7 @@ class _Simulation:
                     cluster.generator(),
                     self.trace,
                     exchanges,
+                    operator=ROOT if scenario.auth else None,
                 )
                 with trio.move_on_after(scenario.seconds):
                     await disturber.run(scenario.trouble)
@@ -192,6 +222,7 @@ class _Simulation:
         scenario = self.scenario
         kinds = ["work"] * scenario.clients + ["watch"] * scenario.watchers
         kinds += ["hold"] * scenario.holders + ["turn"] * scenario.workers
+        kinds += ["maintain", "permissions"] if scenario.auth else ["maintain"]
         for number, kind in enumerate(kinds, 1):
             nursery = watchers if kind == "watch" else writers
             nursery.start_soon(self._client, number, kind)
@@ -206,14 +237,22 @@ class _Simulation:
                 await client.work(self.scenario.pause, lambda: self.cluster.observer.revision)
             elif kind == "watch":
                 await client.watch(self._something_to_watch(client))
-            else:
+            elif kind == "hold":
                 await client.hold_leases()
+            elif kind == "maintain":
+                client.user = client.user and ROOT
+                await maintain(client, self.cluster.notes.backups)
+            else:
+                async with self.cluster.client(number) as guest:
+                    await change_permissions(client, guest)
 
     async def _take_turns(self, name: str) -> None:
         cluster = self.cluster
         urls = [f"http://{member.address}" for member in cluster.members]
         host, notes = cluster.network.host(name), cluster.notes
-        await use_lock(name, host, urls, cluster.generator(), notes.lock_ownerships, notes.trace)
+        await use_lock(
+            name, host, urls, cluster.generator(), notes.lock_ownerships, notes.trace, cluster.user
+        )
 
     def _something_to_watch(self, client: Client) -> WatchRecord:
         if client.rng.random() < 0.5:
@@ -227,6 +266,7 @@ class _Simulation:
     async def _settle(self) -> Findings:
         """Wait until all is written, leases have expired and watches are up to date."""
         await trio.sleep(STRAGGLER_SECONDS)
+        self.cluster.user = self.cluster.user and ROOT
         await self._write_everywhere()
         stores = [one.node.parts.store for one in self.cluster.members if one.node]
         await until(lambda: not any(map(_has_leased, stores)))

@@ -9,6 +9,7 @@ from statistics import median
 import pytest
 import trio
 
+from tests.sim.admin_workload import take_snapshot
 from tests.sim.checker import check_keys
 from tests.sim.cluster import Cluster, run_scenario, simple_settings
 from tests.sim.history import Delete, Get, Put, ReadResult, WriteResult
@@ -292,3 +293,30 @@ def test_all_members_that_lose_power_together_keep_what_they_acknowledged():
 
     for seed in range(4):
         run_scenario(seed, what)
+
+
+def test_real_files_survive_segment_cuts_a_received_snapshot_and_a_power_failure():
+    async def what(cluster: Cluster) -> None:
+        leader = await cluster.leader()
+        behind = next(one for one in cluster.members if one is not leader)
+        behind.lose_power()
+        async with cluster.connect(leader) as connection:
+            for number in range(60):
+                await connection.call("KV/Put", key=b"%d" % number, value=bytes(2000))
+        segments = [name for name in leader.disk.list("/member/wal") if name.endswith(".wal")]
+        assert int(segments[-1][:16], 16) >= 3
+        assert "db.lmdb" in leader.disk.list("/member/snap")
+        behind.boot()
+        await cluster.until_serving(10.0)
+        assert behind.node.parts.core.log.offset > 10  # it has installed a snapshot
+        for member in cluster.members:
+            member.lose_power()
+        for member in cluster.members:
+            await member.ended()
+            member.boot()
+        await cluster.until_serving(10.0)
+        async with cluster.connect(behind) as connection:
+            assert len(await take_snapshot(connection)) == 60
+
+    retention = Retention(snapshot_count=20, catchup_entries=5)
+    run_scenario(10, what, real_storage=True, retention=retention)

@@ -1,4 +1,4 @@
-"""The simulator itself: the same seed is the same run, and a broken server is found out."""
+"""The simulator itself: the same seed is the same run, and a broken server is detected."""
 
 from __future__ import annotations
 
@@ -11,34 +11,39 @@ from pathlib import Path
 import pytest
 
 from tests.sim.checker import Violation
-from tests.sim.simulation import Scenario, simulate
+from tests.sim.simulation import Outcome, Scenario, simulate
+from tests.sim.slowness import Slowness, simulate_slowness
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.pipeline import reads
 from trioetcd.server.api.services.watch import StreamSink
 from trioetcd.testing.disk import _File
 from trioetcd.testing.trace import Trace
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-SHORT = Scenario(seconds=4.0)
-SEEDS_TO_FIND = 12  # within which a broken server must be found out
+SHORT = Scenario(seconds=2.0, auth=True, real_storage=True)
+SEEDS_TO_FIND = 12  # within which a broken server must be detected
 
 ONE_RUN = """
 from tests.sim.simulation import Scenario, simulate
-print(simulate(19, Scenario(seconds=4.0)).digest)
+print(simulate(19, Scenario(seconds=2.0, auth=True, real_storage=True)).digest)
 """
 
 
-def test_the_same_seed_is_the_same_run():
-    first: list[str] = []
-    second: list[str] = []
-    one = simulate(19, SHORT, Trace(first.append))
-    other = simulate(19, SHORT, Trace(second.append))
-    assert first == second
-    assert one == other
-    assert one.operations > 20
+@pytest.fixture(scope="module")
+def first_run() -> tuple[Outcome, list[str]]:
+    lines: list[str] = []
+    return simulate(19, SHORT, Trace(lines.append)), lines
 
 
-def test_it_is_the_same_run_in_another_process_that_hashes_differently():
+def test_the_same_seed_is_the_same_run(first_run):
+    lines: list[str] = []
+    outcome = simulate(19, SHORT, Trace(lines.append))
+    assert (outcome, lines) == first_run
+    assert outcome.operations > 20
+
+
+def test_it_is_the_same_run_in_another_process_that_hashes_differently(first_run):
     environment = {**os.environ, "PYTHONHASHSEED": "12345"}
     ran = subprocess.run(
         [sys.executable, "-c", ONE_RUN],
@@ -48,35 +53,35 @@ def test_it_is_the_same_run_in_another_process_that_hashes_differently():
         text=True,
         check=True,
     )
-    assert ran.stdout.strip() == simulate(19, SHORT).digest
+    assert ran.stdout.strip() == first_run[0].digest
 
 
-def test_another_seed_is_another_run():
-    assert simulate(18, SHORT).digest != simulate(8, SHORT).digest
+def test_another_seed_is_another_run(first_run):
+    assert simulate(18, SHORT).digest != first_run[0].digest
 
 
 def find(scenario: Scenario) -> None:
-    """Raises what the first seed finds that finds something."""
+    """Run seeds until one fails."""
     for seed in range(SEEDS_TO_FIND):
         simulate(seed, scenario)
 
 
-def test_a_disk_that_only_says_it_has_synced_is_found_out(monkeypatch):
+def test_a_disk_that_ignores_syncs_is_detected(monkeypatch):
     monkeypatch.setattr(_File, "datasync", lambda self: None)
     with pytest.RaisesGroup(Exception, flatten_subgroups=True):
         find(Scenario(members=1, trouble=0.5))
 
 
-def test_reads_that_ask_nobody_are_found_out(monkeypatch):
+def test_reads_without_a_read_index_are_detected(monkeypatch):
     always = property(lambda self: True, lambda self, value: None)
     monkeypatch.setattr(RaftStatus, "reads_open", always)
     with pytest.RaisesGroup(
         pytest.RaisesExc(Violation, match="had been seen before"), flatten_subgroups=True
     ):
-        find(Scenario(seconds=6.0, workers=0))  # else two of them hold the lock before that
+        find(Scenario(seconds=6.0, workers=0, holders=0, auth=False))  # these would fail first
 
 
-def test_half_a_transaction_that_is_seen_is_found_out(monkeypatch):
+def test_a_partly_visible_transaction_is_detected(monkeypatch):
     hide = Store.begin_unpublished
 
     def show_it(store: Store) -> None:
@@ -88,7 +93,7 @@ def test_half_a_transaction_that_is_seen_is_found_out(monkeypatch):
         find(Scenario(members=1, trouble=None))
 
 
-def test_a_watch_that_loses_a_response_is_found_out(monkeypatch):
+def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
     numbers = count(1)
     offer = StreamSink.offer
 
@@ -98,3 +103,18 @@ def test_a_watch_that_loses_a_response_is_found_out(monkeypatch):
     monkeypatch.setattr(StreamSink, "offer", forgetful)
     with pytest.RaisesGroup(pytest.RaisesExc(Violation, match="missed"), flatten_subgroups=True):
         find(Scenario(members=1, trouble=None))
+
+
+def test_discarding_late_read_indexes_is_detected(monkeypatch):
+    confirm = reads._PendingReads._confirm
+
+    def only_the_latest(pending, attempt: int, index: int, now: float) -> None:
+        if attempt == pending._reads.attempts:
+            confirm(pending, attempt, index, now)
+
+    monkeypatch.setattr(reads._PendingReads, "_confirm", only_the_latest)
+    with pytest.RaisesGroup(
+        pytest.RaisesExc(Violation, match="without a fault"), flatten_subgroups=True
+    ):
+        for seed in range(SEEDS_TO_FIND):
+            simulate_slowness(seed, Slowness())

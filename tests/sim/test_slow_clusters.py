@@ -8,6 +8,7 @@ import trio
 from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.liveness import check_liveness
 from tests.sim.rpc import enable_auth
+from tests.sim.slowness import Slowness, simulate_slowness
 
 
 def timeouts(election_timeout: float) -> dict[str, float]:
@@ -16,7 +17,14 @@ def timeouts(election_timeout: float) -> dict[str, float]:
 
 @pytest.mark.parametrize(
     ("members", "election_timeout", "round_trip", "sync"),
-    [(3, 2, 0.6, 0), (3, 2, 0, 0.7), (5, 10, 3, 1), (3, 50, 8, 0), (3, 50, 0, 12), (1, 50, 0, 12)],
+    [
+        (3, 2, 0.6, 0),
+        (3, 2, 0, 0.7),
+        (5, 2, 0.6, 0.2),
+        (3, 50, 8, 0),
+        (3, 50, 0, 12),
+        (1, 50, 0, 12),
+    ],
 )
 def test_every_kind_of_call_succeeds(members, election_timeout, round_trip, sync):
     async def play(cluster: Cluster) -> None:
@@ -84,3 +92,8 @@ def test_renewals_on_one_stream_share_their_round_trips(at_leader):
             assert trio.current_time() - began < 2
 
     run_scenario(4, play)
+
+
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_no_call_fails_on_randomly_slow_links_and_disks_under_load(seed):
+    assert simulate_slowness(seed, Slowness()).operations > 0

@@ -7,13 +7,15 @@ if the answer leaves open whether the server did it, the operation's outcome is 
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from itertools import count
+from typing import Any
 
 import trio
 
+from tests.sim.checker import Violation
 from tests.sim.history import (
     Delete,
     Delivery,
@@ -30,10 +32,13 @@ from tests.sim.history import (
     WriteResult,
 )
 from tests.sim.lock_workload import LockOwnership
+from tests.sim.rpc import Connection, User, describe
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import (
+    AuthOldRevision,
     DeadlineExceeded,
     EtcdError,
+    InvalidAuthToken,
     LeaderChanged,
     LeaseNotFound,
     NoLeader,
@@ -49,10 +54,20 @@ PATIENCE = (0.7, 2.0, 9.0)  # seconds a client waits for an answer: some give up
 KEYS = tuple(b"key/%d" % number for number in range(5))
 COMPACTIONS = 0.02  # of all that a client does
 LEASED = b"lease/"  # in front of keys that go with a lease
-CERTAINLY_NOT = (LeaderChanged, LeaseNotFound, NoLeader, TooManyRequests)
+CERTAINLY_NOT = (
+    LeaderChanged,
+    LeaseNotFound,
+    NoLeader,
+    TooManyRequests,
+    InvalidAuthToken,
+    AuthOldRevision,
+)
 """Refusals after which nothing was, or ever will be, done."""
 
 _KV = "/etcdserverpb.KV/"
+_WATCH = "/etcdserverpb.Watch/Watch"
+HOUR = 3600.0
+PATIENT = ChannelOptions(connect_seconds=HOUR, keep_alive=ClientKeepAlive(HOUR, HOUR))
 _OPTIONS = ChannelOptions(
     connect_seconds=1.0,
     keep_alive=ClientKeepAlive(interval=10.0, timeout=2.0),
@@ -88,6 +103,7 @@ class ClientRecords:
     leases: list[LeasedKey] = field(default_factory=list)
     lock_ownerships: list[LockOwnership] = field(default_factory=list)
     listings: list[Listing] = field(default_factory=list)
+    backups: list[list[mvccpb.KeyValue]] = field(default_factory=list)  # the puts in each
     refusals: dict[str, int] = field(default_factory=dict)
 
     def refused(self, error: EtcdError) -> None:
@@ -99,8 +115,15 @@ class Client:
     """A client that sends each call to a random server."""
 
     def __init__(
-        self, number: int, channels: Sequence[Channel], rng: random.Random, notes: ClientRecords
+        self,
+        number: int,
+        channels: Sequence[Channel],
+        rng: random.Random,
+        notes: ClientRecords,
+        user: User | None = None,
     ) -> None:
+        self.user = user
+        self._token: tuple[tuple[bytes, bytes], ...] = ()  # as metadata
         self.name = f"client{number}"
         self.number = number
         self.rng = rng
@@ -120,9 +143,34 @@ class Client:
         """A unique value of a few bytes."""
         return b"%d.%d" % (self.number, next(self._values))
 
-    async def call(self, name: str, request: bytes) -> bytes:
+    @asynccontextmanager
+    async def connection(self) -> AsyncIterator[Connection]:
+        """The connection to a random server, with a token if the client has a user."""
+        connection = Connection(self.channel())
+        if self.user is not None and not self._token:
+            with _deadline(max(self.patience)):
+                await connection.log_in(*self.user)
+            self._token = connection.metadata
+        connection.metadata = self._token
+        try:
+            yield connection
+        except InvalidAuthToken:  # a member forgets simple tokens when it restarts
+            self._token = ()
+            raise
+
+    async def call(self, path: str, request: bytes) -> bytes:
         """Raises EtcdError."""
-        return await self.channel().unary(name, request, timeout=self.rng.choice(self.patience))
+        async with self.connection() as connection:
+            timeout = self.rng.choice(self.patience)
+            return await connection.channel.unary(
+                path, request, metadata=connection.metadata, timeout=timeout
+            )
+
+    async def rpc(self, name: str, /, **fields: Any) -> Any:
+        """`call` a method such as "KV/Put" with the fields of its request."""
+        path, request, response = describe(name)
+        self.notes.trace.note(self.name, f"calls {name} {fields}")
+        return response.FromString(await self.call(path, request(**fields).SerializeToString()))
 
     # -- Reads and writes
 
@@ -136,7 +184,7 @@ class Client:
             if self.rng.random() < COMPACTIONS:
                 await self._compact(noted() - self.rng.randrange(20))
             else:
-                await self.do(self._choose())
+                await self.do(self.choose())
 
     async def _compact(self, revision: int) -> None:
         request = etcdserverpb.CompactionRequest(
@@ -145,7 +193,7 @@ class Client:
         self.notes.trace.note(self.name, f"compacts at {revision}")
         await self._try(self.call(_KV + "Compact", request.SerializeToString()))
 
-    def _choose(self) -> Request:
+    def choose(self) -> Request:
         rng = self.rng
         key = rng.choice(KEYS)
         kind = rng.random()
@@ -275,12 +323,17 @@ class Client:
             fragment=True,
         )
         request = etcdserverpb.WatchRequest(create_request=create).SerializeToString()
-        async with self.channel().stream("/etcdserverpb.Watch/Watch") as stream:
+        async with (
+            self.connection() as connection,
+            connection.channel.stream(_WATCH, metadata=connection.metadata) as stream,
+        ):
             await stream.send(request)
             while (message := await stream.receive()) is not None:
                 response = etcdserverpb.WatchResponse.FromString(message)
                 if response.canceled:
                     self.notes.trace.note(self.name, f"watch canceled: {response.cancel_reason}")
+                    if InvalidAuthToken.text in response.cancel_reason:
+                        raise InvalidAuthToken
                     return response.compact_revision
                 if not response.created:
                     delivery = _delivery(response)
@@ -305,9 +358,30 @@ class Client:
             self.notes.leases.append(held)
             if done is None:
                 continue
-            await self._keep(held)
+            if done.is_known:
+                await self._try(self._expect_attached(held))
+            if self.rng.random() < 0.5:
+                await self._try(self._revoke(held))
+            else:
+                await self._keep(held)
 
-    async def _try(self, call: Awaitable[bytes]) -> bool:
+    async def _expect_attached(self, held: LeasedKey) -> None:
+        """Raises Violation: the lease exists, without the key whose put was acknowledged."""
+        left = await self.rpc("Lease/LeaseTimeToLive", ID=held.lease, keys=True)
+        if left.grantedTTL and list(left.keys) != [held.key]:
+            raise Violation(f"TimeToLive of {held} reports the keys {left.keys}")
+
+    async def _revoke(self, held: LeasedKey) -> None:
+        """Raises Violation: the lease is reported or renewed after its revoke was acknowledged."""
+        held.revoked = trio.current_time()
+        await self.rpc("Lease/LeaseRevoke", ID=held.lease)
+        if self.rng.random() < 0.5:
+            if (await self.rpc("Lease/LeaseTimeToLive", ID=held.lease)).grantedTTL:
+                raise Violation(f"{held} has a time to live after its revoke")
+        elif await self.renew(held.lease) > 0:
+            raise Violation(f"{held} is renewed after its revoke")
+
+    async def _try(self, call: Awaitable[object]) -> bool:
         try:
             await call
         except EtcdError as error:
@@ -321,28 +395,32 @@ class Client:
             await trio.sleep(self.rng.uniform(0.1, held.ttl))
             asked = trio.current_time()
             try:
-                with trio.move_on_after(max(PATIENCE)):
-                    ttl = await self.renew(held.lease)
-                    if ttl <= 0:
-                        return
-                    held.renewed.append((asked, trio.current_time()))
-                    self.notes.trace.note(self.name, f"lease {held.lease} has {ttl} s")
-            except (EtcdError, trio.BrokenResourceError) as error:
+                ttl = await self.renew(held.lease)
+            except EtcdError as error:
                 self.notes.trace.note(self.name, f"cannot renew {held.lease}: {error}")
+                continue
+            if ttl <= 0:
+                return
+            held.renewed.append((asked, trio.current_time()))
+            self.notes.trace.note(self.name, f"lease {held.lease} has {ttl} s")
         if self.rng.random() < 0.3:
-            held.revoked = trio.current_time()
-            revoke = etcdserverpb.LeaseRevokeRequest(ID=held.lease).SerializeToString()
-            await self._try(self.call("/etcdserverpb.Lease/LeaseRevoke", revoke))
+            await self._try(self._revoke(held))
 
     async def renew(self, lease: int) -> int:
         """Renew a lease and return its TTL in seconds; 0: it is gone.  Raises EtcdError."""
-        request = etcdserverpb.LeaseKeepAliveRequest(ID=lease).SerializeToString()
-        async with self.channel().stream("/etcdserverpb.Lease/LeaseKeepAlive") as stream:
-            await stream.send(request)
-            answer = await stream.receive()
-        if answer is None:
-            raise DeadlineExceeded
-        return etcdserverpb.LeaseKeepAliveResponse.FromString(answer).TTL
+        with _deadline(max(self.patience)):
+            async with self.connection() as connection:
+                return (await connection.first("Lease/LeaseKeepAlive", ID=lease)).TTL
+
+
+@contextmanager
+def _deadline(seconds: float) -> Iterator[None]:
+    """Raises DeadlineExceeded if the block takes longer, or its stream is closed."""
+    try:
+        with trio.fail_after(seconds):
+            yield
+    except (trio.TooSlowError, trio.BrokenResourceError):
+        raise DeadlineExceeded from None
 
 
 @asynccontextmanager
@@ -352,13 +430,21 @@ async def open_client(
     servers: Sequence[Address],
     rng: random.Random,
     notes: ClientRecords,
+    user: User | None = None,
+    *,
+    patient: bool = False,
 ) -> AsyncIterator[Client]:
+    """A client of these servers.  A `patient` one gives up no call and no connection."""
+    options = PATIENT if patient else _OPTIONS
     async with AsyncExitStack() as stack:
         channels = [
-            await stack.enter_async_context(open_channel(network, address, rng, options=_OPTIONS))
+            await stack.enter_async_context(open_channel(network, address, rng, options=options))
             for address in servers
         ]
-        yield Client(number, channels, rng, notes)
+        client = Client(number, channels, rng, notes, user)
+        if patient:
+            client.patience = (HOUR,)
+        yield client
 
 
 def _found(response: etcdserverpb.RangeResponse) -> ReadResult:

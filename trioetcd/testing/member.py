@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -50,13 +51,13 @@ class Member:
         self.name = settings.name
         self.settings = settings
         self.node: Node | None = None  # while it serves
-        self.disk = SimulatedDisk(rng)
+        self._rng = rng
+        self.disk = self.new_disk()
         self.may_fail = False  # a fault of its disk may end it, which is no failure
         self.has_battery = rng.random() < 0.5  # else its wall clock begins anew at every boot
         self.boots = 0
         self.failure: BaseException | None = None  # an error that no fault explains
         self._environment = environment
-        self._rng = rng
         self._engine: SimulatedEngine | None = None
         self._mount: Mount | None = None
         self._process = self.new_process()
@@ -69,6 +70,15 @@ class Member:
     def new_process(self) -> Process:
         """Return the process of the next boot."""
         return Process()
+
+    def new_disk(self) -> SimulatedDisk:
+        """Return an empty disk."""
+        return SimulatedDisk(self._rng)
+
+    def open_engine(self, mount: Mount, directory: Path) -> Engine:
+        """Open the database for one boot."""
+        self._engine = SimulatedEngine(mount, self._engine)
+        return self._engine
 
     @property
     def address(self) -> Address:
@@ -170,11 +180,7 @@ class Member:
             lambda: EPOCH_SECONDS + clock() - booted,
             lambda: clock() % 2 > 1,  # processors are busy every other second
         )
-
-        def open_engine(directory: Path) -> Engine:
-            self._engine = SimulatedEngine(mount, self._engine)
-            return self._engine
-
+        open_engine = partial(self.open_engine, mount)
         async with (
             start_node(self.settings, seams, open_engine, log=log, tls=PeerTLS()) as node,
             trio.open_nursery() as nursery,

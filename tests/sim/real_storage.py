@@ -1,0 +1,194 @@
+"""Members of a simulation that keep their log in real files and their database in LMDB.
+
+Every change of a file is made twice: through `RealDisk`, and on a `SimulatedDisk` that serves as a
+model.  The member reads only the real files.  When it exits, they must equal the model.  When it
+loses power, the model decides what survives, and the real files are rewritten to match.  LMDB's
+files are not in the model: a commit is atomic and durable, so they survive as they are.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import shutil
+from collections.abc import Iterator
+from contextlib import ExitStack, closing, contextmanager
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+from unittest.mock import patch
+
+from tests.sim.checker import Violation
+from trioetcd.actors.backend.engine import Engine
+from trioetcd.actors.backend.lmdb_engine import LMDBEngine
+from trioetcd.actors.wal.disk import Lock, ReadableFile, RealDisk, WritableFile
+from trioetcd.actors.wal.writer import LogWriter
+from trioetcd.testing.disk import SimulatedDisk
+from trioetcd.testing.machine import Mount
+
+SEGMENT_BYTES = 32_000  # so that a run of a few seconds cuts segments
+_IN_MEMORY = "/dev/shm"  # where a sync takes no real time
+
+
+@contextmanager
+def small_segments() -> Iterator[None]:
+    """Let logs be cut into segments of SEGMENT_BYTES."""
+    with ExitStack() as stack:
+        for name in ("create", "resume"):
+            small = partial(getattr(LogWriter, name), segment_bytes=SEGMENT_BYTES)
+            stack.enter_context(patch.object(LogWriter, name, small))
+        yield
+
+
+@contextmanager
+def data_directories() -> Iterator[Path]:
+    """A temporary directory for the files of all members."""
+    parent = _IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None
+    with TemporaryDirectory(prefix="trioetcd-sim-", dir=parent) as directory:
+        yield Path(directory)
+
+
+class MirroredDisk(SimulatedDisk):
+    """A simulated disk with a real directory that mirrors it.  Paths are relative to `root`."""
+
+    def __init__(self, rng: random.Random, root: Path) -> None:
+        super().__init__(rng)
+        shutil.rmtree(root, ignore_errors=True)  # of a member that was replaced
+        root.mkdir()
+        self._root = root
+        self._real = RealDisk()
+        self._opened = ExitStack()  # what the system closes when the process exits
+
+    def real_path(self, path: str | Path) -> str:
+        return f"{self._root}/{path}"
+
+    def mkdir(self, path: str) -> None:
+        super().mkdir(path)
+        self._real.mkdir(self.real_path(path))
+
+    def list(self, path: str) -> list[str]:
+        return self._real.list(self.real_path(path))
+
+    def open(self, path: str) -> ReadableFile:
+        return self._real.open(self.real_path(path))
+
+    def create(self, path: str, preallocate: int) -> WritableFile:
+        model = super().create(path, preallocate)
+        return self._mirror(model, self._real.create(self.real_path(path), preallocate))
+
+    def append(self, path: str, offset: int) -> WritableFile:
+        model = super().append(path, offset)
+        return self._mirror(model, self._real.append(self.real_path(path), offset))
+
+    def _mirror(self, model: WritableFile, real: WritableFile) -> Any:
+        return self._opened.enter_context(closing(_MirroredFile(model, real)))
+
+    def rename(self, old: str, new: str) -> None:
+        super().rename(old, new)
+        self._real.rename(self.real_path(old), self.real_path(new))
+
+    def copy_access(self, source: str, target: str) -> None:
+        self._real.copy_access(self.real_path(source), self.real_path(target))
+
+    def unlink(self, path: str) -> None:
+        super().unlink(path)
+        self._real.unlink(self.real_path(path))
+
+    def sync_directory(self, path: str) -> None:
+        super().sync_directory(path)
+        self._real.sync_directory(self.real_path(path))
+
+    def lock(self, path: str) -> Lock:
+        lock = super().lock(path)
+        self._opened.callback(self._real.lock(self.real_path(path)).release)
+        return lock
+
+    def kill(self) -> None:
+        """Raises Violation: a real file differs from the model."""
+        super().kill()
+        self._opened.close()
+        for path in self._files:
+            if Path(self.real_path(path)).read_bytes() != self.peek(path):
+                raise Violation(f"the real file {path} differs from its model")
+
+    def crash(self) -> None:
+        before = [*self._files]
+        super().crash()
+        for path in before:
+            os.unlink(self.real_path(path))
+        for path in self._files:
+            file = Path(self.real_path(path))
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(self.peek(path))
+
+
+class _MirroredFile:
+    """A file whose changes go to the model first, which may raise an injected error."""
+
+    def __init__(self, model: WritableFile, real: WritableFile) -> None:
+        self._model = model
+        self._real = real
+        self._is_open = True
+
+    def __getattr__(self, name: str) -> Any:
+        """What only concerns timing is left to the model, so that a seed repeats its run."""
+        return getattr(self._model, name)
+
+    def write(self, data: bytes) -> None:
+        self._model.write(data)
+        self._real.write(data)
+
+    def datasync(self) -> None:
+        self._model.datasync()
+        self._real.datasync()
+
+    def truncate(self, size: int) -> None:
+        try:
+            self._model.truncate(size)
+        finally:
+            if self._is_open:  # only the sync fails in the model, after the size has changed
+                self._real.truncate(size)
+
+    def close(self) -> None:
+        self._model.close()
+        if self._is_open:
+            self._is_open = False
+            self._real.close()
+
+
+class MountedLMDB(LMDBEngine):
+    """LMDB on a simulated machine: syncs take time, and nothing changes without power."""
+
+    def __init__(self, mount: Mount, directory: Path) -> None:
+        mount.touch()
+        super().__init__(directory)
+        self._mount = mount
+
+    def commit(self) -> None:
+        self._mount.sync()
+        super().commit()
+
+    def defragment(self) -> None:
+        self._mount.sync()
+        super().defragment()
+
+    def swap(self) -> None:
+        self._mount.touch()
+        super().swap()
+
+    def receive(self, durable_index: int) -> LMDBEngine:
+        self._mount.touch()
+        return super().receive(durable_index)
+
+    def keep(self, received: Engine, index: int) -> None:
+        try:
+            self._mount.sync()
+        except OSError:
+            received.close()
+            raise
+        super().keep(received, index)
+
+    def adopt(self, index: int) -> bool:
+        self._mount.touch()
+        return super().adopt(index)
