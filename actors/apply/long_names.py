@@ -1,4 +1,4 @@
-"""Finds log entries that end a member of format 1; see `actors/cluster/formats.py`."""
+"""Finds log entries that end a member of format 1; see `actors/cluster/versions.py`."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from trioetcd.actors.auth.key_ranges import KeyRanges, is_valid
 from trioetcd.actors.auth.role_permissions import with_permission, without_permission
 from trioetcd.actors.auth.token_validity import Tokens, TokenValidity
 from trioetcd.actors.backend.name_keys import has_long_names, name_key
-from trioetcd.actors.cluster.formats import FIRST_FORMAT, LONG_NAMES
+from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES
 from trioetcd.wire.errors import (
     AuthFailed,
     AuthNotEnabled,

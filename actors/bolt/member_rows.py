@@ -21,8 +21,7 @@ from trioetcd.actors.backend.buckets import (
 from trioetcd.actors.backend.engine import Row, Snapshot
 from trioetcd.actors.bolt.reader import BoltReader
 from trioetcd.actors.bolt.snapshot_contents import buckets_of, rows_for_new_cluster
-from trioetcd.actors.cluster.ids import format_id
-from trioetcd.actors.cluster.member import conf_state_json
+from trioetcd.actors.cluster.member import conf_state_json, format_id
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY
 from trioetcd.actors.cluster.v2_store import V2Store
 from trioetcd.actors.raft.types import SnapshotMetadata

@@ -14,8 +14,7 @@ import re
 from collections.abc import Collection, Iterable
 from ipaddress import IPv6Address
 
-from trioetcd.actors.cluster.ids import member_id
-from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.member import Member, member_id
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.urls import BadURL, check_urls
 from trioetcd.actors.cluster.versions import is_below

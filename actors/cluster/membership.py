@@ -12,8 +12,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Protocol
 
-from trioetcd.actors.cluster.ids import format_id
-from trioetcd.actors.cluster.member import Member, is_promotion
+from trioetcd.actors.cluster.member import Member, format_id, is_promotion
 from trioetcd.actors.cluster.versions import has_rules_of_3_5, parse_version
 from trioetcd.actors.raft.types import AnyConfChange, ConfChange, ConfChangeType
 from trioetcd.wire.errors import (

@@ -11,8 +11,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from trioetcd.actors.cluster.ids import format_id
-from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.member import Member, format_id
 
 _NEVER = "0001-01-01T00:00:00Z"
 _MEMBERS, _REMOVED, _VERSION = "members", "removed_members", "version"

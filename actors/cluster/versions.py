@@ -1,6 +1,17 @@
-"""The cluster version: the release whose features all members support.
+"""The cluster version, and the format versions of trioetcd members.
 
-A version is (major, minor, patch); the cluster version always has patch 0.
+The cluster version is the etcd release whose features all members support.  A version is (major,
+minor, patch); the cluster version always has patch 0.
+
+A format version says which log entries and database rows a trioetcd release understands.  It rises
+when a release writes what the one before cannot read.  Every call between members names the
+caller's format; the first release names none, which means 1.  A request that needs a later format
+is refused until all members understand it.
+
+    1  the first release: a user or role name of more than 511 bytes crashes the member
+    2  names of any length
+
+Pure.
 Source: etcd server/etcdserver/version/monitor.go, downgrade.go.
 """
 
@@ -123,3 +134,30 @@ def _lowest(servers: Iterable[str | None]) -> str | None:
         return None
     major, minor, _ = min(known)
     return f"{major}.{minor}.0"
+
+
+FIRST_FORMAT = 1
+LONG_NAMES = 2
+FORMAT = 2  # the format of this release
+
+
+class Formats:
+    """The format version of each other member."""
+
+    def __init__(self) -> None:
+        self._versions: dict[int, int] = {}
+
+    def note(self, member: int, version: int) -> None:
+        """Set the version named by a call; the member may have been upgraded."""
+        self._versions[member] = version
+
+    def of(self, member: int) -> int:
+        return self._versions.get(member, FIRST_FORMAT)
+
+    def common(self, others: Iterable[int]) -> int:
+        """The latest version that this member and all `others` understand."""
+        return min(map(self.of, others), default=FORMAT)
+
+    def are_known(self, others: Iterable[int]) -> bool:
+        """Whether all `others` have called since this member started."""
+        return all(other in self._versions for other in others)

@@ -18,8 +18,7 @@ from trioetcd.actors.cluster.change_checks import (
     removal,
     update,
 )
-from trioetcd.actors.cluster.ids import member_id
-from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.member import Member, member_id
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType
 from trioetcd.wire.errors import (

@@ -6,8 +6,7 @@ import pytest
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.cluster.ids import cluster_id, format_id, member_id
-from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.member import Member, cluster_id, format_id, member_id
 from trioetcd.actors.cluster.membership import CLUSTER, MEMBERS, REMOVED, VERSION_KEY, Membership
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, ConfChangeV2
 from trioetcd.wire.errors import (

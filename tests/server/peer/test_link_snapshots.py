@@ -23,7 +23,7 @@ from tests.server.peer.members import (
 from trioetcd.actors.raft.codec import encode
 from trioetcd.actors.raft.types import MessageType
 from trioetcd.server.peer.protocol import CHUNK, END, SNAPSHOT, Introduction
-from trioetcd.server.peer.snapshot_sender import BYTES_PER_SECOND, STALL_SECONDS, moves
+from trioetcd.server.peer.snapshots import BYTES_PER_SECOND, STALL_SECONDS, moves
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import open_channel

@@ -19,8 +19,8 @@ from tests.server.peer.members import (
 )
 from trioetcd.actors.raft.types import MessageType
 from trioetcd.server.peer.link import FAILURES_TO_TELL
-from trioetcd.server.peer.peer_queue import DIRECT_BYTES
 from trioetcd.server.peer.protocol import MESSAGES
+from trioetcd.server.peer.send_queue import DIRECT_BYTES
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 # -- What arrives

@@ -45,7 +45,7 @@ HTTP1 = (
     "trioetcd.server.api.gateway.handler",
     "trioetcd.server.api.gateway.websocket_calls",
     "trioetcd.server.peer.rafthttp.handlers",
-    "trioetcd.server.peer.rafthttp.snapshot_receiver",
+    "trioetcd.server.peer.rafthttp.snapshots",
     "trioetcd.server.peer.rafthttp.snapshot_upload",
 )
 WORDS = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}  # Go's names of signals

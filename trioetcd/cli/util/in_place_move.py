@@ -14,7 +14,7 @@ from pathlib import Path
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME
 from trioetcd.actors.bolt.reader import BoltCorrupt
-from trioetcd.actors.cluster.ids import format_id
+from trioetcd.actors.cluster.member import format_id
 from trioetcd.actors.cluster.v2_store import HasV2Keys
 from trioetcd.actors.cluster.versions import cluster_version_of
 from trioetcd.actors.raft.types import HardState

@@ -17,7 +17,7 @@ from typing import TypeVar
 
 import trio
 
-from trioetcd.actors.cluster import ids
+from trioetcd.actors.cluster import member as ids
 from trioetcd.actors.cluster.initial_cluster import format_initial_cluster, parse_initial_cluster
 from trioetcd.actors.cluster.urls import BadURL as BadPeerURL
 from trioetcd.server.discovery.errors import DiscoveryError

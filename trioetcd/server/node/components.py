@@ -17,8 +17,7 @@ from trioetcd.actors.apply.actor import ApplyActor
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.token_settings import JWTSettings, NoTokens
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.cluster.formats import Formats
-from trioetcd.actors.cluster.versions import is_below
+from trioetcd.actors.cluster.versions import Formats, is_below
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.lease.actor import Lessor
 from trioetcd.actors.lease.ids import START_BITS, IDGenerator

@@ -18,8 +18,7 @@ from dataclasses import dataclass
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import MEMBERS, MEMBERS_REMOVED
 from trioetcd.actors.cluster.change_checks import addition, promotion, removal, update
-from trioetcd.actors.cluster.ids import member_id
-from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.member import Member, member_id
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.core.errors import ConfChangeRefused

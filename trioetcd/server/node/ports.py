@@ -248,7 +248,7 @@ class _EtcdPages:
     def _made(self) -> EtcdPages:
         from trioetcd.server.api.pages.endpoints import PeerPages
         from trioetcd.server.peer.rafthttp.handlers import EtcdPages
-        from trioetcd.server.peer.rafthttp.snapshot_receiver import SnapshotFiles
+        from trioetcd.server.peer.rafthttp.snapshots import SnapshotFiles
 
         parts = self._parts
         return EtcdPages(

@@ -15,8 +15,7 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, META
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import UnusableDatabase
-from trioetcd.actors.cluster.ids import cluster_id, member_id
-from trioetcd.actors.cluster.member import Member, conf_state_from_json
+from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_from_json, member_id
 from trioetcd.actors.raft.types import (
     NO_SNAPSHOT,
     ConfChange,

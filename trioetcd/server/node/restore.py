@@ -30,9 +30,8 @@ from trioetcd.actors.backend.engine import Engine, Row
 from trioetcd.actors.bolt.reader import ByteSource
 from trioetcd.actors.bolt.snapshot_contents import rows_for_new_cluster
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, check_digest, open_database
-from trioetcd.actors.cluster.ids import cluster_id, format_id, member_id
 from trioetcd.actors.cluster.initial_cluster import check_bootstrap, parse_initial_cluster
-from trioetcd.actors.cluster.member import Member, conf_state_json
+from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_json, format_id, member_id
 from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.actors.mvcc.revision import FIRST_REVISION, parse_row_key, row_key
 from trioetcd.actors.raft.types import ConfState, HardState, Snapshot, SnapshotMetadata

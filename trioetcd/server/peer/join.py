@@ -85,8 +85,8 @@ async def ask_members(
     if answer is not None:
         return answer
     # Imported on demand: most clusters have no members of etcd.
-    from trioetcd.server.peer.rafthttp.http_client import dialler_for
-    from trioetcd.server.peer.rafthttp.join import ask_etcd_members
+    from trioetcd.server.peer.rafthttp.client import dialler_for
+    from trioetcd.server.peer.rafthttp.rpcs import ask_etcd_members
 
     return await ask_etcd_members(dialler_for(network, tls), url, timeout)
 

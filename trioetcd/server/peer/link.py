@@ -18,11 +18,10 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from trioetcd.actors.apply.long_names import make_long_names
-from trioetcd.actors.cluster.formats import FIRST_FORMAT, LONG_NAMES, Formats
+from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES, Formats
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Message, MessageType, NodeID, SnapshotMetadata
 from trioetcd.actors.snapshot.transfer import SnapshotSource
-from trioetcd.server.peer.peer_queue import PeerSendQueue
 from trioetcd.server.peer.protocol import (
     MAX_MESSAGE_BYTES,
     MESSAGES,
@@ -32,7 +31,8 @@ from trioetcd.server.peer.protocol import (
     etcd_name,
     is_removal,
 )
-from trioetcd.server.peer.snapshot_sender import moves, send_snapshot
+from trioetcd.server.peer.send_queue import PeerSendQueue
+from trioetcd.server.peer.snapshots import moves, send_snapshot
 from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http2.headers import Headers

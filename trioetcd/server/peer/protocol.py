@@ -11,11 +11,11 @@ Pure.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from typing import NamedTuple
+from collections.abc import Coroutine, Iterable
+from typing import Any, NamedTuple, Protocol
 
 from trioetcd.actors.backend.name_keys import MAX_KEY_BYTES
-from trioetcd.actors.cluster.formats import FIRST_FORMAT, FORMAT
+from trioetcd.actors.cluster.versions import FIRST_FORMAT, FORMAT
 from trioetcd.actors.raft.codec import MalformedMessage, decode, encode
 from trioetcd.actors.raft.types import Message, MessageType, NodeID
 from trioetcd.wire.errors import EtcdError, Refused, Status
@@ -54,7 +54,7 @@ class Introduction(NamedTuple):
     to: NodeID
     urls: tuple[str, ...] = ()  # of the sender, for receivers without a member list
     version: str = ETCD_VERSION
-    format: int = FORMAT  # see `actors/cluster/formats.py`
+    format: int = FORMAT  # see `actors/cluster/versions.py`
 
     def headers(self) -> Headers:
         return (
@@ -152,3 +152,21 @@ def etcd_name(kind: MessageType) -> str:
     """etcd's name for a type of message, such as MsgApp."""
     words = (_ETCD_WORDS.get(word, word.capitalize()) for word in kind.name.split("_"))
     return "Msg" + "".join(words)
+
+
+# The interface of RPCs to a member, whether it runs etcd or trioetcd.
+
+
+class MemberRPCs(Protocol):
+    """A connected member, which answers the RPCs of `protocol.py`."""
+
+    def unary(
+        self,
+        path: str,
+        request: bytes,
+        *,
+        metadata: Headers = (),
+        timeout: float | None = None,
+    ) -> Coroutine[Any, Any, bytes]:
+        """Raises EtcdError."""
+        ...

@@ -12,7 +12,7 @@ from typing import Protocol
 
 import trio
 
-from trioetcd.actors.cluster.formats import FORMAT, Formats
+from trioetcd.actors.cluster.versions import FORMAT, Formats
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.raft.codec import MalformedMessage
 from trioetcd.actors.raft.types import Message, NodeID
@@ -26,7 +26,7 @@ from trioetcd.server.peer.protocol import (
     TooOld,
     split_messages,
 )
-from trioetcd.server.peer.snapshot_receiver import receive_snapshot
+from trioetcd.server.peer.snapshots import receive_snapshot
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall

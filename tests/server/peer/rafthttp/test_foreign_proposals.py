@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from trioetcd.actors.raft.types import DeclineReason, Message, MessageType
-from trioetcd.server.peer.rafthttp.foreign_proposals import KEPT_SECONDS, ForeignProposals
+from trioetcd.server.peer.rafthttp.link import KEPT_SECONDS, ForeignProposals
 
 
 @pytest.mark.parametrize(("waited", "left"), [(KEPT_SECONDS - 1, 1), (KEPT_SECONDS + 1, 0)])

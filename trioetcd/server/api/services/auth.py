@@ -25,7 +25,7 @@ from trioetcd.actors.auth.passwords import (
 )
 from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.backend.name_keys import MAX_KEY_BYTES, MAX_NAME_BYTES, is_long
-from trioetcd.actors.cluster.formats import LONG_NAMES, Formats
+from trioetcd.actors.cluster.versions import LONG_NAMES, Formats
 from trioetcd.actors.kernel import Worker
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads

@@ -13,17 +13,16 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.cluster.formats import FORMAT, Formats
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.versions import parse_version
+from trioetcd.actors.cluster.versions import FORMAT, Formats, parse_version
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.server.peer.protocol import HASH_KV, LEASE_RENEW, LEASE_TIME_TO_LIVE, PROMOTE
-from trioetcd.server.peer.rafthttp.http_client import FORMAT_HEADER, LEAST_VERSION
+from trioetcd.server.peer.rafthttp.client import FORMAT_HEADER, LEAST_VERSION
 from trioetcd.server.peer.rafthttp.link import EtcdLink
 from trioetcd.server.peer.rafthttp.messages import NotUnderstood, from_etcd, parse
-from trioetcd.server.peer.rafthttp.rpc_translation import as_first_field, first_field
-from trioetcd.server.peer.rafthttp.snapshot_receiver import SnapshotFiles, SnapshotUnusable
+from trioetcd.server.peer.rafthttp.rpcs import as_first_field, first_field
+from trioetcd.server.peer.rafthttp.snapshots import SnapshotFiles, SnapshotUnusable
 from trioetcd.server.peer.rafthttp.streams import APPENDS, MESSAGE
 from trioetcd.server.peer.server import Question
 from trioetcd.wire.errors import (

@@ -8,6 +8,7 @@ Source: etcd server/etcdserver/api/rafthttp/peer.go, stream.go, pipeline.go.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -15,19 +16,17 @@ import trio
 
 from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped
-from trioetcd.actors.raft.types import Message, MessageType, NodeID
+from trioetcd.actors.raft.types import DeclineReason, Message, MessageType, NodeID
 from trioetcd.server.peer.link import LinkSettings, MemberLink
-from trioetcd.server.peer.rafthttp.foreign_proposals import ForeignProposals
-from trioetcd.server.peer.rafthttp.http_client import BROKEN, Caller, Dialler
+from trioetcd.server.peer.rafthttp.client import BROKEN, Caller, Dialler
 from trioetcd.server.peer.rafthttp.messages import (
     NotUnderstood,
     from_etcd,
     to_etcd,
     without_v2_requests,
 )
-from trioetcd.server.peer.rafthttp.rpc_translation import EtcdRPCs
-from trioetcd.server.peer.rafthttp.snapshot_sender import send_snapshot
-from trioetcd.server.peer.rafthttp.stream_queue import KnownCommits, Outlet
+from trioetcd.server.peer.rafthttp.rpcs import EtcdRPCs
+from trioetcd.server.peer.rafthttp.snapshots import send_snapshot
 from trioetcd.server.peer.rafthttp.streams import (
     APPENDS,
     MESSAGE,
@@ -241,3 +240,117 @@ class EtcdLink(MemberLink):
             self._dialler, self._url, introduction, message, self._around.snapshots
         )
         return await self._has_arrived(sending, (*FAILURES, ActorStopped))
+
+
+# The queue of messages for one stream that an etcd member has opened.
+
+MAX_MESSAGES = 4096  # that wait; etcd's
+BATCH_BYTES = 1 << 20  # of messages joined into one piece
+ALIVE_SECONDS = 5 / 3  # without a message, after which a link heartbeat is sent; etcd's value
+
+
+class Outlet:
+    def __init__(self, writer: MessageWriter | AppendWriter, traffic: Traffic) -> None:
+        self._writer = writer
+        self._traffic = traffic
+        self._messages: deque[Message] = deque()
+        self._arrived = trio.Event()
+        self.scope = trio.CancelScope()
+
+    def put(self, message: Message) -> bool:
+        """Queue a message.  Never waits; returns False if it was dropped."""
+        if len(self._messages) >= MAX_MESSAGES:
+            self._traffic.sent_failures += 1
+            return False
+        self._messages.append(message)
+        self._arrived.set()
+        return True
+
+    async def play(self, sender: BodySender) -> None:
+        """Send queued messages until the stream ends or `scope` is cancelled."""
+        with self.scope:
+            while True:
+                with trio.move_on_after(ALIVE_SECONDS):
+                    await self._arrived.wait()
+                await sender.send(self._take())
+
+    def _take(self) -> bytes:
+        parts, size = [], 0
+        while self._messages and size < BATCH_BYTES:
+            message = to_etcd(self._messages.popleft())
+            if message is not None:
+                parts.append(self._writer.write(message))
+                size += len(parts[-1])
+        if not self._messages:
+            self._arrived = trio.Event()
+        self._traffic.sent_bytes += size
+        return b"".join(parts) or self._writer.alive
+
+
+class KnownCommits:
+    """Tracks the commit index that an etcd follower knows.
+
+    Its replies do not contain it.  A follower that acknowledges an APPEND has received the commit
+    index in that message.
+    """
+
+    def __init__(self) -> None:
+        self._sent: deque[tuple[int, int]] = deque(maxlen=MAX_MESSAGES)  # last index, commit
+
+    def sent(self, message: Message) -> None:
+        self._sent.append((message.index + len(message.entries), message.commit))
+
+    def learn(self, reply: Message) -> None:
+        """Set `reply.commit`.  Replies come in the order of the APPENDs."""
+        if reply.type is not MessageType.APPEND_REPLY or reply.reject:
+            return
+        while self._sent:
+            last, commit = self._sent.popleft()
+            if last == reply.index:
+                reply.commit = min(last, commit)
+                return
+
+
+KEPT_SECONDS = 5.0  # by then the client's request has nearly timed out
+MAX_KEPT = 1024  # messages
+
+
+class ForeignProposals:
+    """Invariant: `_kept` is in the order of names, which is that of time."""
+
+    def __init__(self) -> None:
+        self._kept: dict[int, tuple[float, Message]] = {}
+        self._declined: list[tuple[float, Message]] = []
+        self._last_name = 0
+        self.are_declined = trio.Event()
+
+    def name(self, message: Message) -> None:
+        """Number a proposal, so that raft reports it when it does not append it."""
+        if message.type is not MessageType.PROPOSE:
+            return
+        now = trio.current_time()
+        while self._kept:
+            oldest, (since, _) = next(iter(self._kept.items()))
+            if len(self._kept) < MAX_KEPT and now - since < KEPT_SECONDS:
+                break
+            del self._kept[oldest]
+        self._last_name += 1
+        message.context = self._last_name
+        self._kept[self._last_name] = now, message
+
+    def declined(self, reply: Message) -> None:
+        kept = self._kept.pop(reply.context, None)
+        if kept is not None and reply.hint == DeclineReason.NOT_LEADING:
+            self._declined.append(kept)
+            self.are_declined.set()
+
+    def take(self) -> list[Message]:
+        """Return the proposals that were declined since the last call, without old ones.
+
+        Done after its client has given up, a write could replace a later one.
+        """
+        oldest = trio.current_time() - KEPT_SECONDS
+        declined = [message for since, message in self._declined if since > oldest]
+        self._declined = []
+        self.are_declined = trio.Event()
+        return declined

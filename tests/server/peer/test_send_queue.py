@@ -7,8 +7,8 @@ import trio.testing
 
 from tests.server.peer.members import append, heartbeat, indexes
 from trioetcd.actors.raft.types import Message, MessageType
-from trioetcd.server.peer.peer_queue import MAX_BYTES, MAX_MESSAGES, PeerSendQueue
 from trioetcd.server.peer.protocol import BATCH_BYTES, split_messages
+from trioetcd.server.peer.send_queue import MAX_BYTES, MAX_MESSAGES, PeerSendQueue
 
 MIB = 1 << 20
 

@@ -12,6 +12,7 @@ from functools import partial
 
 import trio
 
+from trioetcd.actors.cluster.member import Member
 from trioetcd.server.peer.protocol import (
     HASH_KV,
     LEASE_RENEW,
@@ -20,7 +21,7 @@ from trioetcd.server.peer.protocol import (
     TOKEN,
     VERSION,
 )
-from trioetcd.server.peer.rafthttp.http_client import BROKEN, Answer, Caller, Dialler
+from trioetcd.server.peer.rafthttp.client import BROKEN, Answer, Caller, Dialler
 from trioetcd.wire.errors import (
     EtcdError,
     LearnerNotReady,
@@ -151,3 +152,30 @@ def _promotion_refusal(answer: Answer) -> EtcdError:
 
 def _words(answer: Answer) -> str:
     return answer.body.decode("utf-8", "replace").strip()
+
+
+# Asks an etcd member for the members of its cluster.
+#
+# Source: etcd server/etcdserver/cluster_util.go (getClusterFromRemotePeers).
+
+
+async def ask_etcd_members(
+    dialler: Dialler,
+    url: str,
+    timeout: float,  # noqa: ASYNC109
+) -> etcdserverpb.MemberListResponse | None:
+    """Return None if it does not answer in time."""
+    with trio.move_on_after(timeout):
+        try:
+            answer = await dialler.ask(url, "GET", "/members")
+            cluster_id = int(answer.headers[b"x-etcd-cluster-id"], 16)
+            members = [
+                Member.from_json(json.dumps(one).encode()) for one in json.loads(answer.body)
+            ]
+        except (*BROKEN, BadURL, ValueError, KeyError, TypeError):
+            return None
+        return etcdserverpb.MemberListResponse(
+            header=etcdserverpb.ResponseHeader(cluster_id=cluster_id),
+            members=[member.to_message() for member in members],
+        )
+    return None

@@ -14,7 +14,7 @@ from trioetcd.actors.apply.actor import ApplyActor
 from trioetcd.actors.raft.types import Message, MessageType
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.peer.link import PeerLink
-from trioetcd.server.peer.peer_queue import MAX_MESSAGES
+from trioetcd.server.peer.send_queue import MAX_MESSAGES
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb as pb
 
