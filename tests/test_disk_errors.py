@@ -43,7 +43,7 @@ from trioetcd.actors.raft.types import (
     SnapshotMetadata,
 )
 from trioetcd.actors.snapshot import files
-from trioetcd.actors.snapshot.rows import store_rows
+from trioetcd.actors.snapshot.transfer import store_rows
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.actors.wal.reader import read_log
 from trioetcd.actors.wal.records import SnapshotRecord

@@ -28,8 +28,8 @@ from trioetcd.actors.apply.operation import (
 )
 from trioetcd.actors.apply.v2_request import UnknownEntry, apply_v2, v2_of
 from trioetcd.actors.auth.access_checks import AccessChecks
-from trioetcd.actors.auth.identity import ANONYMOUS, Identity
 from trioetcd.actors.auth.store import AuthStore
+from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.cluster.versions import has_rules_of_3_5
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.actors.mvcc.flat_txn import run_flat_txn

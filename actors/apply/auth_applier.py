@@ -14,8 +14,8 @@ from hashlib import sha256
 
 from trioetcd.actors.apply.operation import FIELDS
 from trioetcd.actors.auth.access_checks import AccessChecks
-from trioetcd.actors.auth.identity import Identity
 from trioetcd.actors.auth.passwords import DEFAULT_COST, SALT_BYTES, hash_password
+from trioetcd.actors.auth.tokens import Identity
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.lenient_parser import parse
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.apply.operation import Malformed, tag_of, unwrap
-from trioetcd.actors.backend.name_keys import MAX_KEY_BYTES, is_long
+from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, is_long
 from trioetcd.actors.raft.types import Entry
 from trioetcd.wire.pb import etcdserverpb
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from trioetcd.actors.auth.identity import Identity
 from trioetcd.actors.auth.store import AuthStore
+from trioetcd.actors.auth.tokens import Identity
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.wire.pb import etcdserverpb
 

@@ -24,8 +24,7 @@ from cryptography.x509 import load_pem_x509_certificate
 from jwt.api_jws import PyJWS
 from jwt.exceptions import PyJWTError
 
-from trioetcd.actors.auth.identity import Identity
-from trioetcd.actors.auth.token_settings import BadTokenOptions, JWTSettings, StatelessTokens
+from trioetcd.actors.auth.tokens import BadTokenOptions, Identity, JWTSettings, StatelessTokens
 from trioetcd.wire.errors import Refused, Status
 
 CACHED_TOKENS = 4096  # verified tokens; checking a signature takes 50 to 200 µs

@@ -12,7 +12,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
-from trioetcd.actors.auth.identity import Identity
+from trioetcd.actors.auth.tokens import Identity
 
 LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 PREFIX_LETTERS = 16

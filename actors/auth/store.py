@@ -1,7 +1,7 @@
 """Auth store: users, roles and permissions.  Replicated state, changed only by applied requests.
 
 It is stored in the backend's buckets `auth`, `authUsers` and `authRoles` as etcd stores it, except
-for the keys of long names (`actors/backend/name_keys.py`).  Every change of users and roles
+for the keys of long names (`actors/backend/buckets.py`).  Every change of users and roles
 increases the auth revision.  A request that was permitted at an older revision must be checked
 again.
 Pure.  Source: etcd server/auth/store.go; server/storage/schema/auth*.go.
@@ -14,11 +14,14 @@ from bisect import insort
 from collections.abc import Collection, Iterable
 from typing import Protocol
 
-from trioetcd.actors.auth.identity import Identity
-from trioetcd.actors.auth.key_ranges import KeyRanges, is_valid
-from trioetcd.actors.auth.role_permissions import with_permission, without_permission
-from trioetcd.actors.auth.token_validity import Tokens, TokenValidity
-from trioetcd.actors.backend.name_keys import has_long_names, name_key
+from trioetcd.actors.auth.permissions import (
+    KeyRanges,
+    is_valid,
+    with_permission,
+    without_permission,
+)
+from trioetcd.actors.auth.tokens import Identity, Tokens, TokenValidity
+from trioetcd.actors.backend.buckets import has_long_names, name_key
 from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES
 from trioetcd.wire.errors import (
     AuthFailed,
@@ -97,7 +100,7 @@ class AuthStore:
         if not self.revision:
             self._changed()  # the first revision of a new cluster is 1
         if not self.enabled or self.revision != before:
-            self._validity.end_all(self.revision)
+            self._validity.invalidate_all(self.revision)
 
     def _changed(self) -> None:
         self.revision += 1
@@ -129,7 +132,7 @@ class AuthStore:
         self.enabled = False
         self._rows.put(AUTH, ENABLED, b"\x00")
         self._changed()
-        self._validity.end_all(self.revision)
+        self._validity.invalidate_all(self.revision)
 
     def needed_format(self) -> int:
         """Return the storage format that a member must support to take over this state."""
@@ -189,7 +192,7 @@ class AuthStore:
         del self.users[name]
         self._rows.delete(USERS, name_key(name.encode()))
         self._changed()
-        self._validity.end_tokens_of(name, self.revision)
+        self._validity.invalidate_user(name, self.revision)
 
     def change_password(self, request: etcdserverpb.AuthUserChangePasswordRequest) -> None:
         user = self._user(request.name)
@@ -199,7 +202,7 @@ class AuthStore:
         user.password = password
         self._put_user(user)
         self._changed()
-        self._validity.end_tokens_of(request.name, self.revision)
+        self._validity.invalidate_user(request.name, self.revision)
 
     def grant_role(self, name: str, role: str) -> None:
         """Grant a role.  The role root need not exist.  A second grant changes nothing."""

@@ -18,7 +18,6 @@ import trio
 
 from trioetcd.actors.backend.backend import Backend, Layer, limit_bytes
 from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import MapFull, Snapshot
 from trioetcd.actors.kernel import Call, Inbox, Notice, Worker
 from trioetcd.wire.errors import Refused, Status
@@ -36,6 +35,10 @@ COPY_FACTOR = 4
 MIN_COPY_BYTES, MAX_COPY_BYTES = 16 << 20, 64 << 20
 READ_AHEAD_BYTES = 64 << 20  # between two commits
 BATCH_BYTES = 8 << 20  # of pending changes, which LMDB copies in memory while it commits them
+PAUSE_SECONDS = 0.1  # etcd's time between commits
+PAUSES = 10  # in a batch interval, at most
+FEW_BYTES = 1 << 20  # of changes, below which they wait for the whole batch interval
+QUOTA_SHARE = 1024  # the quota counts committed changes, so it may be exceeded by this fraction
 LARGE_COMMIT_BYTES = 2 << 20  # other fdatasyncs wait some milliseconds for so much
 
 
@@ -324,3 +327,28 @@ async def _install(call: Install, backend: Backend, worker: Worker) -> None:
     backend.reload()
     call.restore()
     call.reply.answer(None)
+
+
+class CommitSchedule:
+    """Decides when applied changes are committed to the database.
+
+    The WAL has made them durable already, so no client waits for a commit.  But a commit costs two
+    fdatasyncs, which delay those of the WAL, and as much CPU time as several writes.  So a steady
+    trickle of changes, as from Kubernetes, is batched for longer than in etcd.  Two cases are not:
+    many changes, because the WAL would wait for all their pages at once, and the last changes
+    before a pause, because the reported database size counts only committed changes.
+    """
+
+    def __init__(self, interval: float, quota_bytes: int = -1) -> None:
+        """No change waits longer than `interval` seconds.  A negative quota is none."""
+        self._interval = interval
+        self._pause = min(interval, max(PAUSE_SECONDS, interval / PAUSES))
+        self._few_bytes = FEW_BYTES
+        if quota_bytes >= 0:
+            self._few_bytes = min(FEW_BYTES, quota_bytes // QUOTA_SHARE)
+
+    def due(self, first: float, latest: float, size: int) -> float:
+        """Return when to commit `size` bytes of changes, made from `first` to `latest`."""
+        if size >= self._few_bytes:
+            return first + self._pause
+        return min(latest + self._pause, first + self._interval)

@@ -143,7 +143,7 @@ class Engine(Protocol):
         ...
 
     # A database that another member sends is received, kept, and adopted; see
-    # `actors/snapshot/rows.py`.
+    # `actors/snapshot/transfer.py`.
 
     def receive(self, durable_index: int) -> Engine:
         """Return a new, empty database beside this one.  May block.

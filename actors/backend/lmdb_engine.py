@@ -25,10 +25,15 @@ import lmdb
 
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Engine, MapFull, Row
-from trioetcd.actors.backend.lmdb_environment import OpenDatabase, open_environment
+from trioetcd.actors.backend.lmdb_environment import (
+    Closeable,
+    LMDBSnapshot,
+    OpenDatabase,
+    SnapshotCopy,
+    open_environment,
+)
 from trioetcd.actors.backend.lmdb_format import UnusableDatabase as UnusableDatabase
 from trioetcd.actors.backend.lmdb_format import check_database
-from trioetcd.actors.backend.lmdb_snapshot import Closeable, LMDBSnapshot, SnapshotCopy
 from trioetcd.wire.support.durable_files import (
     create_file,
     replace_file,

@@ -1,25 +1,34 @@
-"""An open LMDB file: its map, its named databases, and its table of readers.
+"""An open LMDB file, and the snapshots that read it.
 
-LMDB maps the whole file, so the map takes address space for the size that the file may reach.
+LMDB maps the whole file, so the map needs address space for the size that the file may reach.
 Where address space is limited (`ulimit -v`, systemd's LimitAS=), the map is smaller and grows with
 the file.
+
+LMDB does not reuse a page that was in use when the oldest read transaction began.  While a client
+reads a snapshot slowly, the file therefore grows by everything that is written.  When it has grown
+by a sixteenth, the pages of the snapshot are copied to an unnamed file, one part after every
+commit.  Then the snapshot reads that file, and its transaction is closed.  The parts are several
+times as large as the commits, which limits the growth whatever the client does.  Pages are copied,
+not rows: that is cheap, needs neither LMDB nor its map, and uses no disk space where the file
+system can share blocks between files.
 """
 
 from __future__ import annotations
 
+import errno
 import mmap
 import os
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 import lmdb
 
 from trioetcd.actors.backend.buckets import ALL
+from trioetcd.actors.backend.engine import Row
+from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.support import durable_files
-
-if TYPE_CHECKING:
-    from trioetcd.actors.backend.lmdb_snapshot import LMDBSnapshot
 
 LIB_VERSION = 0  # LMDB 0.9; py-lmdb 3 also includes 1.0, and neither reads the other's files
 MAX_READERS = 64  # snapshots that are streamed at the same time, and the member's own reads
@@ -124,3 +133,218 @@ def allocate(path: Path, size: int) -> None:
         durable_files.allocate(descriptor, size)
     finally:
         os.close(descriptor)
+
+
+# -- Snapshots
+
+MIN_GROWTH_BYTES = 8 << 20  # growth of the database before a snapshot is copied
+GROWTH_PART = 16  # the growth must also be this part of the database: 1/16
+META_PAGES = 2
+READ_BYTES = 1 << 20  # copied at a time where the kernel has no copy_file_range
+NO_KERNEL_COPY = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
+
+
+class Closeable(Protocol):
+    def close(self) -> None:
+        """Close the file.  Blocks, because the disk space of a file without a name is freed."""
+        ...
+
+
+Retire = Callable[[Closeable], None]
+"""Lets the worker close an object."""
+
+
+class LMDBSnapshot:
+    """A Snapshot of an LMDB file."""
+
+    def __init__(self, opened: OpenDatabase, retire: Retire) -> None:
+        self.copy: SnapshotCopy | None = None  # the copy while it is being made
+        self._retire = retire
+        self._loss = "the snapshot is closed"
+        transaction = self._read(opened)
+        self.size = opened.size()  # after the transaction began, since a commit may end at any time
+        # Commits write the two meta pages in turn, so this one is unchanged until the next commit
+        # but one.
+        at = transaction.id() % META_PAGES * opened.page_bytes
+        self.meta = os.pread(opened.file, opened.page_bytes, at)
+
+    def _read(self, opened: OpenDatabase) -> lmdb.Transaction[bytes]:
+        self.opened = opened
+        self._transaction: lmdb.Transaction[bytes] | None = opened.environment.begin()
+        opened.snapshots[self] = None
+        return self._transaction
+
+    def rows(self, bucket: str) -> Iterator[Row]:
+        """Yield the rows of a bucket.
+
+        Raises:
+            Refused: the snapshot was given up.
+        """
+        last: bytes | None = None
+        while (transaction := self._transaction) is not None:
+            with transaction.cursor(db=self.opened.databases[bucket]) as cursor:
+                if last is not None:
+                    cursor.set_key(last)
+                rows = iter(cursor)
+                if last is not None:
+                    next(rows)
+                for row in rows:
+                    yield row
+                    if self._transaction is not transaction:
+                        last = row[0]  # continue after this row in the copy
+                        break
+                else:
+                    return
+        raise self._refusal()
+
+    def _refusal(self) -> Refused:
+        return Refused(Status.UNAVAILABLE, self._loss)
+
+    def is_due(self) -> bool:
+        """Return whether the snapshot keeps the database growing, and should be copied."""
+        grown = self.opened.size() - self.size
+        return grown > max(MIN_GROWTH_BYTES, self.size // GROWTH_PART)
+
+    def begin_copy(self, path: Path, *, must: bool) -> None:
+        """Start a copy if the disk has room for it.
+
+        Otherwise the snapshot may keep pages until half of the free space is used.
+        `must`: the snapshot cannot go on reading this file.
+        """
+        room = os.statvfs(path.parent)
+        free = room.f_bavail * room.f_frsize
+        if 2 * self.size <= free:
+            self.copy = SnapshotCopy(self, path)
+        elif must or self.opened.size() - self.size > free:
+            self.give_up(f"{free} bytes are free on its disk")
+
+    def copied(self) -> None:
+        """Continue after a step of the copy: read the copy if it is complete."""
+        copy = self.copy
+        if copy is None:
+            return  # the snapshot was closed in the meantime
+        if copy.failure:
+            self.give_up(copy.failure)
+        elif copy.opened is not None:
+            self.copy = None
+            self._end()
+            self._read(copy.opened)
+
+    def give_up(self, reason: str) -> None:
+        self._loss = (
+            "the snapshot was read too slowly while the database grew, and cannot be copied: "
+            + reason
+        )
+        self.close()
+
+    def close(self) -> None:
+        self.stop_copy()
+        self._end()
+
+    def stop_copy(self) -> None:
+        if self.copy is not None:
+            self._retire(self.copy)
+            self.copy = None
+
+    def _end(self) -> None:
+        if self._transaction is None:
+            return
+        self._transaction.abort()
+        self._transaction = None
+        del self.opened.snapshots[self]
+        if self.opened.is_replaced and not self.opened.snapshots:
+            self._retire(self.opened)
+
+
+class SnapshotCopy:
+    """A CopyJob for one snapshot.
+
+    The snapshot's transaction stays open while parts are copied, so the pages that it can see do
+    not change.  The contents of other pages do not matter.
+    """
+
+    def __init__(self, snapshot: LMDBSnapshot, path: Path) -> None:
+        self._snapshot = snapshot
+        self._source = snapshot.opened
+        self._size = snapshot.size
+        self._path = path
+        self._meta = snapshot.meta
+        self._file = -1
+        self._at = 0
+        self.failure = ""
+        self.opened: OpenDatabase | None = None  # the copy when it is complete
+
+    def step(self, size: int) -> None:
+        try:
+            if self._file < 0:
+                self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
+                self._path.unlink()
+            end = min(self._at + size, self._size)
+            while self._at < end:
+                copied = copy_piece(self._source.file, self._file, self._at, end - self._at)
+                self._at += copied or end  # the last pages may never have been written
+            is_complete = self._at >= self._size
+            if is_complete:
+                self._restore_meta_pages()
+            # The copy need not survive a crash, but a page whose write failed unnoticed would be
+            # read back as garbage, and sent under a valid checksum.
+            durable_files.sync_data(self._file)
+            if is_complete:
+                self._open()
+        except (OSError, lmdb.Error) as error:
+            self.failure = str(error)
+
+    def settle(self) -> None:
+        self._snapshot.copied()
+
+    def _restore_meta_pages(self) -> None:
+        """Make both meta pages of the copy describe the snapshot's transaction."""
+        page_bytes = self._source.page_bytes
+        for number in range(META_PAGES):
+            page = number.to_bytes(8, "little") + self._meta[8:]
+            durable_files.write_all(self._file, page, number * page_bytes)
+        durable_files.truncate(self._file, self._size)
+
+    def _open(self) -> None:
+        environment = lmdb.open(
+            f"/dev/fd/{self._file}",
+            subdir=False,
+            map_size=self._size,
+            max_dbs=len(ALL),
+            readonly=True,
+            create=False,
+            lock=False,
+            lib_version=LIB_VERSION,
+        )
+        databases = {name: environment.open_db(name.encode(), create=False) for name in ALL}
+        self.opened = OpenDatabase(
+            environment,
+            databases,
+            self._file,
+            self._size,
+            self._source.page_bytes,
+            is_replaced=True,
+        )
+
+    def close(self) -> None:
+        if self.opened is not None:
+            self.opened.close()
+        elif self._file >= 0:
+            os.close(self._file)
+
+
+def copy_piece(source: int, target: int, at: int, size: int) -> int:
+    """Copy at most `size` bytes from position `at` to the same position.
+
+    Returns the number copied.
+    """
+    try:
+        return os.copy_file_range(source, target, size, at, at)
+    except AttributeError:
+        pass  # only Linux has copy_file_range
+    except OSError as error:
+        if error.errno not in NO_KERNEL_COPY:
+            raise
+    piece = os.pread(source, min(size, READ_BYTES), at)
+    durable_files.write_all(target, piece, at)
+    return len(piece)

@@ -1,9 +1,9 @@
-"""Snapshot contents: which rows go into a snapshot file, and which are taken over from one.
+"""Converts rows between the backend and a bbolt file: for a backup, a restore or a migration.
 
-The buckets and rows are etcd's (`actors/backend/buckets.py`), so nearly all are copied unchanged.
-Rows of long names have another key in the database (`actors/backend/name_keys.py`).
-Pure.
-Source: etcd server/storage/schema (bucket.go, schema.go, membership.go, auth*.go, lease.go).
+The buckets and rows are etcd's, so nearly all are copied unchanged.  Rows of long names have
+another key in the backend (`actors/backend/buckets.py`).
+Source: etcd server/storage/schema (bucket.go, schema.go, membership.go, confstate.go, cindex.go,
+auth*.go, lease.go).
 """
 
 from __future__ import annotations
@@ -20,23 +20,29 @@ from trioetcd.actors.backend.buckets import (
     AUTH,
     AUTH_ROLES,
     AUTH_USERS,
+    BUCKETS,
     CLUSTER,
     CONF_STATE,
     CONSISTENT_INDEX,
     FINISHED_COMPACTION,
     KEY,
     LEASE,
+    MAX_KEY_BYTES,
     MEMBERS,
     MEMBERS_REMOVED,
     META,
     SCHEDULED_COMPACTION,
     STORAGE_VERSION,
     TERM,
+    name_key,
+    name_of,
 )
-from trioetcd.actors.backend.engine import Snapshot
-from trioetcd.actors.backend.name_keys import BUCKETS, MAX_KEY_BYTES, name_key, name_of
-from trioetcd.actors.bolt.pages import Row
+from trioetcd.actors.backend.engine import Row, Snapshot
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
+from trioetcd.actors.cluster.member import conf_state_json, format_id
+from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY
+from trioetcd.actors.cluster.v2_store import V2Store
+from trioetcd.actors.raft.types import SnapshotMetadata
 from trioetcd.wire.pb import authpb, etcdserverpb, leasepb, mvccpb
 from trioetcd.wire.pb.lenient_parser import parse, text_of
 from trioetcd.wire.pb.varint import encode
@@ -220,3 +226,54 @@ _CHECKS: dict[str, Callable[[bytes, bytes], None]] = {
     AUTH_USERS: _check_user,
     AUTH_ROLES: _check_role,
 }
+
+
+# -- A member's database, converted between etcd and trioetcd with its ids and membership.
+
+
+def rows_of_member(
+    reader: BoltReader, position: SnapshotMetadata, members: V2Store, downgrade: bytes = b""
+) -> Iterator[tuple[str, list[Row]]]:
+    """Yield all rows of the member's new database, for `transfer.store_all`.
+
+    `position` is the last log entry that the file includes, with raft's configuration at that
+    entry. The membership comes from `members`, because before 3.6 the file's own rows may lack
+    names and client URLs.  `downgrade` is the file's row about a downgrade under way.
+
+    Raises:
+        BoltCorrupt: the file is broken, or a row is not what etcd writes into its bucket.
+    """
+    yield from rows_for_new_cluster(reader)
+    yield (
+        MEMBERS,
+        [(format_id(member.id).encode(), member.to_json()) for member in members.members],
+    )
+    yield MEMBERS_REMOVED, [(format_id(id).encode(), b"removed") for id in members.removed]
+    if members.version:
+        yield CLUSTER, [(VERSION_KEY, members.version.encode())]
+    if downgrade:
+        yield CLUSTER, [(DOWNGRADE_KEY, downgrade)]
+    yield (
+        META,
+        [
+            (CONSISTENT_INDEX, position.index.to_bytes(8, "big")),
+            (TERM, position.term.to_bytes(8, "big")),
+            (CONF_STATE, conf_state_json(position.conf_state)),
+        ],
+    )
+
+
+def buckets_for_etcd(
+    snapshot: Snapshot, cluster_version: str = ""
+) -> Iterator[tuple[bytes, Iterable[Row]]]:
+    """Yield the buckets of a bbolt file that etcd 3.4 and later can start from.
+
+    `cluster_version` replaces the stored one.  The storage version is left out: 3.5 refuses a file
+    that has one, and 3.6 adds it.
+    """
+    for name, rows in buckets_of(snapshot, ""):
+        if name == META.encode():
+            rows = [row for row in rows if row[0] != STORAGE_VERSION]
+        elif name == CLUSTER.encode() and cluster_version:
+            rows = sorted((dict(rows) | {VERSION_KEY: cluster_version.encode()}).items())
+        yield name, rows

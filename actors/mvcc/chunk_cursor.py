@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from itertools import islice
 from typing import cast
 
-from trioetcd.actors.backend.framed_rows import frame_rows
+from trioetcd.actors.backend.row_cache import frame_rows
 from trioetcd.actors.mvcc.ranges import (
     NO_LIMIT,
     SLICE_KEYS,

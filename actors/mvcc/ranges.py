@@ -12,8 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Protocol, cast
 
-from trioetcd.actors.backend.framed_rows import frame_rows, row_prefix, unframe_rows
-from trioetcd.actors.backend.row_cache import RowCache
+from trioetcd.actors.backend.row_cache import RowCache, frame_rows, row_prefix, unframe_rows
 from trioetcd.actors.mvcc.checks import has_filters, is_key_order
 from trioetcd.actors.mvcc.index import KeyIndex, KeyRevision
 from trioetcd.actors.mvcc.pins import Pin, Pins
@@ -246,7 +245,7 @@ class RangeCursor:
         A long range, which has a pin, would drive everything else from the cache.
         """
         listed = self._rows.listed if self._pin is None else None
-        if listed is not None and listed.knows(entries):
+        if listed is not None and listed.has_any(entries):
             rows, size = listed.rows(entries, SLICE_BYTES, self._read)
             self._response.add_framed(rows, size)
             return len(rows)

@@ -1,15 +1,25 @@
-"""Interfaces for sending a snapshot to another member, and for receiving one.
+"""Transfer of a snapshot between members: the interfaces of both ends, and the stream's format.
 
-`trioetcd/server/node/snapshots.py` implements them with the backend. Pure.
+    stream   MAGIC, then rows
+    row      bucket (its position in ALL, one byte), length of the key, length of the value
+             (varints), key, value
+
+Rows of a bucket are adjacent and in order. A chunk holds whole rows. The format does not depend on
+the database engine. `trioetcd/server/node/snapshots.py` implements the interfaces.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Protocol
 
-from trioetcd.actors.backend.engine import Row
+from trioetcd.actors.backend.buckets import ALL, CONF_STATE, CONSISTENT_INDEX, KEY, META, TERM
+from trioetcd.actors.backend.engine import Engine, MapFull, Row, Snapshot
+from trioetcd.actors.cluster.member import conf_state_from_json
 from trioetcd.actors.raft.types import SnapshotMetadata
+from trioetcd.actors.snapshot.files import SnapshotBroken
+from trioetcd.wire.pb.varint import decode, encode
 
 
 class OutgoingSnapshot(Protocol):
@@ -63,3 +73,117 @@ class SnapshotTarget(Protocol):
     """Stores received snapshots beside the database in use."""
 
     def begin(self, metadata: SnapshotMetadata) -> IncomingSnapshot: ...
+
+
+# -- The stream of rows
+
+MAGIC = b"trioetcd rows 1\n"
+CHUNK_BYTES = 256 * 1024
+BATCH_ROWS = 10_000  # limits of one transaction
+BATCH_BYTES = 16 << 20
+_BUCKETS = sorted(ALL)
+
+
+def metadata_of(snapshot: Snapshot) -> SnapshotMetadata:
+    """The log position that a database records about itself."""
+    meta = dict(snapshot.rows(META))
+    return SnapshotMetadata(
+        int.from_bytes(meta[CONSISTENT_INDEX], "big"),
+        int.from_bytes(meta[TERM], "big"),
+        conf_state_from_json(meta[CONF_STATE]),
+    )
+
+
+def chunks(snapshot: Snapshot) -> Iterator[bytes]:
+    """Encode a database as chunks of about CHUNK_BYTES."""
+    parts, size = [MAGIC], len(MAGIC)
+    for number, bucket in enumerate(_BUCKETS):
+        head = bytes((number,))
+        for key, value in snapshot.rows(bucket):
+            parts += (head, encode(len(key)), encode(len(value)), key, value)
+            size += 8 + len(key) + len(value)
+            if size >= CHUNK_BYTES:
+                yield b"".join(parts)
+                parts, size = [], 0
+    if parts:
+        yield b"".join(parts)
+
+
+class RowWriter:
+    """Writes a stream into an empty engine, one transaction per chunk. Blocks."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._begun = False
+
+    def write(self, chunk: bytes) -> None:
+        """Store the rows of a chunk.
+
+        Raises:
+            SnapshotBroken: the chunk is malformed.
+        """
+        at = 0
+        if not self._begun:
+            if not chunk.startswith(MAGIC):
+                raise SnapshotBroken("not a snapshot of this release")
+            self._begun, at = True, len(MAGIC)
+        rows: dict[str, list[Row]] = {}
+        try:
+            while at < len(chunk):
+                bucket = _BUCKETS[chunk[at]]
+                key_bytes, at = decode(chunk, at + 1)
+                value_bytes, at = decode(chunk, at)
+                end = at + key_bytes + value_bytes
+                if end > len(chunk):
+                    raise SnapshotBroken("a chunk ends inside a row")
+                rows.setdefault(bucket, []).append(
+                    (chunk[at : at + key_bytes], chunk[at + key_bytes : end])
+                )
+                at = end
+        except (ValueError, IndexError) as error:
+            raise SnapshotBroken(f"a chunk is no list of rows: {error}") from error
+        store_rows(self._engine, rows)
+
+
+def store_rows(engine: Engine, rows: Mapping[str, list[Row]], *, behind_all: bool = True) -> None:
+    """Store rows in one transaction. Blocks.
+
+    With `behind_all` this is cheaper, but the rows must follow all others.
+    """
+    put = engine.append if behind_all else engine.write
+    while True:
+        engine.begin()
+        try:
+            for bucket, some in rows.items():
+                put(bucket, some)
+        except MapFull:
+            engine.abort()
+            engine.grow()
+        else:
+            engine.commit()
+            engine.renew()
+            return
+
+
+def store_all(engine: Engine, rows: Iterable[tuple[str, list[Row]]]) -> None:
+    """Store a whole database in an empty engine, one transaction per batch. Blocks.
+
+    Rows of a bucket must be adjacent, and those of keys in order.
+    """
+    for bucket, some in batches(rows):
+        store_rows(engine, {bucket: some}, behind_all=bucket == KEY)
+
+
+def batches(rows: Iterable[tuple[str, list[Row]]]) -> Iterator[tuple[str, list[Row]]]:
+    """Join the rows of one bucket to batches for a transaction each."""
+    gathered: list[Row] = []
+    at, size = "", 0
+    for bucket, some in rows:
+        if gathered and (bucket != at or len(gathered) >= BATCH_ROWS or size >= BATCH_BYTES):
+            yield at, gathered
+            gathered, size = [], 0
+        at = bucket
+        gathered += some
+        size += sum(map(len, chain.from_iterable(some)))
+    if gathered:
+        yield at, gathered

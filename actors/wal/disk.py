@@ -2,7 +2,7 @@
 
 The simulator has another implementation, which loses at a crash what was not synced. Paths are
 strings. Errors are OSError; a full disk raises its subclass `DiskFull`.
-Source: etcd client/pkg/fileutil (fileutil.go, preallocate_unix.go).
+Source: etcd client/pkg/fileutil (fileutil.go, preallocate_unix.go, lock_flock.go).
 """
 
 from __future__ import annotations
@@ -15,8 +15,6 @@ from collections.abc import Iterable
 from contextlib import closing, suppress
 from typing import Protocol
 
-from trioetcd.actors.wal.device_load import DeviceLoad
-from trioetcd.actors.wal.file_lock import RealLock
 from trioetcd.actors.wal.kernel_sync import KernelSync, begin_sync, end_sync
 from trioetcd.wire.support import durable_files
 
@@ -25,6 +23,10 @@ from trioetcd.wire.support import durable_files
 # writes mostly stay within a block, and long ones lose more by the zeros than they gain.
 ZEROED_BEFORE = range(1024, 64 * 1024)  # lengths of writes that have zeros written ahead of them
 ZEROED_BYTES = 256 * 1024  # at a time
+
+BUSY_SECTORS = 8 << 11  # of 512 bytes: 8 MiB; a sync then takes some milliseconds
+BUSY_REQUESTS = 8  # in flight at once
+_WRITTEN, _IN_FLIGHT, _DISCARDED = 6, 8, 13  # fields of a block device's statistics
 
 
 class DataDirLocked(Exception):
@@ -359,3 +361,73 @@ class RealReader:
 
     def close(self) -> None:
         os.close(self._descriptor)
+
+
+class RealLock:
+    """A lock of this process; its child processes do not share it."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        _locks.add(self)
+
+    def release(self) -> None:
+        """Release the lock at once, even if a new child process still has the file open."""
+        if self in _locks:
+            fcntl.flock(self._descriptor, fcntl.LOCK_UN)
+            self.drop()
+
+    def drop(self) -> None:
+        """Close the file without unlocking it: the parent process keeps the lock."""
+        _locks.remove(self)
+        os.close(self._descriptor)
+
+
+_locks = set[RealLock]()  # locks of this process
+
+
+def _after_fork() -> None:
+    """Close the lock files of the parent process.
+
+    A lock lasts until every process that has the file open has closed it.
+    """
+    for lock in tuple(_locks):
+        lock.drop()
+
+
+os.register_at_fork(after_in_child=_after_fork)
+
+
+class DeviceLoad:
+    """The load of the device that holds `path`; never busy if the system has no statistics.
+
+    A sync waits for all writes that any process has queued at the disk: after a gigabyte, a second
+    or more. Discards count too, since many disks are slow to release the blocks of a deleted file.
+    Source: Linux Documentation/block/stat.rst.
+    """
+
+    def __init__(self, path: str) -> None:
+        device = os.stat(path).st_dev
+        try:
+            self._descriptor = os.open(
+                f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat",
+                os.O_RDONLY | os.O_CLOEXEC,
+            )
+        except OSError:  # no block device, or another system
+            self._descriptor = -1
+        self._done = 0  # sectors written or discarded
+        self.is_busy()  # what was written before is of no interest
+
+    def is_busy(self) -> bool:
+        """Whether much was written or deleted since the last call, or waits. Takes 5 µs."""
+        if self._descriptor < 0:
+            return False
+        fields = os.pread(self._descriptor, 256, 0).split()
+        before, self._done = self._done, int(fields[_WRITTEN])
+        if len(fields) > _DISCARDED:  # since Linux 4.18
+            self._done += int(fields[_DISCARDED])
+        return self._done - before > BUSY_SECTORS or int(fields[_IN_FLIGHT]) >= BUSY_REQUESTS
+
+    def close(self) -> None:
+        if self._descriptor >= 0:
+            os.close(self._descriptor)
+            self._descriptor = -1

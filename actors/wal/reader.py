@@ -22,9 +22,14 @@ from trioetcd.actors.wal.records import (
     parse_snapshot,
     parse_state,
 )
-from trioetcd.actors.wal.segment_scan import LogCorrupt as LogCorrupt
-from trioetcd.actors.wal.segment_scan import SegmentScan
-from trioetcd.actors.wal.segments import Segment, SegmentsBroken, segments, segments_after
+from trioetcd.actors.wal.segments import LogCorrupt as LogCorrupt
+from trioetcd.actors.wal.segments import (
+    Segment,
+    SegmentsBroken,
+    SegmentScan,
+    segments,
+    segments_after,
+)
 
 RECENT_BYTES = 16 << 20  # of applied entries whose data are kept, for followers that lack them
 

@@ -13,8 +13,13 @@ from trioetcd.actors.raft.types import Entry, HardState
 from trioetcd.actors.wal.disk import Disk, WritableFile
 from trioetcd.actors.wal.reader import LogContents
 from trioetcd.actors.wal.records import Encoder, Kind, SnapshotRecord
-from trioetcd.actors.wal.segments import SEGMENT_BYTES, Segment
-from trioetcd.actors.wal.tail_rewrite import rewrite_tail
+from trioetcd.actors.wal.segments import (
+    CHUNK_BYTES,
+    SEGMENT_BYTES,
+    LogCorrupt,
+    Segment,
+    SegmentScan,
+)
 from trioetcd.wire.support.invariant import invariant
 
 
@@ -269,3 +274,48 @@ class LogWriter:
 
     def close(self) -> None:
         self._file.close()
+
+
+def rewrite_tail(disk: Disk, directory: str, contents: LogContents) -> None:
+    """Write the last segment's records again in place, and sync them and the file names. Blocks.
+
+    After a failed fsync Linux marks the pages as written. They stay readable until they are
+    evicted, no later fsync writes them, and after a power failure they are gone. Only writing the
+    same bytes again makes them dirty. It is not known how much has reached the disk, so all records
+    of the last segment are rewritten at startup. The bytes are the same, so a crash does no harm.
+
+    Earlier segments are durable: a new segment begins only after the old one was synced, by a
+    process that had rewritten it at its own startup. File names only need a sync of their
+    directory, since file systems journal them and stop when the journal fails.
+    Source: Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020.
+
+    Raises:
+        LogCorrupt: the segment differs from what was read, so pages have been lost since. The next
+            start reads what the disk has.
+    """
+    path = f"{directory}/{contents.segments[-1].name}"
+    _write_back(disk, path, contents.end)
+    disk.sync_directory(directory)
+    disk.sync_directory(os.path.dirname(directory) or ".")
+    scan = SegmentScan(disk, path, None, is_last=True)
+    try:
+        for _ in scan.records():
+            pass
+    finally:
+        scan.close()
+    if (scan.offset, scan.crc) != (contents.end, contents.crc):
+        raise LogCorrupt(path, scan.offset, "the disk has lost what was read from it; start again")
+
+
+def _write_back(disk: Disk, path: str, end: int) -> None:
+    source = disk.open(path)
+    try:
+        file = disk.append(path, 0)
+        try:
+            for offset in range(0, end, CHUNK_BYTES):
+                file.write(source.read(offset, min(CHUNK_BYTES, end - offset)))
+            file.datasync()
+        finally:
+            file.close()
+    finally:
+        source.close()

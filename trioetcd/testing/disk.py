@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.actors.wal.memory_disk import FileContent, FileTree, move, put
-from trioetcd.actors.wal.segment_scan import SECTOR_BYTES
+from trioetcd.actors.wal.segments import SECTOR_BYTES
 
 STALLS_EVERY = 8  # of so many syncs that are waited for patiently, one takes longer
 

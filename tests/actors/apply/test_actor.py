@@ -25,7 +25,7 @@ from trioetcd.actors.raft.types import (
     Snapshot,
     SnapshotMetadata,
 )
-from trioetcd.actors.snapshot.rows import store_rows
+from trioetcd.actors.snapshot.transfer import store_rows
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.client.txn import delete_prefix
 from trioetcd.client.txn import keys as keys_

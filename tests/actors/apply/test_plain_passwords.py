@@ -4,7 +4,7 @@ import pytest
 
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.auth.passwords import matches_hash
-from trioetcd.actors.auth.token_settings import NoTokens
+from trioetcd.actors.auth.tokens import NoTokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.server.node.state import ReplicatedState

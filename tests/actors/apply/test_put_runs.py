@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
-from trioetcd.actors.auth.token_settings import NoTokens
+from trioetcd.actors.auth.tokens import NoTokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import MemoryEngine

@@ -19,7 +19,7 @@ from trioetcd.actors.raft.types import (
     Snapshot,
     SnapshotMetadata,
 )
-from trioetcd.actors.snapshot.rows import store_rows
+from trioetcd.actors.snapshot.transfer import store_rows
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import RequestTimeout

@@ -10,7 +10,7 @@ from trioetcd.actors.apply.v2_request import (
     v2_of,
     version_request,
 )
-from trioetcd.actors.auth.token_settings import NoTokens
+from trioetcd.actors.auth.tokens import NoTokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.cluster.member import Member

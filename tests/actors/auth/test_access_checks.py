@@ -7,7 +7,7 @@ import pytest
 from tests.actors.auth.test_store import add, enabled, grant, now
 from tests.actors.auth.world import Rows
 from trioetcd.actors.auth.access_checks import AccessChecks
-from trioetcd.actors.auth.key_ranges import KeyRanges
+from trioetcd.actors.auth.permissions import KeyRanges
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.wire.errors import AuthOldRevision, PermissionDenied
 from trioetcd.wire.pb import authpb, etcdserverpb

@@ -7,7 +7,7 @@ from itertools import product
 
 import pytest
 
-from trioetcd.actors.auth.key_ranges import KeyRanges, is_valid
+from trioetcd.actors.auth.permissions import KeyRanges, is_valid
 
 KEYS = [bytes(word) for size in (1, 2, 3) for word in product(b"abc", repeat=size)]
 # All keys there are, cut wherever a permission or a request may begin or end.  A piece is called

@@ -10,8 +10,8 @@ from copy import deepcopy
 import pytest
 
 from tests.actors.auth.world import Rows, add, auth_store, enabled, grant, now, simple_tokens
-from trioetcd.actors.auth.identity import ANONYMOUS, Identity
 from trioetcd.actors.auth.store import READ, READWRITE, ROOT, WRITE, AuthStore
+from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.wire.errors import (
     AuthOldRevision,
     PermissionDenied,

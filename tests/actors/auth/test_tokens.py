@@ -19,10 +19,9 @@ from jwt.api_jws import PyJWS
 
 from tests.actors.auth.world import Clock, simple_tokens
 from trioetcd.actors.auth import simple_tokens as simple_tokens_module
-from trioetcd.actors.auth.identity import Identity
 from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN, METHODS, NO_REVISION, JWTTokens
 from trioetcd.actors.auth.passwords import effective_cost, hash_password, matches_hash
-from trioetcd.actors.auth.token_settings import BadTokenOptions, JWTSettings, NoTokens
+from trioetcd.actors.auth.tokens import BadTokenOptions, Identity, JWTSettings, NoTokens
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.config.tokens import token_settings
 from trioetcd.wire.errors import AuthFailed, EtcdError

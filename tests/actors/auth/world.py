@@ -7,9 +7,9 @@ import random
 from collections.abc import Callable
 
 from trioetcd.actors.auth.access_checks import AccessChecks
-from trioetcd.actors.auth.identity import Identity
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.store import READ, ROOT, WRITE, AuthStore
+from trioetcd.actors.auth.tokens import Identity
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.wire.pb import authpb, etcdserverpb

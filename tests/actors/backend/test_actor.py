@@ -15,11 +15,11 @@ from trioetcd.actors.backend.actor import (
     SLICE_BYTES,
     SLICE_ROWS,
     BackendActor,
+    CommitSchedule,
     run_backend,
 )
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import MapFull, MemoryEngine, Row
 from trioetcd.actors.kernel import ActorStopped, InlineWorker
 from trioetcd.wire.errors import Refused

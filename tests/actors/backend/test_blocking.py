@@ -13,10 +13,9 @@ import trio
 
 from tests.actors.backend.test_actor import Times
 from trioetcd.actors.backend import lmdb_engine
-from trioetcd.actors.backend.actor import BackendActor, run_backend
+from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backend.lmdb_environment import OpenDatabase
 from trioetcd.actors.kernel.worker import ThreadWorker

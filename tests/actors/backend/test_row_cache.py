@@ -10,8 +10,7 @@ from hypothesis import strategies as st
 
 from tests.actors.mvcc.stores import commit, new_store, put
 from trioetcd.actors.backend import row_cache
-from trioetcd.actors.backend.framed_rows import frame_rows
-from trioetcd.actors.backend.row_cache import RowCache
+from trioetcd.actors.backend.row_cache import RowCache, frame_rows
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.wire.pb import etcdserverpb
@@ -113,7 +112,7 @@ def entries(*numbers: int) -> list[tuple[int, ...]]:
     return [(number, 0, number, 1) for number in numbers]
 
 
-@pytest.mark.parametrize("limit", ["MOST_ROWS", "MOST_BYTES"])
+@pytest.mark.parametrize("limit", ["MAX_ROWS", "MAX_BYTES"])
 def test_a_full_cache_begins_anew(limit: str, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(row_cache, limit, 8)
     read: list[tuple[int, ...]] = []
@@ -134,7 +133,7 @@ def test_a_full_cache_begins_anew(limit: str, monkeypatch: pytest.MonkeyPatch):
     assert cache.rows(first, 100, read_rows) == framed
     assert read == first + second + first
     cache.add(second, [b"v"] * 5)
-    assert not cache.knows(first)
+    assert not cache.has_any(first)
     assert cache.rows(second, 100, read_rows) == framed
     assert read == first + second + first
 
@@ -159,7 +158,7 @@ def test_no_list_has_more_bytes_than_allowed_and_one_row(sizes: list[int], lists
         wanted = entries(*sorted(number for number in chosen if number < len(sizes)))
         while wanted:
             read: list[int] = []
-            if cache.knows(wanted):
+            if cache.has_any(wanted):
                 rows, size = cache.rows(wanted, 50, read_rows)
             else:
                 kvs = read_rows(wanted, 50)

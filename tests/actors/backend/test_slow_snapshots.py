@@ -11,11 +11,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from trioetcd.actors.backend import lmdb_snapshot
-from trioetcd.actors.backend.actor import BackendActor, run_backend
+from trioetcd.actors.backend import lmdb_environment
+from trioetcd.actors.backend.actor import BackendActor, CommitSchedule, run_backend
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import ALL, META
-from trioetcd.actors.backend.commit_schedule import CommitSchedule
 from trioetcd.actors.backend.engine import Row, Snapshot
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.kernel import InlineWorker
@@ -154,7 +153,7 @@ async def test_without_disk_space_for_a_copy_a_snapshot_keeps_pages_until_half_o
         await overwrite(handle, 0)
         began = engine.size()
         monkeypatch.setattr(
-            lmdb_snapshot.os, "statvfs", lambda _: Disk(20 * MIB - (engine.size() - began))
+            lmdb_environment.os, "statvfs", lambda _: Disk(20 * MIB - (engine.size() - began))
         )
         snapshot = engine.snapshot()
         reading = snapshot.rows("lease")
@@ -180,7 +179,7 @@ async def test_a_copy_that_fails_ends_its_snapshot_alone(
     async with running(engine) as handle:
         await overwrite(handle, 0)
         snapshot = engine.snapshot()
-        monkeypatch.setattr(lmdb_snapshot, "copy_piece", broken)
+        monkeypatch.setattr(lmdb_environment, "copy_piece", broken)
         for number in range(5):
             await overwrite(handle, number)
         with pytest.raises(Refused, match="No space left on device"):
@@ -195,7 +194,7 @@ async def test_a_file_system_without_copy_file_range_is_supported(
     def unknown(*_: object) -> int:
         raise OSError(95, "Operation not supported")
 
-    monkeypatch.setattr(lmdb_snapshot.os, "copy_file_range", unknown, raising=False)
+    monkeypatch.setattr(lmdb_environment.os, "copy_file_range", unknown, raising=False)
     engine = LMDBEngine(tmp_path, fsync=False)
     async with running(engine) as handle:
         await overwrite(handle, 0)

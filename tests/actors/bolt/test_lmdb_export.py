@@ -11,7 +11,7 @@ import pytest
 from tests.actors.bolt.files import Rows, read
 from trioetcd.actors.backend.buckets import ALL, KEY, LEASE
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
-from trioetcd.actors.backend.lmdb_snapshot import LMDBSnapshot
+from trioetcd.actors.backend.lmdb_environment import LMDBSnapshot
 from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.mvcc.revision import row_key, tombstone_key

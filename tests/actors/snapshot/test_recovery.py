@@ -11,8 +11,7 @@ from trioetcd.actors.raft.types import ConfState, HardState, Snapshot, SnapshotM
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import Recovered, recover
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.actors.wal.segment_scan import LogCorrupt
-from trioetcd.actors.wal.segments import SegmentsBroken
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
 

@@ -20,7 +20,7 @@ from tests.actors.wal.logs import (
 from trioetcd.actors.raft.types import Entry, HardState
 from trioetcd.actors.wal.reader import LogContents
 from trioetcd.actors.wal.records import FRAME, Encoder, Kind, SnapshotRecord
-from trioetcd.actors.wal.segment_scan import SECTOR_BYTES, LogCorrupt
+from trioetcd.actors.wal.segments import SECTOR_BYTES, LogCorrupt
 from trioetcd.testing.disk import SimulatedDisk
 
 

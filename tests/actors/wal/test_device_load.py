@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from trioetcd.actors.wal.device_load import MANY_REQUESTS, MUCH_SECTORS, DeviceLoad
+from trioetcd.actors.wal.disk import BUSY_REQUESTS, BUSY_SECTORS, DeviceLoad
 
 
 def statistics(written: int, in_flight: int, discarded: int = 0) -> bytes:
@@ -25,15 +25,15 @@ def test_a_disk_is_busy_when_much_was_written_or_is_waiting_or_was_deleted(
     load = DeviceLoad(str(tmp_path))
     for written, in_flight, is_busy in (
         (1000, 0, False),
-        (1000 + MUCH_SECTORS, 0, False),
-        (1001 + 2 * MUCH_SECTORS, 0, True),
-        (1001 + 2 * MUCH_SECTORS, 0, False),
-        (1001 + 2 * MUCH_SECTORS, MANY_REQUESTS, True),
+        (1000 + BUSY_SECTORS, 0, False),
+        (1001 + 2 * BUSY_SECTORS, 0, True),
+        (1001 + 2 * BUSY_SECTORS, 0, False),
+        (1001 + 2 * BUSY_SECTORS, BUSY_REQUESTS, True),
     ):
         counted.write_bytes(statistics(written, in_flight))
         assert load.is_busy() == is_busy
     assert load.is_busy()
-    counted.write_bytes(statistics(written, 0, MUCH_SECTORS + 1))
+    counted.write_bytes(statistics(written, 0, BUSY_SECTORS + 1))
     assert load.is_busy()
     assert not load.is_busy()
     counted.write_bytes(b"9 0 72 5 1 0 8 8 0 10 11\n")  # Linux before 4.18

@@ -15,7 +15,7 @@ import pytest
 
 from trioetcd.actors.wal.disk import ZEROED_BYTES, DataDirLocked, Disk, DiskFull, RealDisk
 from trioetcd.actors.wal.memory_disk import MemoryDisk
-from trioetcd.actors.wal.segment_scan import SECTOR_BYTES
+from trioetcd.actors.wal.segments import SECTOR_BYTES
 from trioetcd.testing.disk import SimulatedDisk
 
 

@@ -18,7 +18,7 @@ from trioetcd.actors.snapshot.recovery import Recovered, recover
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.actors.wal.reader import read_log
 from trioetcd.actors.wal.records import Encoder, SnapshotRecord
-from trioetcd.actors.wal.segment_scan import SegmentScan
+from trioetcd.actors.wal.segments import SegmentScan
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.wire.pb import etcdserverpb
 

@@ -23,8 +23,7 @@ from trioetcd.actors.raft.types import ConfState, HardState
 from trioetcd.actors.wal.disk import DiskFull, RealDisk
 from trioetcd.actors.wal.reader import SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.actors.wal.segment_scan import SECTOR_BYTES, LogCorrupt
-from trioetcd.actors.wal.segments import Segment, SegmentsBroken, segments
+from trioetcd.actors.wal.segments import SECTOR_BYTES, LogCorrupt, Segment, SegmentsBroken, segments
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
 

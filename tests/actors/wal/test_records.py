@@ -20,7 +20,7 @@ from trioetcd.actors.wal.records import (
     parse_state,
     stated_size,
 )
-from trioetcd.actors.wal.segment_scan import SegmentScan
+from trioetcd.actors.wal.segments import SegmentScan
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.pb import raftpb, walpb
 

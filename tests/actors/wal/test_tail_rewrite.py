@@ -24,8 +24,7 @@ from trioetcd.actors.raft.types import Entry, HardState
 from trioetcd.actors.wal.disk import DiskFull, RealDisk
 from trioetcd.actors.wal.reader import LogContents, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.actors.wal.segment_scan import CHUNK_BYTES, LogCorrupt
-from trioetcd.actors.wal.segments import SEGMENT_BYTES
+from trioetcd.actors.wal.segments import CHUNK_BYTES, SEGMENT_BYTES, LogCorrupt
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
 

@@ -8,7 +8,7 @@ from tests.interop.processes import GO
 from tests.interop.snapshots import restored
 from trioetcd import NodeSettings, open_client, open_node
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
-from trioetcd.actors.backend.name_keys import MAX_NAME_BYTES
+from trioetcd.actors.backend.buckets import MAX_NAME_BYTES
 from trioetcd.client import Client
 from trioetcd.server.node.node import Node
 from trioetcd.wire.errors import EtcdError

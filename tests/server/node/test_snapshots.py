@@ -15,7 +15,7 @@ from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import KEPT_SUFFIX, LMDBEngine
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.raft.types import ConfState
-from trioetcd.actors.snapshot.rows import chunks, metadata_of, store_rows
+from trioetcd.actors.snapshot.transfer import chunks, metadata_of, store_rows
 from trioetcd.server.node.snapshots import BackendSource, BackendTarget, IncomingBackend
 
 

@@ -32,8 +32,8 @@ from trioetcd.actors.backend.buckets import (
     META,
 )
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.bolt.member_rows import buckets_for_etcd, rows_of_member
 from trioetcd.actors.bolt.reader import BoltCorrupt
+from trioetcd.actors.bolt.snapshot_contents import buckets_for_etcd, rows_of_member
 from trioetcd.actors.bolt.snapshot_file import open_database
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.member import Member
@@ -52,7 +52,7 @@ from trioetcd.actors.raft.types import (
 )
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import Recovered, recover
-from trioetcd.actors.snapshot.rows import metadata_of, store_all
+from trioetcd.actors.snapshot.transfer import metadata_of, store_all
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter

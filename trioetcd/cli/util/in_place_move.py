@@ -21,8 +21,7 @@ from trioetcd.actors.raft.types import HardState
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.disk import Disk
-from trioetcd.actors.wal.segment_scan import LogCorrupt
-from trioetcd.actors.wal.segments import SegmentsBroken
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.util.conversion import (
     CannotMove,

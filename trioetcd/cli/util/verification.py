@@ -20,13 +20,14 @@ from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.auth.token_settings import NoTokens
+from trioetcd.actors.auth.tokens import NoTokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import (
     ALL,
     AUTH,
     AUTH_ROLES,
     AUTH_USERS,
+    BUCKETS,
     CLUSTER,
     CONF_STATE,
     CONSISTENT_INDEX,
@@ -39,21 +40,20 @@ from trioetcd.actors.backend.buckets import (
     SCHEDULED_COMPACTION,
     STORAGE_VERSION,
     TERM,
+    name_of,
 )
 from trioetcd.actors.backend.engine import Engine, MemoryEngine, Row
-from trioetcd.actors.backend.name_keys import BUCKETS, name_of
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.mvcc.compaction import Compaction, is_due
 from trioetcd.actors.mvcc.revision import FIRST_REVISION, is_tombstone, parse_row_key
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import ConfState, Entry, EntryType, Snapshot, conf_change_of
 from trioetcd.actors.snapshot import files
-from trioetcd.actors.snapshot.rows import store_rows
+from trioetcd.actors.snapshot.transfer import store_rows
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.actors.wal.segment_scan import LogCorrupt
-from trioetcd.actors.wal.segments import SegmentsBroken
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.server.node.restore import FIRST_TERM
 from trioetcd.server.node.state import ReplicatedState
 from trioetcd.wire.errors import EtcdError

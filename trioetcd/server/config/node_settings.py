@@ -8,7 +8,7 @@ from pathlib import Path
 
 from trioetcd.actors.auth.passwords import DEFAULT_COST
 from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
-from trioetcd.actors.auth.token_settings import JWTSettings
+from trioetcd.actors.auth.tokens import JWTSettings
 from trioetcd.actors.mvcc.checks import DEFAULT_MAX_TXN_OPS
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.api.observe.slow_requests import APPLY_SECONDS, REQUEST_SECONDS

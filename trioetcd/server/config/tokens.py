@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from trioetcd.actors.auth.token_settings import DEFAULT_TTL, BadTokenOptions, JWTSettings
+from trioetcd.actors.auth.tokens import DEFAULT_TTL, BadTokenOptions, JWTSettings
 from trioetcd.server.config.node_settings import SimpleTokenSettings, TokenSettings
 from trioetcd.wire.go import BadValue, read_duration
 from trioetcd.wire.net.network import reason

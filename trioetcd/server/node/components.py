@@ -15,7 +15,7 @@ import trio
 
 from trioetcd.actors.apply.actor import ApplyActor
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
-from trioetcd.actors.auth.token_settings import JWTSettings, NoTokens
+from trioetcd.actors.auth.tokens import JWTSettings, NoTokens
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.cluster.versions import Formats, is_below
 from trioetcd.actors.kernel import Worker

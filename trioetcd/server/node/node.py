@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.actors.auth.token_settings import BadTokenOptions
+from trioetcd.actors.auth.tokens import BadTokenOptions
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.kernel import (
     ActorStopped,

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.actors.auth.token_settings import BadTokenOptions
+from trioetcd.actors.auth.tokens import BadTokenOptions
 from trioetcd.server.api.pages.origin_policy import LateGateway, OriginPolicy
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.tokens import token_settings

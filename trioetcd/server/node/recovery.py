@@ -29,8 +29,7 @@ from trioetcd.actors.raft.types import (
 from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.disk import DataDirLocked, Disk, Lock
 from trioetcd.actors.wal.records import SnapshotRecord
-from trioetcd.actors.wal.segment_scan import LogCorrupt
-from trioetcd.actors.wal.segments import SegmentsBroken
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.peer.join import Joining

@@ -36,7 +36,7 @@ from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.actors.mvcc.revision import FIRST_REVISION, parse_row_key, row_key
 from trioetcd.actors.raft.types import ConfState, HardState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
-from trioetcd.actors.snapshot.rows import store_all, store_rows
+from trioetcd.actors.snapshot.transfer import store_all, store_rows
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter

@@ -1,6 +1,6 @@
 """Sends the database to other members as a snapshot, and receives it from them.
 
-A received database is written beside the one in use; see `actors/snapshot/rows.py`.
+A received database is written beside the one in use; see `actors/snapshot/transfer.py`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import Engine, Row, Snapshot
 from trioetcd.actors.raft.types import SnapshotMetadata
 from trioetcd.actors.snapshot.files import SnapshotBroken
-from trioetcd.actors.snapshot.rows import RowWriter, chunks, metadata_of
+from trioetcd.actors.snapshot.transfer import RowWriter, chunks, metadata_of
 from trioetcd.wire.support.histogram import Histogram
 
 

@@ -6,7 +6,7 @@ from trioetcd.actors.apply.alarms import BUCKET as ALARM
 from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.apply.applier import Applier
 from trioetcd.actors.auth.store import AuthStore
-from trioetcd.actors.auth.token_validity import Tokens
+from trioetcd.actors.auth.tokens import Tokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CLUSTER, LEASE, MEMBERS, MEMBERS_REMOVED
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membership

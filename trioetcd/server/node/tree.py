@@ -22,8 +22,7 @@ import trio
 
 from trioetcd.actors.apply.actor import run_apply
 from trioetcd.actors.auth.actor import run_tokens
-from trioetcd.actors.backend.actor import run_backend
-from trioetcd.actors.backend.commit_schedule import CommitSchedule
+from trioetcd.actors.backend.actor import CommitSchedule, run_backend
 from trioetcd.actors.kernel import Child, Strategy, Supervisor, TreeNode
 from trioetcd.actors.lease.actor import run_lessor
 from trioetcd.actors.raft.actor import run_raft

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Coroutine, Iterable
 from typing import Any, NamedTuple, Protocol
 
-from trioetcd.actors.backend.name_keys import MAX_KEY_BYTES
+from trioetcd.actors.backend.buckets import MAX_KEY_BYTES
 from trioetcd.actors.cluster.versions import FIRST_FORMAT, FORMAT
 from trioetcd.actors.raft.codec import MalformedMessage, decode, encode
 from trioetcd.actors.raft.types import Message, MessageType, NodeID

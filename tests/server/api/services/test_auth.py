@@ -29,7 +29,7 @@ from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN
-from trioetcd.actors.auth.token_settings import JWTSettings
+from trioetcd.actors.auth.tokens import JWTSettings
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.api.services.auth import MOST_WAITING, Passwords
 from trioetcd.server.config.node_settings import NodeSettings

@@ -21,8 +21,7 @@ from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.wal.disk import write_file
-from trioetcd.actors.wal.segment_scan import LogCorrupt
-from trioetcd.actors.wal.segments import SegmentsBroken
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag

@@ -23,8 +23,7 @@ from trioetcd.actors.raft.types import (
 )
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import Kind, parse_entry, parse_snapshot, parse_state
-from trioetcd.actors.wal.segment_scan import LogCorrupt, SegmentScan
-from trioetcd.actors.wal.segments import SegmentsBroken, segments
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken, SegmentScan, segments
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation

@@ -14,7 +14,7 @@ from typing import Protocol
 import trio
 
 from trioetcd.actors.auth.access_checks import AccessChecks
-from trioetcd.actors.auth.identity import ANONYMOUS, Identity
+from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.wire.errors import AuthOldRevision, InvalidAuthToken, Stopped, UserEmpty
 from trioetcd.wire.grpc.server.service import Context, ServerStream, UnaryCall

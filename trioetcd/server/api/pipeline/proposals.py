@@ -14,8 +14,8 @@ from typing import Protocol
 import trio
 
 from trioetcd.actors.apply.operation import header_field, header_fields, tag_of, wrap
-from trioetcd.actors.auth.identity import ANONYMOUS, Identity
 from trioetcd.actors.auth.store import ROOT
+from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.kernel import ActorStopped, Reply
 from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.raft.proposal_timing import ProposalTiming

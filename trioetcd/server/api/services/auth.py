@@ -24,7 +24,7 @@ from trioetcd.actors.auth.passwords import (
     matches_hash,
 )
 from trioetcd.actors.auth.store import AuthStore
-from trioetcd.actors.backend.name_keys import MAX_KEY_BYTES, MAX_NAME_BYTES, is_long
+from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, MAX_NAME_BYTES, is_long
 from trioetcd.actors.cluster.versions import LONG_NAMES, Formats
 from trioetcd.actors.kernel import Worker
 from trioetcd.server.api.pipeline.proposals import Proposals

@@ -17,7 +17,7 @@ import trio
 
 from trioetcd.actors.apply.applier import CheckedTxns
 from trioetcd.actors.apply.operation import tag_of
-from trioetcd.actors.auth.identity import ANONYMOUS, Identity
+from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.mvcc.checks import (
     DEFAULT_MAX_TXN_OPS,

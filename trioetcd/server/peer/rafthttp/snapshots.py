@@ -13,16 +13,15 @@ import trio
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.bolt.member_rows import buckets_for_etcd, rows_of_member
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
+from trioetcd.actors.bolt.snapshot_contents import buckets_for_etcd, rows_of_member
 from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY, MEMBERS, REMOVED, VERSION_KEY
 from trioetcd.actors.cluster.v2_store import V2Store, read_v2_store, write_v2_store
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.raft.types import Message, SnapshotMetadata
-from trioetcd.actors.snapshot.rows import batches, store_rows
-from trioetcd.actors.snapshot.transfer import OutgoingSnapshot, SnapshotSource
+from trioetcd.actors.snapshot.transfer import OutgoingSnapshot, SnapshotSource, batches, store_rows
 from trioetcd.actors.wal.disk import Disk, WritableFile
 from trioetcd.server.peer.rafthttp.client import Dialler, pieces_of
 from trioetcd.server.peer.rafthttp.messages import NotUnderstood, from_etcd, parse, snapshot_to_etcd

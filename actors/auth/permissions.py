@@ -1,4 +1,4 @@
-"""Key ranges: the keys that a user may read or write, as sorted ranges.
+"""Permissions of roles, and the sorted key ranges that a user may read or write.
 
 A permission covers a key, or [key, end), or, with an end of NUL, every key from `key` on.
 Permissions that touch or overlap count as one, so a request may extend over several of them.
@@ -7,8 +7,10 @@ Pure.  Source: etcd server/auth/range_perm_cache.go, pkg/adt/interval_tree.go (C
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right, insort
 from collections.abc import Collection, Iterable
+
+from trioetcd.wire.pb import authpb
 
 OPEN_END = b"\0"  # range_end that stands for the end of the key space
 
@@ -75,3 +77,33 @@ class KeyRanges:
             return True
         end = bounds_of(key, range_end)[1]
         return key < last and end is not None and end <= last
+
+
+# -- A role's permissions: one for each range of keys, sorted by the first key.
+# Source: etcd server/auth/store.go (RoleGrantPermission, RoleRevokePermission).
+
+
+def with_permission(role: authpb.Role, given: authpb.Permission) -> authpb.Role:
+    """The role with a permission, which replaces one on the same keys."""
+    permissions = list(role.keyPermission)
+    at = bisect_left(permissions, given.key, key=_key_of)
+    found = permissions[at] if at < len(permissions) else None
+    if found is not None and _is_on(found, given.key, given.range_end):
+        found.permType = given.permType
+    else:
+        insort(permissions, given, key=_key_of)
+    return authpb.Role(name=role.name, keyPermission=permissions)
+
+
+def without_permission(role: authpb.Role, key: bytes, range_end: bytes) -> authpb.Role:
+    """The role without its permission on these keys."""
+    kept = [each for each in role.keyPermission if not _is_on(each, key, range_end)]
+    return authpb.Role(name=role.name, keyPermission=kept)
+
+
+def _key_of(permission: authpb.Permission) -> bytes:
+    return permission.key
+
+
+def _is_on(permission: authpb.Permission, key: bytes, range_end: bytes) -> bool:
+    return permission.key == key and permission.range_end == range_end
