@@ -181,21 +181,17 @@ class Member:
             lambda: clock() % 2 > 1,  # processors are busy every other second
         )
         open_engine = partial(self.open_engine, mount)
-        async with (
-            start_node(self.settings, seams, open_engine, log=log, tls=PeerTLS()) as node,
-            trio.open_nursery() as nursery,
-        ):
+        async with start_node(self.settings, seams, open_engine, log=log, tls=PeerTLS()) as node:
             answers = Answers(
                 node.registry, node.web.handle, Limits(), KeepAlive(), seams.unix_seconds
             )
             port = make_port(await network.listen(self.address), answers, None, log)
-            await nursery.start(port.run)
+            node.transport.start("client-port", [port])
             if not mount.is_gone:
                 self.node = node
                 self._note("serves")
                 self._tell()
             await self._leave.wait()
-            nursery.cancel_scope.cancel()
 
 
 def find_leader(members: Sequence[Member]) -> Member | None:
