@@ -8,6 +8,7 @@ as old load balancers, are answered in HTTP/1.0, with keep-alive if they ask for
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
 
@@ -51,11 +52,13 @@ REQUEST_SECONDS = 30.0  # for a whole request, from its first byte
 IDLE_SECONDS = 180.0  # between requests
 HALF_CLOSED_SECONDS = 0.1  # for the answer after the client has closed its half: mostly it has gone
 LINGER_SECONDS = 0.5  # for the client to read the last response and close; Go's value
+UPLOAD_PAUSE_SECONDS = 5.0  # after which a refused client counts as having stopped sending
 
 Turn = Callable[[], Awaitable[None]]
 
 # Raised when the client has disconnected, or does not read its response.
 _GONE = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError)
+_REQUEST_LINE = re.compile(rb"[^ ]+ .* HTTP/\d\.\d\r?")
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _WEBSOCKET_VERSION = (b"sec-websocket-version", VERSION)
 _CONTINUE = h11.InformationalResponse(status_code=100, reason=b"Continue", headers=[])
@@ -72,19 +75,21 @@ async def serve_http1(
     turn: Turn = trio.lowlevel.checkpoint,
     body_bytes: int = BODY_BYTES,
     refuse_body: BodyRefusal = plain_refusal,
+    answers_other_protocols: bool = True,
 ) -> None:
     """Serve requests until either side ends the connection; then close the stream.
 
     `initial` holds bytes that were read from it already.  Once `draining` is set, the present
     request is the last; cancel to end it sooner.  Each request, and the end, wait for a `turn`; see
-    `ConnectionLifecycle`.
+    `ConnectionLifecycle`.  If the first line is not HTTP, the connection is closed: after a 400
+    response only with `answers_other_protocols`.
     """
     draining = trio.Event() if draining is None else draining
     connection = _Connection(
         stream, handler, log, peer or Peer(), draining, turn, body_bytes, refuse_body
     )
     try:
-        await connection.run(initial)
+        await connection.run(initial, answers_other_protocols)
     finally:
         await trio.aclose_forcefully(stream)
 
@@ -115,11 +120,11 @@ class _Connection:
         self._long_lived = LongLivedResponses(draining)
         self._eof = False
 
-    async def run(self, initial: bytes) -> None:
+    async def run(self, initial: bytes, answers_other_protocols: bool) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._end_when_draining)
             try:
-                await self._serve(initial)
+                await self._serve(initial, answers_other_protocols)
             except BaseException as error:
                 _, rest = split(error, _GONE)
                 if rest is not None:
@@ -133,7 +138,7 @@ class _Connection:
             self._idle.cancel()
         await self._long_lived.end()
 
-    async def _serve(self, initial: bytes) -> None:
+    async def _serve(self, initial: bytes, answers_other_protocols: bool) -> None:
         if initial:
             self._h11.receive_data(initial)
         while True:
@@ -142,11 +147,16 @@ class _Connection:
             except _BodyTooLarge as error:
                 await self._refuse(self._request(error.head, b""))
                 return
+            except _NotHTTP:
+                if answers_other_protocols:
+                    await self._send_error(HTTPStatus.BAD_REQUEST, "")
+                return
             except h11.RemoteProtocolError as error:
                 await self._send_error(error.error_status_hint, HOST_FAULTS.get(str(error), ""))
                 return
             if request is None:
                 return
+            answers_other_protocols = True  # this client speaks HTTP
             response = None
             if request.asks_for_websocket:
                 response = await self._handle(request)
@@ -182,12 +192,15 @@ class _Connection:
         Raises:
             h11.RemoteProtocolError: the request is not valid HTTP, or its headers are too large.
             _BodyTooLarge: the body exceeds the limit.
+            _NotHTTP: the first line is no request line.
         """
         head: h11.Request | None = None
         body = bytearray()
         with trio.CancelScope() as scope:
             await self._wait_for_request(scope)
             while True:
+                if head is None:
+                    _check_request_line(self._h11.trailing_data[0])
                 event = self._h11.next_event()
                 if event is h11.NEED_DATA:
                     await self._receive(scope)
@@ -339,7 +352,7 @@ class _Connection:
             return
         response.add_headers([CLOSE])
         await self._respond(request, response)
-        await end_and_drain(self._stream, LINGER_SECONDS)
+        await self._discard_request()
 
     async def _send_error(self, status: int, detail: str) -> None:
         """Answer with an error, unless a response has begun already."""
@@ -350,7 +363,35 @@ class _Connection:
         await self._writer.begin(status, [_TEXT, CLOSE], len(body), phrase)
         await self._writer.send(h11.Data(data=body))
         await self._writer.send(h11.EndOfMessage())
-        await end_and_drain(self._stream, LINGER_SECONDS)
+        await self._discard_request()
+
+    async def _discard_request(self) -> None:
+        """Close our half, and read and drop the rest of a refused request.
+
+        Most clients send a whole request before they read.  Closing the socket any sooner would
+        give them a broken pipe in place of the response.
+        """
+        with trio.move_on_after(REQUEST_SECONDS) as self._idle:  # draining cancels it
+            if self._draining.is_set():
+                self._idle.deadline = trio.current_time() + LINGER_SECONDS
+            if isinstance(self._stream, trio.abc.HalfCloseableStream):
+                await self._stream.send_eof()
+            has_input = True
+            while has_input:
+                has_input = False
+                with trio.move_on_after(UPLOAD_PAUSE_SECONDS):
+                    has_input = bool(await self._stream.receive_some(READ_BYTES))
+
+
+class _NotHTTP(Exception):
+    """The client speaks another protocol."""
+
+
+def _check_request_line(received: bytes) -> None:
+    """Raise _NotHTTP as soon as a wrong first line is complete; h11 would wait for the headers."""
+    end = received.find(b"\n")
+    if end >= 0 and not _REQUEST_LINE.fullmatch(received, 0, end):
+        raise _NotHTTP
 
 
 class _BodyTooLarge(h11.RemoteProtocolError):

@@ -13,6 +13,7 @@ from trioetcd.wire.http1.long_lived_responses import FINISH_SECONDS, LAST_WORDS_
 from trioetcd.wire.http1.server import (
     BODY_BYTES,
     HEADER_BYTES,
+    REQUEST_SECONDS,
 )
 
 # -- Wrong requests
@@ -22,6 +23,8 @@ from trioetcd.wire.http1.server import (
     ("request_bytes", "status"),
     [
         (b"\0\1\2\r\n\r\n", b"400 Bad Request"),
+        (b"PING\r\n", b"400 Bad Request"),
+        (b"GET /\n", b"400 Bad Request"),
         (b"GET / HTTP/1.1\r\n\r\n", b"400 Bad Request: missing required Host header"),
         (b"GET / HTTP/1.1\r\nHost: a b\r\n\r\n", b"400 Bad Request: malformed Host header"),
         (
@@ -95,6 +98,35 @@ async def test_a_client_that_goes_on_sending_may_still_read_why(
         await server.client.send_all(b"broken\r\n\r\n")
         await server.client.send_all(bytes(1000))
         assert (await read_all(server.client)).startswith(b"HTTP/1.1 400 ")
+
+
+@pytest.mark.parametrize(
+    ("header", "status"), [(b"X: y", b"413"), (b"Expect: cake", b"417"), (b"Host: b", b"400")]
+)
+async def test_a_refusal_reaches_a_client_that_sends_its_whole_body_first(
+    header: bytes, status: bytes, autojump_clock: trio.testing.MockClock
+):
+    pieces, piece = 20, bytes(1 << 20)
+    async with served() as server:
+        await server.client.send_all(
+            b"POST / HTTP/1.1\r\nHost: h\r\n%b\r\nContent-Length: %d\r\n\r\n"
+            % (header, pieces * len(piece))
+        )
+        for _ in range(pieces):
+            await server.client.send_all(piece)
+            await trio.sleep(1)
+        assert (await server.answer()).startswith(b"HTTP/1.1 " + status)
+
+
+async def test_a_refused_client_cannot_keep_its_connection(autojump_clock: trio.testing.MockClock):
+    async def send_forever() -> None:
+        while True:
+            await server.client.send_all(b"broken\r\n")
+            await trio.sleep(1)
+
+    async with served() as server:
+        with pytest.raises(trio.BrokenResourceError), trio.fail_after(REQUEST_SECONDS + 2):
+            await send_forever()
 
 
 @pytest.mark.parametrize("ends", ["asked to", "draining"])

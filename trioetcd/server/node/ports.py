@@ -202,6 +202,8 @@ class _Connections:
             turn=lifecycle.turn,
             body_bytes=self.answers.limits.http_body_bytes,
             refuse_body=self.refuse_body,
+            # As in etcd, a plain client port closes without a response.
+            answers_other_protocols=peer.secure or self.answers.whose != "client",
         )
 
 
