@@ -1,48 +1,58 @@
-"""The apply actor: owns the replicated state and applies committed entries in log order.
+"""The apply actor ("mvcc"): owns the replicated state and applies committed entries in log order.
 
-Inbox     256 calls (reads waiting for an index, compactions waited for); two notices (committed
-          entries, which merge into one longer list; a long reader has finished).
-Waits on  backend, to flush, when more than BACKLOG_BYTES are applied and not yet on disk, and
-          to put a leader's snapshot in.
-Restarts  no: half an entry may have been applied; the next start replays the log.
+Inbox     256 calls (waits for an index or a compaction); two notices (committed entries, which
+          merge into one longer list; a leader's snapshot).
+Waits on  backend, to flush when more than BACKLOG_BYTES are not on disk, and to install a snapshot.
+Restarts  no: half an entry may have been applied; the next startup replays the log.
 
-One step applies a slice of entries (`SliceApplier`); other tasks run between two steps.
+A step applies one slice of entries and changes everything that they change: keys, leases, alarms,
+members. No other task sees the state between two entries. The actors that depend on the state get
+one notice per slice.
 
 An entry may be too long for one step: the deletion of a million keys, or a comparison with them. It
-is then applied in steps of its own. Other tasks run between them and see the state as it was
-before. Its inbox is called "mvcc" in `/debug/actors`.
+is then applied incrementally, and other tasks see the previous state until it is complete.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+import heapq
+import itertools
+import math
+from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import accumulate
+from functools import partial
+from typing import NamedTuple, Protocol
 
 import trio
 
 from trioetcd.actors.apply.applier import Applier
-from trioetcd.actors.apply.forwarded_proposals import ForwardedProposals
-from trioetcd.actors.apply.slice_applier import ApplyListener, Members, SliceApplier
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.kernel import Call, Inbox, Notice
-from trioetcd.actors.mvcc.compaction import BackgroundCompaction
+from trioetcd.actors.backend.buckets import CONF_STATE, META
+from trioetcd.actors.cluster.member import conf_state_json
+from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, Reply
+from trioetcd.actors.lease.table import LeaseChanges
+from trioetcd.actors.mvcc.compaction import BackgroundCompaction, is_due
 from trioetcd.actors.mvcc.compaction_times import CompactionTimes
+from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun
-from trioetcd.actors.raft.interfaces import DeclinedProposal
-from trioetcd.actors.raft.proposed_batches import ProposedBatch
+from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import (
+    AnyConfChange,
+    AppliedConfChanges,
     ConfChange,
+    ConfChangeType,
     ConfState,
     Entry,
-    ReplySlot,
+    Result,
     Results,
     Snapshot,
     SnapshotMetadata,
+    conf_change_of,
     data_bytes,
 )
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.long_steps import long_steps
 
 INBOX_CALLS = 256
@@ -51,6 +61,57 @@ COMPACTED_KEYS = 500  # looked at by compaction in one step
 MAX_COMPACTED_KEYS = 5000  # limit of the flag: no other task runs during a step
 COMPACTION_PAUSE = 0.01  # seconds between steps of a compaction; etcd's default
 BACKLOG_BYTES = 32 << 20  # applied but not durable; beyond it, applying waits for the disk
+SWEEP_FROM = 256  # waiting calls, above which cancelled ones are removed
+
+NO_CHANGE = ConfChange(ConfChangeType.UPDATE_NODE, 0)  # raft applies this for a refused change
+
+
+class AppliedProgress(NamedTuple):
+    """Everything through the entry at `index` is applied; the store is at `revision`."""
+
+    index: int  # type: ignore[assignment]  # hides tuple.index
+    term: int
+    revision: int
+    changes: AppliedConfChanges  # changes of configuration in this slice
+    conf_state: ConfState  # the configuration after them
+    entries: list[Entry]  # of this slice; none after a snapshot
+    results: Results  # one for each entry
+
+
+class ApplyListener(Protocol):
+    """Passes the actor's progress on to other actors. Is called in steps, so it must not block."""
+
+    def applied(self, progress: AppliedProgress) -> None: ...
+
+    def applied_slowly(self, entries: list[Entry], results: Results, seconds: float) -> None: ...
+
+    def leases_changed(self, changes: LeaseChanges) -> None: ...
+
+    def installing(self, snapshot: SnapshotMetadata) -> None:
+        """A leader's snapshot is about to replace the state."""
+        ...
+
+    def installed(self, snapshot: SnapshotMetadata) -> None: ...
+
+
+class Members(Protocol):
+    """The membership's method for changes of configuration."""
+
+    def apply_change(self, change: AnyConfChange, index: int) -> AnyConfChange | EtcdError:
+        """Change the membership; returns what raft must apply, or why nothing may change."""
+        ...
+
+
+class Restorable(Protocol):
+    """The replicated state, which can be loaded from a leader's database."""
+
+    def prepare(self, rows: Backend) -> Iterator[None]:
+        """Read most of `rows` in slices, while the present state is still served."""
+        ...
+
+    def restore(self) -> None:
+        """Replace the state by that in the backend, in one step."""
+        ...
 
 
 # Messages
@@ -58,13 +119,19 @@ BACKLOG_BYTES = 32 << 20  # applied but not durable; beyond it, applying waits f
 
 @dataclass(frozen=True, slots=True)
 class Committed(Notice):
-    """Entries to apply, in order, and the local batches that begin among them."""
+    """Entries to apply, in order."""
 
     entries: list[Entry]
-    batches: list[ProposedBatch]
 
     def merge(self, older: Committed) -> Committed:
-        return Committed(older.entries + self.entries, older.batches + self.batches)
+        return Committed(older.entries + self.entries)
+
+
+@dataclass(frozen=True, slots=True)
+class InstallSnapshot(Notice):
+    """Replace the state by a leader's snapshot; a later one includes an earlier one."""
+
+    snapshot: SnapshotMetadata
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,19 +153,7 @@ class WaitCompactionIdle(Call[None]):
     """Answered once no compaction is removing rows."""
 
 
-@dataclass(frozen=True, slots=True)
-class InstallSnapshot(Notice):
-    """Replace the state by a leader's snapshot that was received."""
-
-    snapshot: Snapshot
-
-    def merge(self, older: InstallSnapshot) -> InstallSnapshot:
-        return self  # the later snapshot includes the older one
-
-
-@dataclass(frozen=True, slots=True)
-class ReaderDone(Notice):
-    """A long reader has finished, so compaction may be able to go on."""
+# Handle
 
 
 class ApplyActor:
@@ -107,78 +162,29 @@ class ApplyActor:
     def __init__(
         self,
         applier: Applier,
-        prepare: Callable[[Backend], Iterator[None]],
-        restore: Callable[[], None],
         *,
         compacted_keys: int = 0,
         compaction_pause: float = 0,
+        inline_steps: bool = False,
     ) -> None:
-        """`restore` loads the replicated state from the backend, in one step.
-
-        `prepare` does most of that work before, from a backend that is about to replace the present
-        one.
-
-        A compaction looks at `compacted_keys` in a step and pauses for `compaction_pause` seconds
-        before the next; 0 stands for the default.
-        """
+        """A compaction examines `compacted_keys` in a step, and then pauses for `compaction_pause`
+        seconds; 0 selects the default."""
         self.compacted_keys = min(compacted_keys, MAX_COMPACTED_KEYS) or COMPACTED_KEYS
         self.compaction_pause = compaction_pause or COMPACTION_PAUSE
-        self.inbox = Inbox("mvcc", calls=INBOX_CALLS)
+        self.inbox = Inbox("mvcc", calls=INBOX_CALLS, inline_steps=inline_steps)
         self.applier = applier
-        self.prepare = prepare
-        self.restore = restore
-        self.state: _State | None = None  # while the actor runs
-        self.forwarded_proposals = ForwardedProposals()
-        self.compactions = CompactionTimes()
-        self.is_installing = False  # a leader's snapshot is being installed
-        # Waits until the entry at an index is on the log's disk; returns False if it never will be.
-        self.until_durable: Callable[[int], bool] = lambda _: True
-        # Called before a leader's snapshot is installed.
-        self.on_installing: Callable[[SnapshotMetadata], None] = lambda _: None
-        # Called when it is installed.
-        self.on_installed: Callable[[SnapshotMetadata], None] = lambda _: None
-        self.on_slow_apply: Callable[[list[Entry], Results, float], None] = lambda *_: None
         self.pins = applier.store.pins
-        self.pins.released = lambda: self.inbox.notify(ReaderDone())
+        self.compactions = CompactionTimes()
+        self.index_waiters = IndexWaiters()
+        self.is_installing = False  # a leader's snapshot is being installed
 
-    def forwarded(
-        self,
-        token: int,
-        proposals: Sequence[bytes | ConfChange],
-        term: int,
-        reply: ReplySlot[Results],
-        now: float,
-    ) -> None:
-        """Expect entries that were sent to a leader.
-
-        This is no notice, because entries merge with those that wait already: a notice could arrive
-        after the very entries it announces.
-        """
-        self.forwarded_proposals.expect(token, proposals, term, reply, now)
-
-    def withdraw(self, token: int) -> list[DeclinedProposal]:
-        """Return the proposals of a message that its receiver has declined, and forget them."""
-        return self.forwarded_proposals.withdraw(token)
-
-    def give_up_forwarded(self, term: int) -> None:
-        """Proposals that were sent up to `term` will not be declined any later."""
-        self.forwarded_proposals.lose_leaders(term)
-
-    def committed(self, entries: list[Entry], batches: list[ProposedBatch]) -> None:
-        """Apply entries. If the actor is idle, the first slice is applied at once.
-
-        That spares a change of tasks.
-        """
-        if (
-            self.state is None
-            or not self.inbox.is_idle
-            or not self.state.apply_at_once(entries, batches)
-        ) and self.until_durable(entries[-1].index):
-            self.inbox.notify(Committed(entries, batches))
+    def apply(self, entries: list[Entry]) -> None:
+        """Apply committed entries, after all earlier ones."""
+        self.inbox.notify(Committed(entries), inline=True)
 
     def install(self, snapshot: Snapshot) -> None:
         """Install a leader's snapshot. Its database was received, and its record is in the log."""
-        self.inbox.notify(InstallSnapshot(snapshot))
+        self.inbox.notify(InstallSnapshot(snapshot.metadata))
 
     async def wait_applied(self, index: int) -> None:
         """Wait until this member has applied the entry at `index`, which may never come."""
@@ -188,11 +194,6 @@ class ApplyActor:
         finally:
             if not call.reply.done:
                 call.reply.answer(None)  # cancelled: the actor may forget the call
-
-    @property
-    def waiting(self) -> int:
-        """Number of calls that wait for an entry, including some that were cancelled."""
-        return 0 if self.state is None else len(self.state.slices.waiting)
 
     async def wait_compaction_idle(self) -> None:
         """Wait until no compaction is removing rows. Call it under a pin, so that none begins."""
@@ -204,195 +205,262 @@ class ApplyActor:
 
 
 async def run_apply(
-    apply_actor: ApplyActor,
+    handle: ApplyActor,
+    state: Restorable,
     members: Members,
     conf_state: ConfState,
     backend: BackendActor,
-    followers: ApplyListener,
+    listener: ApplyListener,
     *,
     task_status: trio.TaskStatus[ApplyActor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Apply entries until cancelled; `followers` are notified after each slice."""
-    inbox = apply_actor.inbox
-    state = _State(apply_actor, members, conf_state, backend, followers)
-    with inbox:
-        apply_actor.state = state
-        task_status.started(apply_actor)
-        try:
-            while True:
-                state.compact()
-                # The next compaction may have come due while the last one was under way.
-                if state.compaction.is_running or state.compaction.is_due:
-                    with trio.move_on_after(apply_actor.compaction_pause):
-                        await inbox.wait()
-                else:
-                    await inbox.wait()
-                if state.failure is not None:
-                    raise state.failure
-                await state.handle(inbox.drain())
-        finally:
-            apply_actor.state = None
+    """Apply entries until cancelled; `conf_state` is the configuration at the applied index."""
+    with handle.inbox:
+        task_status.started(handle)
+        await handle.inbox.serve(_Apply(handle, state, members, conf_state, backend, listener))
 
 
-def _slice(entries: list[Entry]) -> list[Entry]:
-    """The first entries, as many as one step can apply by the size of their values."""
-    if data_bytes(entries) <= SLICE_BYTES:
-        return entries
-    sizes = accumulate(len(entry.data) for entry in entries)
-    return entries[: next(at for at, size in enumerate(sizes, 1) if size >= SLICE_BYTES)]
+# Steps
 
 
-class _State:
-    """State of the running actor."""
+class _Apply:
+    """The running actor."""
 
     def __init__(
         self,
-        apply_actor: ApplyActor,
+        handle: ApplyActor,
+        state: Restorable,
         members: Members,
         conf_state: ConfState,
         backend: BackendActor,
-        followers: ApplyListener,
+        listener: ApplyListener,
     ) -> None:
-        self._apply_actor = apply_actor
-        self._applier = apply_actor.applier
-        self._store = apply_actor.applier.store
+        self._handle = handle
+        self._state = state
+        self._members = members
+        self._conf_state = conf_state
+        self._backend = backend
+        self._listener = listener
+        self._applier = handle.applier
+        self._store = handle.applier.store
         self._store.step_keys = SLICE_KEYS
         self._rows = self._store.backend
-        self._backend = backend
-        self.slices = SliceApplier(
-            apply_actor.applier,
-            members,
-            conf_state,
-            apply_actor.forwarded_proposals,
-            followers,
-            now=trio.lowlevel.current_clock().current_time,
-            rows_changed=backend.changed,
-            until_durable=apply_actor.until_durable,
-            on_slow_apply=apply_actor.on_slow_apply,
+        self._now = trio.lowlevel.current_clock().current_time
+        self._long_steps = long_steps()
+        self._entries: list[Entry] = []  # committed and not applied yet
+        self._snapshot: SnapshotMetadata | None = None  # to install after the entries
+        self._compaction = BackgroundCompaction(
+            self._store, handle.pins, handle.compactions, self._now
         )
-        self._apply = self.slices.apply
-        self._appended = self.slices.local_proposals
-        self._compaction_waiters: list[WaitCompacted] = []
-        self._idle_waiters: list[WaitCompactionIdle] = []
-        self.compaction = BackgroundCompaction(
-            self._store, apply_actor.pins, apply_actor.compactions, trio.current_time
-        )
-        self.failure: Exception | None = None  # of a step that ran in another task
-        self._steps = long_steps()
+        self._compact_at = -math.inf  # the earliest time for the next step of a compaction
+        self._compaction_waiters: list[WaitCompacted | WaitCompactionIdle] = []
+        self.deadline = math.inf
 
-    def apply_at_once(self, entries: list[Entry], batches: list[ProposedBatch]) -> bool:
-        """Apply entries in the calling task, while the actor is idle.
-
-        What needs more than one step is left to the actor. Returns False, and has done nothing, if
-        the backend has to be waited for.
-        """
-        if self._rows.pending_bytes > BACKLOG_BYTES:
-            return False
-        some = _slice(entries[:SLICE_ENTRIES]) if len(entries) > 1 else entries
-        self._appended.expect(batches)
-        try:
-            left = self._apply(some) + entries[len(some) :]
-            if left and self._apply_actor.until_durable(left[-1].index):
-                self._apply_actor.inbox.notify(Committed(left, []))
-        except Exception as error:
-            self.failure = error
-            self._apply_actor.inbox.wake()
-        if self.compaction.is_due:
-            self._apply_actor.inbox.wake()
-        return True
-
-    async def handle(self, messages: Sequence[object]) -> None:
-        """Handle messages in order, with a checkpoint between slices of entries."""
+    def step(self, messages: list[object]) -> Continuation | None:
+        """Apply a slice of entries, and continue the compaction if its pause is over."""
         for message in messages:
             match message:
-                case Committed(entries=entries, batches=batches):
-                    self._appended.expect(batches)
-                    at = 0
-                    while at < len(entries):
-                        if at:
-                            await trio.lowlevel.checkpoint()
-                        some = _slice(entries[at : at + SLICE_ENTRIES])
-                        at += len(some)
-                        began = trio.current_time()
-                        left = self._apply(some)
-                        self._steps.ended("entries", began)
-                        while left:
-                            await self._apply_in_steps(left[0])
-                            left = self._apply(left[1:]) if left[1:] else []
-                        if self._rows.pending_bytes > BACKLOG_BYTES:
-                            await self._backend.flush()
-                case InstallSnapshot(snapshot=snapshot):
-                    await self._install(snapshot)
-                case WaitApplied(index=index, reply=reply):
-                    if not reply.done:
-                        self.slices.wait(index, reply)
-                        self.slices.answer_waiting(self._rows.applied_index)
-                case WaitCompacted(revision=revision, reply=reply):
-                    if revision <= self._store.finished_compaction:
-                        reply.answer(None)
-                    else:
-                        self._compaction_waiters.append(message)
-                case WaitCompactionIdle():
-                    self._idle_waiters.append(message)
+                case Committed():
+                    self._entries += message.entries
+                case WaitApplied():
+                    self._handle.index_waiters.add(message, self._rows.applied_index)
+                case InstallSnapshot():
+                    self._snapshot = message.snapshot
+                case WaitCompacted() | WaitCompactionIdle():
+                    self._compaction_waiters.append(message)
+        if self._entries:
+            if self._rows.pending_bytes > BACKLOG_BYTES:
+                return self._backend.flush
+            if not self._apply_slice():
+                return partial(self._apply_incrementally, self._entries.pop(0))
+        elif self._snapshot is not None:
+            snapshot, self._snapshot = self._snapshot, None
+            return partial(self._install, snapshot)
+        self.deadline = self._compact()
+        if self._entries or self._snapshot is not None:
+            return trio.lowlevel.checkpoint  # other tasks run before the next slice
+        return None
 
-    async def _install(self, snapshot: Snapshot) -> None:
-        """Replace the state by a leader's snapshot, unless as much is applied already."""
-        index = snapshot.metadata.index
-        if index <= self._rows.applied_index:
-            return
-        before = {lease_id for lease_id, _, _ in self._applier.leases.leases()}
-        self.compaction.abandon()
-        self._apply_actor.is_installing = True
-        self._apply_actor.on_installing(snapshot.metadata)
-        await self._backend.install(index, self._apply_actor.prepare, self._apply_actor.restore)
-        self._apply_actor.is_installing = False
-        self.slices.store_replaced(snapshot.metadata, before)
-        self._apply_actor.on_installed(snapshot.metadata)
+    # Entries
 
-    async def _apply_in_steps(self, entry: Entry) -> None:
-        """Apply one entry in as many steps as it needs; the entries behind it wait.
+    def _apply_slice(self) -> bool:
+        """Apply the next slice; returns False if it stops at an entry too long for one step."""
+        entries = _slice(self._entries)
+        apply = self._applier.apply
+        changes: list[tuple[int, AnyConfChange]] = []
+        results: Results = []
+        others = 0  # entries that are no requests
+        self._rows.is_whole = False
+        began = self._now()
+        if len(entries) >= SHORTEST_RUN:
+            results += self._applier.apply_leading_puts(entries)
+        try:
+            for entry in entries[len(results) :]:
+                if entry.type:
+                    others += 1
+                    results.append(self._change_configuration(entry, changes))
+                elif entry.data:
+                    results.append(apply(entry.data, entry.index))
+                else:
+                    others += 1
+                    results.append((0, b""))  # a new leader's empty entry
+        except NeedsIncrementalRun:
+            pass  # that entry has changed nothing
+        count = len(results)
+        if count:
+            del self._entries[:count]
+            self._report(entries[:count], results, tuple(changes), count - others, began)
+            self._long_steps.ended("entries", began)
+        else:
+            self._rows.is_whole = True
+        return count == len(entries)
+
+    async def _apply_incrementally(self, entry: Entry) -> None:
+        """Apply one entry over several passes of the event loop; the entries after it wait.
 
         The backend cannot commit meanwhile. So what was applied before is committed first, and
         callers that wait for its durability need not wait for this entry.
         """
         await self._backend.flush()
         self._rows.is_whole = False
-        began = trio.current_time()
+        began = self._now()
         try:
             result = self._applier.apply(entry.data, entry.index)
         except NeedsIncrementalRun as long:
             slices = self._applier.finish(entry.data, long.work)
             while True:
-                at = trio.current_time()
+                at = self._now()
                 try:
                     next(slices)
                 except StopIteration as end:
                     result = end.value
                     break
                 finally:
-                    self._steps.ended("entries", at)
+                    self._long_steps.ended("entries", at)
                 await trio.lowlevel.checkpoint()
-        self.slices.report([entry], [result], [], 1, began)
+        self._report([entry], [result], (), 1, began)
+
+    def _change_configuration(
+        self, entry: Entry, changes: list[tuple[int, AnyConfChange]]
+    ) -> Result:
+        """Apply a change to the membership and the configuration; raft applies it afterwards."""
+        outcome = self._members.apply_change(conf_change_of(entry), entry.index)
+        if isinstance(outcome, EtcdError):
+            changes.append((entry.index, NO_CHANGE))
+            return outcome
+        changes.append((entry.index, outcome))
+        self._conf_state = Configuration.of(self._conf_state).after(outcome).conf_state()
+        self._rows.put(META, CONF_STATE, conf_state_json(self._conf_state))
+        return self._store.revision, b""
+
+    def _report(
+        self,
+        entries: list[Entry],
+        results: Results,
+        changes: AppliedConfChanges,
+        requests: int,
+        began: float,
+    ) -> None:
+        """Advance the applied index, and notify the other actors."""
+        _, term, index, _ = entries[-1]
+        self._rows.applied_index, self._rows.applied_term = index, term
+        self._rows.is_whole = True  # the backend may commit again
+        seconds = self._now() - began
+        if self._applier.times.note(requests, seconds):
+            self._listener.applied_slowly(entries, results, seconds)
+        lease_changes = self._applier.leases.take_changes()
+        if lease_changes is not None:
+            self._listener.leases_changed(lease_changes)
+        self._backend.changed()
+        self._listener.applied(
+            AppliedProgress(
+                index, term, self._store.revision, changes, self._conf_state, entries, results
+            )
+        )
+        self._handle.index_waiters.reached(index)
+
+    # Snapshots
+
+    async def _install(self, snapshot: SnapshotMetadata) -> None:
+        """Replace the state by a leader's snapshot, unless as much is applied already."""
+        index, leases = snapshot.index, self._applier.leases
+        if index <= self._rows.applied_index:
+            return
+        before = {lease_id for lease_id, _, _ in leases.leases()}
+        self._compaction.abandon()
+        self._handle.is_installing = True
+        self._listener.installing(snapshot)
+        await self._backend.install(index, self._state.prepare, self._state.restore)
+        self._handle.is_installing = False
+        self._conf_state = snapshot.conf_state
+        self._listener.leases_changed(
+            LeaseChanges(
+                before,
+                {lease_id: ttl for lease_id, ttl, _ in leases.leases()},
+                {lease_id: left for lease_id, _, left in leases.leases() if left},
+            )
+        )
+        self._listener.installed(snapshot)
+        term, revision = self._rows.applied_term, self._store.revision
+        self._listener.applied(AppliedProgress(index, term, revision, (), self._conf_state, [], []))
+        self._handle.index_waiters.reached(index)
 
     # Compaction
 
-    def compact(self) -> None:
-        """Run one step of the compaction under way, or start one that is due."""
-        began = trio.current_time()
-        if self.compaction.step(self._apply_actor.compacted_keys):
-            self._backend.changed()
-            self._steps.ended("compaction", began)
-        if not self.compaction.is_running:
+    def _compact(self) -> float:
+        """Run a step of the compaction if its pause is over; returns the time for the next one.
+
+        While a long reader has pinned an older revision, every step finds nothing to do yet.
+        """
+        if is_due(self._store) and (began := self._now()) >= self._compact_at:
+            if self._compaction.step(self._handle.compacted_keys):
+                self._backend.changed()
+                self._long_steps.ended("compaction", began)
+            self._compact_at = self._now() + self._handle.compaction_pause
+        if self._compaction_waiters and not self._compaction.is_running:
             self._answer_compaction_waiters()
+        return self._compact_at if is_due(self._store) else math.inf
 
     def _answer_compaction_waiters(self) -> None:
-        finished = self._store.finished_compaction
-        for call in self._compaction_waiters:
-            if call.revision <= finished:
+        calls, self._compaction_waiters = self._compaction_waiters, []
+        for call in calls:
+            if isinstance(call, WaitCompacted) and call.revision > self._store.finished_compaction:
+                self._compaction_waiters.append(call)
+            else:
                 call.reply.answer(None)
-        self._compaction_waiters = [
-            call for call in self._compaction_waiters if call.revision > finished
-        ]
-        for idle in self._idle_waiters:
-            idle.reply.answer(None)
-        self._idle_waiters.clear()
+
+
+def _slice(entries: list[Entry]) -> list[Entry]:
+    """The first entries, as many as one step may apply by count and by size."""
+    entries = entries[:SLICE_ENTRIES]
+    if len(entries) == 1 or data_bytes(entries) <= SLICE_BYTES:
+        return entries
+    sizes = itertools.accumulate(len(entry.data) for entry in entries)
+    return entries[: next(at for at, size in enumerate(sizes, 1) if size >= SLICE_BYTES)]
+
+
+class IndexWaiters:
+    """The calls that wait for a log index. Cancelled ones go when they may be the majority."""
+
+    def __init__(self) -> None:
+        self._heap: list[tuple[int, int, Reply[None]]] = []  # index, order of arrival, reply
+        self._arrivals = itertools.count()
+        self._sweep_at = SWEEP_FROM
+
+    def __len__(self) -> int:
+        return len(self._heap)
+
+    def add(self, call: WaitApplied, applied_index: int) -> None:
+        if len(self._heap) >= self._sweep_at:
+            self._heap = [waiter for waiter in self._heap if not waiter[2].done]
+            heapq.heapify(self._heap)
+            self._sweep_at = max(SWEEP_FROM, 2 * len(self._heap))
+        heapq.heappush(self._heap, (call.index, next(self._arrivals), call.reply))
+        self.reached(applied_index)
+
+    def reached(self, index: int) -> None:
+        """Answer the calls that wait for entries up to `index`."""
+        while self._heap and self._heap[0][0] <= index:
+            _, _, reply = heapq.heappop(self._heap)
+            if not reply.done:
+                reply.answer(None)

@@ -7,10 +7,12 @@ Source: etcd server/etcdserver/api/v3alarm/alarms.go, apply (applierV3Capped, ap
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Protocol, cast
 
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb.pool import word_of
+from trioetcd.wire.support.log import Log
 
 BUCKET = "alarm"
 NONE, NOSPACE, CORRUPT = (
@@ -34,11 +36,10 @@ class Alarms:
     Invariant: the backend's rows are exactly those in `_active`.
     """
 
-    def __init__(self, sink: BucketWriter, rows: Iterable[bytes] = ()) -> None:
+    def __init__(self, sink: BucketWriter, log: Log) -> None:
         self._rows = sink
-        # Called with the member, the kind, and whether the alarm was raised or cleared.
-        self.on_change: Callable[[int, int, bool], None] = lambda *_: None
-        self.restore(rows)
+        self._log = log
+        self.restore(())
 
     def restore(self, rows: Iterable[bytes]) -> None:
         """Replace all alarms by those in the keys of the alarm bucket."""
@@ -73,7 +74,7 @@ class Alarms:
             self._active[member_id, kind] = row
             self._rows.put(BUCKET, row, b"")
             self._count()
-            self.on_change(member_id, kind, True)
+            self._warn("alarm raised", member_id, kind)
         return row
 
     def deactivate(self, member_id: int, kind: int) -> bytes | None:
@@ -82,5 +83,9 @@ class Alarms:
         if row is not None:
             self._rows.delete(BUCKET, row)
             self._count()
-            self.on_change(member_id, kind, False)
+            self._warn("alarm disarmed", member_id, kind)
         return row
+
+    def _warn(self, message: str, member_id: int, kind: int) -> None:
+        alarm = word_of(etcdserverpb.AlarmType.DESCRIPTOR, kind)
+        self._log.warning(message, **{"alarm": alarm, "from": f"{member_id:x}"})

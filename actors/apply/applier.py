@@ -59,7 +59,7 @@ _GET, _ACTIVATE, _DEACTIVATE = 0, 1, 2  # AlarmRequest.AlarmAction
 class Members(Protocol):
     """The membership's methods for ordinary entries.
 
-    Changes of configuration have entries of their own; see `slice_applier.Members`.
+    Changes of configuration have entries of their own; see `actor.Members`.
     """
 
     version: str  # of the cluster; empty before the first decision
@@ -81,7 +81,9 @@ class Applier:
         alarms: Alarms,
         members: Members,
         auth: AuthStore,
+        auth_applied: Callable[[int, bytes], None],
     ) -> None:
+        """`auth_applied` gets the field and the bytes of each applied change of users and roles."""
         self.store = store
         self.leases = leases
         self.alarms = alarms
@@ -91,9 +93,7 @@ class Applier:
         self._authority = AuthApplier(self.checks, self._has_rules_of_3_5)
         self.times = ApplyTimes()
         self.checked_txns = CheckedTxns()
-        # Called with the field and the bytes of each request about users and roles, once it is
-        # applied.
-        self.authority_applied: Callable[[int, bytes], None] = lambda *_: None
+        self._auth_applied = auth_applied
         self._apply: dict[int, Callable[[bytes], tuple[int, bytes]]] = {
             FIELDS[name]: self.times.counted(FIELDS[name], step)
             for name, step in {
@@ -182,7 +182,7 @@ class Applier:
             return self._apply_v2(data, index, f"its request is of unknown kind {number}")
         user = Identity(*user_of(data)) if self.auth.enabled else ANONYMOUS
         body = self._authority.apply(number, payload, user, index)
-        self.authority_applied(number, payload)
+        self._auth_applied(number, payload)
         self.times.count(number)
         return self.store.revision, body
 

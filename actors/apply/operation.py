@@ -69,7 +69,7 @@ def unwrap(data: bytes) -> tuple[int, bytes]:
 
 
 def locate(data: bytes) -> tuple[int, int, int]:
-    """Do as `unwrap`, but return where the request starts and ends."""
+    """Like `unwrap`, but return where the request starts and ends."""
     if len(data) > 2:
         first, length, more = data[0], data[1], data[2]
         # A one-byte tag, which all requests have.
@@ -84,7 +84,7 @@ def locate(data: bytes) -> tuple[int, int, int]:
 
 
 def leading_requests(tag: bytes, entries: Iterable[Entry]) -> Iterator[bytes]:
-    """Do as `unwrap` for the first entries, as long as they begin with this tag of one byte.
+    """Like `unwrap` for the first entries, as long as they begin with this tag of one byte.
 
     They also end before a request of 16 KiB.
     """
@@ -101,17 +101,13 @@ def leading_requests(tag: bytes, entries: Iterable[Entry]) -> Iterator[bytes]:
 
 
 def request_id(data: bytes) -> int:
-    """The request id that the proposer gave an entry; 0 if it has none.
-
-    Raises:
-        Malformed: the data is no InternalRaftRequest.
-    """
-    if data[:1] in _WITH_VALUES:  # parsing it would copy its values
-        data = data[locate(data)[2] :]
+    """The request id that the proposer gave an entry; 0 if it has none, or is no request."""
     try:
+        if data[:1] in _WITH_VALUES:  # parsing it would copy its values
+            data = data[locate(data)[2] :]
         request = etcdserverpb.InternalRaftRequest.FromString(data)
-    except Exception as error:
-        raise Malformed(str(error)) from error
+    except (Malformed, DecodeError, UnicodeDecodeError):
+        return 0
     return request.ID or request.header.ID
 
 

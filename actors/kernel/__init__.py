@@ -1,6 +1,14 @@
 """The actor framework: inboxes, replies, supervisors, the worker interface and the live tree."""
 
-from trioetcd.actors.kernel.inbox import ActorStopped, Call, Inbox, Notice, Reply
+from trioetcd.actors.kernel.inbox import (
+    Actor,
+    ActorStopped,
+    Call,
+    Continuation,
+    Inbox,
+    Notice,
+    Reply,
+)
 from trioetcd.actors.kernel.supervisor import (
     ActorState,
     Child,
@@ -14,11 +22,13 @@ from trioetcd.actors.kernel.supervisor import (
 from trioetcd.actors.kernel.worker import DedicatedThread, InlineWorker, ThreadWorker, Worker
 
 __all__ = [
+    "Actor",
     "ActorState",
     "ActorStopped",
     "Call",
     "Child",
     "ChildEnded",
+    "Continuation",
     "DedicatedThread",
     "Inbox",
     "InlineWorker",

@@ -1,13 +1,23 @@
-"""The inbox of an actor, its messages, and the replies to calls."""
+"""The inbox of an actor: a memory channel, and the loop that runs the actor's steps.
+
+An actor is a synchronous `step(messages)`. Messages are of three kinds, which differ in what
+happens when the inbox is full: a **call** waits for capacity, a **notice** merges with the previous
+one of its type, a **packet** is dropped. Waiting goes one way, from the edge to storage; only
+replies and notices go back.
+
+A message normally travels through the channel and wakes the actor's task. A sender may ask for an
+**inline step** instead: if the actor is idle, its step then runs in the sender's task, which saves
+a pass of Trio's loop for each actor on the path of a write. The actor cannot tell the difference:
+steps never nest (`_RunQueue`), and a step's failure is always raised in the actor's own task.
+Source: Erlang/OTP mailboxes and gen_server.
+"""
 
 from __future__ import annotations
 
 import math
-from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from types import TracebackType
-from typing import Any, Generic, Self, TypeVar, cast
+from typing import Any, Generic, Protocol, Self, TypeAlias, TypeVar, cast
 
 import outcome
 import trio
@@ -16,13 +26,305 @@ from trioetcd.wire.support.invariant import invariant
 
 T = TypeVar("T")
 
+Continuation: TypeAlias = Callable[[], Awaitable[object]]
+"""The part of a step that has to wait, for a thread or for another actor."""
+
+
+class Actor(Protocol):
+    """The state and behaviour behind an inbox."""
+
+    @property
+    def deadline(self) -> float:
+        """The Trio time of the next step if no message arrives before; read after each step."""
+        ...
+
+    def step(self, messages: list[Any]) -> Continuation | None:
+        """Handle the messages that have arrived, oldest first; there may be none.
+
+        A returned continuation runs in the actor's task. Messages wait until it has finished, and
+        then the next step follows at once. So long work returns `trio.lowlevel.checkpoint`.
+        """
+        ...
+
+
+class Inbox:
+    """The messages that wait for one actor. Any task of the same Trio run may send.
+
+    `with inbox:` around `serve` closes the inbox at the end, and refuses all open calls.
+
+    Invariant: at most `calls` calls, `packets` packets and one notice of each type wait. These
+    limits bound the channel, whose single capacity could not tell the three kinds apart.
+    """
+
+    def __init__(
+        self, name: str, *, calls: int, packets: int = 0, inline_steps: bool = False
+    ) -> None:
+        """Without `inline_steps`, every message travels through the channel."""
+        self.name = name
+        self.dropped = 0  # packets that did not fit
+        self.closed = False
+        self._max_calls = calls
+        self._max_packets = packets
+        self._inline_steps = inline_steps
+        # An item is the messages of one send; an empty one only wakes the actor's task.
+        self._sender, self._receiver = trio.open_memory_channel[Sequence[Any]](math.inf)
+        self._received: list[Sequence[Any]] = []  # items for the next step
+        self._calls = 0
+        self._packets = 0
+        self._notices: dict[type, list[Notice]] = {}  # the item of each waiting notice
+        self._peak = 0
+        self._blocked_senders = trio.lowlevel.ParkingLot()
+        self._unanswered: dict[Reply[Any], None] = {}  # oldest first
+        self._actor: Actor | None = None  # while it is served
+        self._run_queue = _RunQueue()  # that of the event loop, once the actor is served
+        self._timer = trio.CancelScope()  # around the task's wait; expires at the actor's deadline
+        self._is_idle = False  # an inline step may run: nothing is in the channel or in progress
+        self._is_due = False  # a step is in the run queue
+        self._continuation: Continuation | None = None
+        self._failure: BaseException | None = None
+
+    # Sending
+
+    async def call(self, message: Call[T]) -> T:
+        """Send a call and wait for its reply.
+
+        Raises:
+            ActorStopped: the actor has stopped without replying.
+            Exception: the error with which the actor refused the call.
+        """
+        await self.send(message)
+        return await message.reply.wait()
+
+    async def send(self, message: Call[Any]) -> None:
+        """Send a call; waits for capacity, but not for the reply.
+
+        Never inline, so that the calls of all tasks in a pass of the loop share one step.
+
+        Raises:
+            ActorStopped: the actor has stopped.
+        """
+        while self._calls >= self._max_calls and not self.closed:
+            await self._blocked_senders.park()
+        if not self.try_send(message):
+            raise ActorStopped(self.name)
+
+    def try_send(self, message: Call[Any], *, inline: bool = False) -> bool:
+        """Send a call without waiting; returns False if the inbox is full or closed."""
+        if self.closed or self._calls >= self._max_calls:
+            return False
+        self._calls += 1
+        message.reply.opened(self._unanswered)
+        self._deliver((message,), inline)
+        return True
+
+    def notify(self, notice: Notice, *, inline: bool = False) -> None:
+        """Send a notice. It is lost if the actor has stopped: a restart reads the state anew."""
+        if self.closed:
+            return
+        item = self._notices.get(type(notice))
+        if item is None:
+            self._notices[type(notice)] = item = [notice]
+            self._deliver(item, inline)
+        else:
+            item[0] = notice.merge(item[0])
+
+    def post(self, packets: Sequence[object], *, inline: bool = False) -> bool:
+        """Send packets for one step; returns False if any was dropped."""
+        accepted = () if self.closed else packets[: self._max_packets - self._packets]
+        self.dropped += len(packets) - len(accepted)
+        if accepted:
+            self._packets += len(accepted)
+            self._deliver(accepted, inline)
+        return len(accepted) == len(packets)
+
+    def _deliver(self, item: Sequence[Any], inline: bool) -> None:
+        if self._is_due:
+            self._received.append(item)
+        elif inline and self._is_idle:
+            self._received.append(item)
+            self._schedule_step()
+        else:
+            self._is_idle = False
+            self._sender.send_nowait(item)
+
+    @property
+    def has_capacity(self) -> bool:
+        """Whether the next call is accepted without waiting."""
+        return self._calls < self._max_calls and not self.closed
+
+    @property
+    def depth(self) -> int:
+        """The number of messages that wait."""
+        return self._calls + self._packets + len(self._notices)
+
+    @property
+    def peak(self) -> int:
+        """The highest `depth` so far."""
+        return max(self._peak, self.depth)
+
+    @property
+    def unanswered(self) -> int:
+        """The number of calls without a reply, received or not."""
+        return len(self._unanswered)
+
+    # Running the actor
+
+    async def serve(self, actor: Actor) -> None:
+        """Run the actor's steps, the first one at once, until cancelled or until one fails.
+
+        A cancellation between steps loses no message, so an actor may be served under one cancel
+        scope after another, for example one for each role.
+        """
+        invariant(self._actor is None, "two tasks serve one inbox", inbox=self.name)
+        self._actor, self._run_queue = actor, _RunQueue.current()
+        try:
+            while self._failure is None:
+                if self._continuation is not None:
+                    await self._continuation()
+                    self._continuation = None
+                self._receive_nowait()
+                self._is_idle = self._inline_steps
+                self._schedule_step()
+                if self._continuation is None and self._failure is None:
+                    with trio.CancelScope(deadline=actor.deadline) as self._timer:
+                        self._received.append(await self._receiver.receive())
+        except trio.Cancelled:
+            if self._failure is None:
+                raise
+        finally:
+            self._actor, self._is_idle = None, False
+        raise self._failure
+
+    def _receive_nowait(self) -> None:
+        for _ in range(self._receiver.statistics().current_buffer_used):
+            self._received.append(self._receiver.receive_nowait())
+
+    def _schedule_step(self) -> None:
+        self._is_due = True
+        self._run_queue.run(self._step)
+
+    def _step(self) -> None:
+        """Run one step, in whichever task; what needs the actor's own task wakes that task."""
+        self._is_due = False
+        actor = self._actor
+        if actor is None or self._continuation is not None or self._failure is not None:
+            return
+        try:
+            self._continuation = actor.step(self._pop_messages())
+        except BaseException as error:  # KeyboardInterrupt too: the state may be half changed
+            self._failure = error
+        if self._continuation is not None or self._failure is not None:
+            self._is_idle = False
+            self._sender.send_nowait(())
+        elif (deadline := actor.deadline) != self._timer.deadline:
+            self._timer.deadline = deadline
+
+    def _pop_messages(self) -> list[Any]:
+        messages: list[Any] = []
+        for item in self._received:
+            messages += item
+        self._received.clear()
+        if len(messages) > self._peak:
+            self._peak = len(messages)
+        self._notices.clear()
+        if self._blocked_senders:
+            self._blocked_senders.unpark(count=self._max_calls)
+        self._calls = self._packets = 0
+        return messages
+
+    def drain(self) -> list[Any]:
+        """Remove and return the waiting messages, oldest first; for an actor that stops."""
+        self._receive_nowait()
+        return self._pop_messages()
+
+    # TRANSITION
+
+    async def wait(self) -> None:
+        if self._received:
+            await trio.lowlevel.checkpoint()
+        else:
+            self._received.append(await self._receiver.receive())
+
+    async def batch(self, until: float = math.inf) -> list[Any]:
+        with trio.move_on_at(until):
+            await self.wait()
+        return self.drain()
+
+    async def receive(self) -> Any:
+        await self.wait()
+        first, *others = self.drain()
+        if others:
+            self._received.append(others)
+        return first
+
+    # Stopping
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Accept no more messages, and refuse all open calls with ActorStopped, oldest first."""
+        self.closed = True
+        self.drain()
+        self._continuation = self._failure = None
+        self._blocked_senders.unpark_all()
+        for reply in list(self._unanswered):
+            if not reply.done:
+                reply.refuse(ActorStopped(self.name))
+
+    def reopen(self) -> None:
+        """Accept messages for a restarted actor; handles to the actor stay valid."""
+        invariant(self.closed, "an open inbox is reopened", inbox=self.name)
+        self.closed = False
+
+
+class _RunQueue:
+    """Runs the steps of one event loop one after another, never one inside another.
+
+    The actor that was addressed last runs first. So a request and its response complete before
+    other work: a follower acknowledges new entries before it applies older ones.
+    """
+
+    def __init__(self) -> None:
+        self._steps: list[Callable[[], None]] = []
+        self._is_running = False
+
+    @staticmethod
+    def current() -> _RunQueue:
+        try:
+            return _current_run_queue.get()
+        except LookupError:
+            _current_run_queue.set(_RunQueue())
+            return _current_run_queue.get()
+
+    def run(self, step: Callable[[], None]) -> None:
+        """Run `step` now, or after the step in progress."""
+        self._steps.append(step)
+        if self._is_running:
+            return
+        self._is_running = True
+        try:
+            while self._steps:
+                self._steps.pop()()
+        finally:
+            self._is_running = False
+
+
+_current_run_queue: trio.lowlevel.RunVar[_RunQueue] = trio.lowlevel.RunVar("run queue")
+
+
+# Messages and replies
+
 
 class ActorStopped(Exception):
-    """The actor has ended before it answered. It may or may not have acted on the call."""
+    """The actor stopped before it replied. It may or may not have acted on the call."""
 
 
 class Reply(Generic[T]):
-    """One answer, or one refusal.
+    """The response to one call: a value or an error. Source: Erlang/OTP gen_server:reply.
 
     Invariant: it is given at most once, and a waiting task is woken exactly once.
     """
@@ -34,11 +336,10 @@ class Reply(Generic[T]):
         answered: Callable[[T], None] | None = None,
         refused: Callable[[BaseException], None] | None = None,
     ) -> None:
-        """With both callbacks no task waits.
+        """Pass both callbacks, or none and call `wait`.
 
-        One of them is called in the step that gives the answer. That is for the edge, where a task
-        per answer would cost more than the answer. They run in the actor's step, so they must
-        neither raise nor take long.
+        Callbacks are for the edge, where a task per call would cost more than the call. They run
+        in the actor's step, so they must neither raise nor take long.
         """
         self.done = False
         self._answered = answered
@@ -119,7 +420,7 @@ class Reply(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Call(Generic[T]):
-    """A message that is answered; subclasses add the request."""
+    """A message that gets a reply; subclasses add the request."""
 
     reply: Reply[T] = field(kw_only=True, repr=False, compare=False, default_factory=Reply)
 
@@ -132,275 +433,3 @@ class Notice:
     def merge(self, older: Self) -> Self:
         """Return the notice to deliver instead of `older` and this one; by default, this one."""
         return self
-
-
-class Inbox:
-    """Messages that wait for one actor.
-
-    Only the actor's task receives; any task of the same Trio run sends. `with inbox:` around the
-    actor's loop closes the inbox at the end and answers every open call with ActorStopped.
-
-    Invariant: at most `calls` calls, `packets` packets and one notice of each type wait.
-    """
-
-    def __init__(self, name: str, *, calls: int, packets: int = 0) -> None:
-        self.name = name
-        self.call_limit = calls
-        self.packet_limit = packets
-        self.dropped = 0  # packets dropped because the inbox was full
-        self._waiting: deque[Any] = deque()
-        self._peak = 0  # most messages that waited before a removal
-        self._gathered = 0  # callers that waited after the last `gather`
-        self._calls = 0
-        self._packets = 0
-        self._notices: dict[type, int] = {}  # type -> number of messages ever queued before it
-        self._removed = 0  # messages ever removed: a notice's position is its number minus this
-        self._closed = False
-        self._receiver: trio.lowlevel.Task | None = None
-        self._is_woken = False  # the actor was woken while it was not waiting
-        # The actor's task, while another task runs its step.
-        self._inline_receiver: trio.lowlevel.Task | None = None
-        self._full_waiters = trio.lowlevel.ParkingLot()
-        self._unanswered: dict[Reply[Any], None] = {}  # calls without an answer, oldest first
-
-    # -- For senders
-
-    async def call(self, message: Call[T]) -> T:
-        """Send a call and wait for its answer.
-
-        Raises:
-            ActorStopped: the actor has ended without an answer.
-            Exception: the error with which the actor refused the call.
-        """
-        await self.send(message)
-        return await message.reply.wait()
-
-    @property
-    def has_room(self) -> bool:
-        """Whether the next call will be taken at once."""
-        return self._calls < self.call_limit and not self._closed
-
-    async def send(self, message: Call[Any]) -> None:
-        """Send a call and wait only for its place in the inbox, not for the reply.
-
-        Raises:
-            ActorStopped: the actor has ended.
-        """
-        while self._calls >= self.call_limit and not self._closed:
-            await self._full_waiters.park()
-        if not self.try_send(message):
-            raise ActorStopped(self.name)
-
-    def try_send(self, message: Call[Any]) -> bool:
-        """Send a call without waiting; returns False if the inbox is full or closed."""
-        if self._closed or self._calls >= self.call_limit:
-            return False
-        self._calls += 1
-        message.reply.opened(self._unanswered)
-        self._waiting.append(message)
-        self._wake()
-        return True
-
-    def notify(self, notice: Notice, *, wake: bool = True) -> None:
-        """Send a notice without waiting.
-
-        It is lost if the actor has ended: a restart reads the state anew. Without `wake` the notice
-        waits until something else wakes the actor; that is for changes which need no action of
-        their own.
-        """
-        if self._closed:
-            return
-        kind = type(notice)
-        place = self._notices.get(kind)
-        if place is None:
-            self._notices[kind] = self._removed + len(self._waiting)
-            self._waiting.append(notice)
-        else:
-            at = place - self._removed
-            self._waiting[at] = notice.merge(self._waiting[at])
-        if wake:
-            self._wake()
-
-    def post(self, packet: object) -> bool:
-        """Send a packet without waiting; returns False if it was dropped."""
-        if self._closed or self._packets >= self.packet_limit:
-            self.dropped += 1
-            return False
-        self._packets += 1
-        self._waiting.append(packet)
-        self._wake()
-        return True
-
-    @property
-    def is_idle(self) -> bool:
-        """Whether the actor waits and nothing has woken it.
-
-        The task that has work for it may then run the actor's next step itself; no other task can
-        tell the difference.
-        """
-        return self._receiver is not None
-
-    def begin_inline_step(self) -> bool:
-        """Start an idle actor's next step in the current task; returns False if it is not idle.
-
-        Messages that are sent until `end_inline_step` wake no task: they belong to this step.
-        Nothing may be awaited in between.
-        """
-        if self._receiver is None:
-            return False
-        self._inline_receiver, self._receiver = self._receiver, None
-        return True
-
-    def end_inline_step(self) -> None:
-        """Let the actor wait again, or wake it if the step has left something to do."""
-        self._receiver, self._inline_receiver = self._inline_receiver, None
-        if self._is_woken:
-            self._wake()
-
-    def answer_later(self, reply: Reply[Any]) -> None:
-        """Refuse `reply` if the actor ends before it is answered; its call was never in here."""
-        reply.opened(self._unanswered)
-
-    def wake(self) -> None:
-        """Wake the actor without a message, so that it looks at its state."""
-        self._wake()
-
-    def _wake(self) -> None:
-        if self._receiver is not None:
-            receiver, self._receiver = self._receiver, None
-            trio.lowlevel.reschedule(receiver)
-        else:
-            self._is_woken = True
-
-    # -- For the actor
-
-    @property
-    def depth(self) -> int:
-        """Number of messages that wait."""
-        return len(self._waiting)
-
-    @property
-    def peak(self) -> int:
-        """The most messages that ever waited."""
-        return max(self._peak, len(self._waiting))
-
-    @property
-    def unanswered(self) -> int:
-        """Number of calls without an answer, received or not."""
-        return len(self._unanswered)
-
-    async def wait(self) -> None:
-        """Wait until the actor is woken.
-
-        Always a checkpoint, so that senders can gather a batch.
-        """
-        if self._is_woken:
-            await trio.lowlevel.checkpoint()
-            return
-        invariant(self._receiver is None, "two tasks receive from one inbox", inbox=self.name)
-        self._receiver = trio.lowlevel.current_task()
-
-        def abort(_: object) -> trio.lowlevel.Abort:
-            self._receiver = self._inline_receiver = None
-            return trio.lowlevel.Abort.SUCCEEDED
-
-        await trio.lowlevel.wait_task_rescheduled(abort)
-
-    async def gather(self, size_of: Callable[[Any], int]) -> None:
-        """Let senders join who come a moment later, until there are as many as last time.
-
-        Callers who were answered together ask again together, but not within one pass of Trio's
-        loop.  `size_of` tells for how many callers a message stands.
-        """
-        before, size = 0, sum(map(size_of, self._waiting))
-        while before < size < self._gathered:
-            await trio.lowlevel.checkpoint()
-            before, size = size, sum(map(size_of, self._waiting))
-        self._gathered = size or self._gathered
-
-    async def batch(self, until: float = math.inf) -> list[Any]:
-        """Wait for messages and remove them all; there are none if the time `until` has come.
-
-        `until` is a Trio time. A notice only says that some state has changed, so the actor must
-        look at that state after this call, never before it. A change that comes while the actor
-        works, however often that work pauses, leaves its notice for the next batch, so the actor
-        cannot sleep through it.
-        """
-        with trio.move_on_at(until):
-            await self.wait()
-        return self.drain()
-
-    async def receive(self) -> Any:
-        """Wait for the next message and remove it."""
-        await self.wait()
-        return self.receive_nowait()
-
-    def receive_nowait(self) -> Any:
-        """Remove the next message.
-
-        Raises:
-            trio.WouldBlock: there is none.
-        """
-        if not self._waiting:
-            self._is_woken = False
-            raise trio.WouldBlock
-        self._peak = self.peak
-        message = self._waiting.popleft()
-        self._is_woken = bool(self._waiting)
-        self._removed += 1
-        if isinstance(message, Call):
-            self._calls -= 1
-            self._full_waiters.unpark()
-        elif isinstance(message, Notice):
-            del self._notices[type(message)]
-        else:
-            self._packets -= 1
-        return message
-
-    def drain(self) -> list[Any]:
-        """Remove all messages, oldest first; there may be none. Not a checkpoint."""
-        messages = list(self._waiting)
-        count = len(messages)
-        self._waiting.clear()
-        self._is_woken = False
-        self._removed += count
-        if count > self._peak:
-            self._peak = count
-        self._notices.clear()
-        self._calls = self._packets = 0
-        if self._full_waiters:
-            self._full_waiters.unpark(count=self.call_limit)
-        return messages
-
-    @property
-    def closed(self) -> bool:
-        return self._closed
-
-    # -- The end
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        traceback: TracebackType | None,
-    ) -> None:
-        self.close()
-
-    def close(self) -> None:
-        """Accept no more messages, and answer all open calls with ActorStopped, oldest first."""
-        self._closed = True
-        self.drain()
-        self._full_waiters.unpark_all()
-        for reply in list(self._unanswered):
-            reply.refuse(ActorStopped(self.name))
-
-    def reopen(self) -> None:
-        """Accept messages for a restarted actor.
-
-        Handles stay valid; calls to the old actor were refused.
-        """
-        invariant(self._closed and not self._waiting, "reopened in use", inbox=self.name)
-        self._closed = False

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
-from typing import NamedTuple, NoReturn
+from typing import NamedTuple
 
 import trio
 
@@ -164,7 +164,7 @@ async def run_lessor(
     election_timeout: float,
     checkpoint_interval: float | None = None,
     task_status: trio.TaskStatus[Lessor] = trio.TASK_STATUS_IGNORED,
-) -> NoReturn:
+) -> None:
     """Run the actor.  It only reads `table`.
 
     `checkpoint_interval` is in seconds; None turns checkpoints off.
@@ -175,43 +175,47 @@ async def run_lessor(
     with lessor.inbox:
         task_status.started(lessor)
         while True:
-            if state.term is None:
-                await follow(state)
-            else:
-                await lead(state, state.term, election_timeout)
-
-
-# Roles
-
-
-async def follow(state: _State) -> None:
-    """Keep the queue up to date with the table, until this member leads."""
-    while state.term is None:
-        messages = await state.inbox.batch()
-        state.handle(messages, trio.current_time())
-
-
-async def lead(state: _State, term: int, election_timeout: float) -> None:
-    """Revoke expired leases, until this member ceases to lead in this term."""
-    state.queue.promote(trio.current_time(), election_timeout)
-    try:
-        async with trio.open_nursery() as nursery:
-            while state.term == term:
-                state.start_revokes(trio.current_time(), term, nursery)
-                state.start_checkpoint(trio.current_time(), term, nursery)
-                messages = await state.inbox.batch(state.next_deadline())
-                state.handle(messages, trio.current_time())
-            nursery.cancel_scope.cancel()
-    finally:
-        state.give_up_leadership()
+            term = state.term
+            if term is not None:
+                queue.promote(trio.current_time(), election_timeout)
+            try:
+                # Tasks of this nursery propose revokes and checkpoints; a new role cancels them.
+                async with trio.open_nursery() as role:
+                    await lessor.inbox.serve(_Role(state, term, role))
+            finally:
+                if term is not None:
+                    state.give_up_leadership()
 
 
 # Steps
 
 
+class _Role:
+    """The actor while this member leads in `term`, or while it does not lead (None)."""
+
+    def __init__(self, state: _State, term: int | None, nursery: trio.Nursery) -> None:
+        self._state = state
+        self._term = term
+        self._nursery = nursery
+
+    @property
+    def deadline(self) -> float:
+        return NEVER if self._term is None else self._state.next_deadline()
+
+    def step(self, messages: list[object]) -> None:
+        """Handle messages; on the leader, also revoke expired leases and propose checkpoints."""
+        state, now = self._state, trio.current_time()
+        state.handle(messages, now)
+        if state.term != self._term:
+            self._nursery.cancel_scope.cancel()
+        elif self._term is not None:
+            state.start_revokes(now, self._term, self._nursery)
+            state.start_checkpoint(now, self._term, self._nursery)
+
+
 @dataclass
 class _State:
-    """State of the lessor beside its queue: renewals that wait, and proposals under way.
+    """The lessor's state across roles: its queue, renewals that wait, and proposals in flight.
 
     Invariant: a renewal waits in at most one place, and a lease has at most one revoke under way.
     """

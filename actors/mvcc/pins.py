@@ -6,7 +6,7 @@ refused already.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 
@@ -35,7 +35,6 @@ class Pins:
 
     def __init__(self) -> None:
         self._readers: dict[int, int] = {}  # revision -> readers
-        self.released: Callable[[], None] = lambda: None  # called when a pin is released
 
     def __len__(self) -> int:
         """Return the number of pins."""
@@ -64,7 +63,6 @@ class Pins:
         self._readers[revision] -= 1
         if not self._readers[revision]:
             del self._readers[revision]
-        self.released()
 
     def below(self, revision: int) -> bool:
         """Return whether a revision before this one is pinned."""

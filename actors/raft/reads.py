@@ -1,7 +1,7 @@
 """Linearizable reads of one member's clients.
 
 Each waits until the leader has named the index that this member must have applied, unless the local
-state is known to be current. Pure. The leader's side is in `read_rounds`.
+state is known to be current. Pure. The leader's side is in `core/read_rounds.py`.
 """
 
 from __future__ import annotations
@@ -65,23 +65,22 @@ class ReadIndexes:
         self._voters_changed_at = self._core.log.committed
         self._status.reads_open = False
 
-    def update_reads_open(self) -> bool:
-        """Open or close local reads. Returns True if they will open once more is applied.
+    def update_reads_open(self) -> None:
+        """Open or close local reads.
 
         Called after every step. A leader that is the only voter, and has committed an entry in its
         term, has the latest state: no other member can have acknowledged what it has not applied.
         """
         core, log, status = self._core, self._core.log, self._status
         if len(core.configuration.voters) > 1 and not status.reads_open:
-            return False
+            return
         is_changing = log.committed_change > log.applied
         if status.reads_open and not is_changing:
-            return False  # another role, or other voters, would have closed them
+            return  # another role, or other voters, would have closed them
         if core.role is not Role.LEADER or not core.configuration.is_alone(core.id):
-            return False
+            return
         status.reads_open = (
             not is_changing
             and log.term(log.applied) == core.term
             and log.applied >= self._voters_changed_at
         )
-        return not status.reads_open

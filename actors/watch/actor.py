@@ -2,18 +2,18 @@
 
 Inbox     256 calls (requests of clients, which wait when it is full); four notices.
 Waits on  nothing: it reads the store's published state.
-Restarts  yes: its streams end, and clients open new ones with the revision they need next.
+Restarts  yes: its streams close, and clients open new ones with the revision they need next.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import NoReturn
+from functools import partial
 
 import trio
 
-from trioetcd.actors.kernel import Call, Inbox, Notice
+from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice
 from trioetcd.actors.watch.encoding import Header
 from trioetcd.actors.watch.hub import FRAGMENT_BYTES, WatchableStore, WatchSet
 from trioetcd.actors.watch.progress_schedule import ProgressSchedule
@@ -90,12 +90,9 @@ class WatchHub:
     in the order of the requests.
     """
 
-    def __init__(self) -> None:
-        self.inbox = Inbox("watch-hub", calls=INBOX_CALLS)
-        self.watches: WatchSet | None = None  # also read by the metrics
-        # What a step in another task has left to the hub's own: the rest of it, or its error.
-        self.unfinished: Iterator[None] | None = None
-        self.failure: Exception | None = None
+    def __init__(self, *, inline_steps: bool = False) -> None:
+        self.inbox = Inbox("watch-hub", calls=INBOX_CALLS, inline_steps=inline_steps)
+        self.watches: WatchSet | None = None  # for the metrics
         self._opened = 0
 
     def open(self, sink: ResponseSink) -> Stream:
@@ -137,24 +134,8 @@ class WatchHub:
         await self.inbox.send(Progress(stream))
 
     def revision_exists(self) -> None:
-        """Report that the store has a new revision.
-
-        If the hub is idle, the changes are sent in the current task, as far as one step goes.
-        """
-        inbox, watches = self.inbox, self.watches
-        if watches is None or not inbox.begin_inline_step():
-            inbox.notify(RevisionExists())
-            return
-        try:
-            publication = watches.publish()
-            for _ in publication:  # its first pause
-                self.unfinished = publication
-                break
-        except Exception as error:
-            self.failure = error
-        if self.unfinished or self.failure or watches.behind:
-            inbox.wake()
-        inbox.end_inline_step()
+        """Report that the store has a new revision."""
+        self.inbox.notify(RevisionExists(), inline=True)
 
     def store_replaced(self, store: WatchableStore) -> None:
         """Report that a snapshot from the leader has replaced the store."""
@@ -169,45 +150,63 @@ async def run_watch_hub(
     *,
     fragment_bytes: int = FRAGMENT_BYTES,
     task_status: trio.TaskStatus[WatchHub] = trio.TASK_STATUS_IGNORED,
-) -> NoReturn:
+) -> None:
     """Run the actor.
 
     `progress_schedule` must be new; it says how often watches receive progress.
     """
-    watches = WatchSet(store, header, progress_schedule, fragment_bytes=fragment_bytes)
-    hub.watches, hub.unfinished, hub.failure = watches, None, None
-    messages: list[object] = []
-    steps = long_steps()
+    hub.watches = WatchSet(store, header, progress_schedule, fragment_bytes=fragment_bytes)
+    actor = _Hub(hub.watches, progress_schedule)
     with hub.inbox:
         task_status.started(hub)
         try:
-            while True:
-                until = trio.current_time() if watches.behind else progress_schedule.next_time
-                messages = await hub.inbox.batch(until)
-                # Changes are sent before requests are answered. So when a request is handled, all
-                # changes have been sent that the store had when the request came.
-                for _ in publish(hub, watches):
-                    await trio.lowlevel.checkpoint()
-                now = trio.current_time()
-                for message in messages:
-                    handle(message, watches, now)
-                watches.send_progress(now)
-                watches.catch_up()
-                steps.ended("watches", now)
+            await hub.inbox.serve(actor)
         finally:
-            stop(watches, messages + hub.inbox.drain())
+            stop(hub.watches, actor.messages + hub.inbox.drain())
 
 
 # Steps
 
 
-def publish(hub: WatchHub, watches: WatchSet) -> Iterator[None]:
-    """Finish what another task has begun, then send the newer changes; pauses between steps."""
-    if hub.failure is not None:
-        raise hub.failure
-    unfinished, hub.unfinished = hub.unfinished, None
-    yield from unfinished or ()
-    yield from watches.publish()
+class _Hub:
+    """The running actor."""
+
+    def __init__(self, watches: WatchSet, progress_schedule: ProgressSchedule) -> None:
+        self._watches = watches
+        self._progress_schedule = progress_schedule
+        self._now = trio.lowlevel.current_clock().current_time
+        self._long_steps = long_steps()
+        self.messages: list[object] = []  # of the latest step
+
+    @property
+    def deadline(self) -> float:
+        return self._progress_schedule.next_time
+
+    def step(self, messages: list[object]) -> Continuation | None:
+        """Send new changes, then handle requests, then let watchers catch up.
+
+        So when a request is handled, all changes that the store had at its arrival have been sent.
+        """
+        self.messages = messages
+        publication = self._watches.publish()
+        for _ in publication:  # it pauses: there are more changes than one step may send
+            return partial(self._finish, publication)
+        self._handle_messages()
+        return trio.lowlevel.checkpoint if self._watches.behind else None
+
+    async def _finish(self, publication: Iterator[None]) -> None:
+        await trio.lowlevel.checkpoint()
+        for _ in publication:
+            await trio.lowlevel.checkpoint()
+        self._handle_messages()
+
+    def _handle_messages(self) -> None:
+        watches, now = self._watches, self._now()
+        for message in self.messages:
+            handle(message, watches, now)
+        watches.send_progress(now)
+        watches.catch_up()
+        self._long_steps.ended("watches", now)
 
 
 def handle(message: object, watches: WatchSet, now: float) -> None:
@@ -246,7 +245,7 @@ def answer(message: Create | Refuse | Cancel | Progress, watches: WatchSet, now:
 
 
 def stop(watches: WatchSet, unread: list[object]) -> None:
-    """End every stream, including those of requests that were not handled."""
+    """Close every stream, including those of requests that were not handled."""
     watches.store.feed.deactivate()
     for message in unread:
         if isinstance(message, Create | Refuse | Cancel | Progress):

@@ -267,25 +267,6 @@ class Log:
         self.applying += len(entries)
         return entries
 
-    def is_settled(self, max_bytes: int) -> bool:
-        """Whether no write is under way and everything was handed out to be applied.
-
-        False as well if more than `max_bytes` of that are not yet `applied_to`.
-        """
-        return (
-            self.applying == self.last_index
-            and not self._writing
-            and self.size_bytes(self.applied, self.applying) <= max_bytes
-        )
-
-    def commit_written(self) -> int:
-        """Commit all that is on disk, hand it out to be applied, and return its last index.
-
-        For a leader without other members, once its log was settled before the last write.
-        """
-        self.committed = self.safe_commit = self.applying = self.stable
-        return self.stable
-
     def start_from(self, committed: int, applied: int) -> None:
         """Set the commit index and the applied index that were read from disk.
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import math
-
 import pytest
 import trio
 import trio.testing
@@ -12,21 +10,19 @@ from trioetcd.actors.apply.actor import SLICE_ENTRIES
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, KEY, META
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.kernel import Reply
 from trioetcd.actors.mvcc.keyvalue import encode_put
 from trioetcd.actors.mvcc.restoration import RESTORED_ROWS
 from trioetcd.actors.mvcc.revision import parse_row_key, row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
+from trioetcd.actors.raft.core.log import Log
 from trioetcd.actors.raft.types import (
     ConfState,
     Entry,
     EntryType,
-    Results,
     Snapshot,
     SnapshotMetadata,
 )
 from trioetcd.actors.snapshot.transfer import store_rows
-from trioetcd.actors.wal.actor import WalActor
 from trioetcd.client.txn import delete_prefix
 from trioetcd.client.txn import keys as keys_
 from trioetcd.client.txn import put as put_
@@ -43,6 +39,15 @@ def put(index: int, request_id: int) -> Entry:
     return Entry(EntryType.NORMAL, 2, index, data)
 
 
+@pytest.fixture
+def without_raft(monkeypatch):
+    """Lets a test apply entries that raft has not handed out."""
+    applied_to = Log.applied_to
+    monkeypatch.setattr(
+        Log, "applied_to", lambda log, index: applied_to(log, min(index, log.applying))
+    )
+
+
 async def test_a_cancelled_wait_for_an_entry_is_forgotten(autojump_clock):
     """Clients can make up a token that will be valid at an index that never comes."""
     async with open_node(NodeSettings()) as node:
@@ -56,28 +61,12 @@ async def test_a_cancelled_wait_for_an_entry_is_forgotten(autojump_clock):
             async with trio.open_nursery() as nursery:
                 for _ in range(200):
                     nursery.start_soon(wait_in_vain)
-        assert machine.waiting < 500
+        assert len(machine.index_waiters) < 500
         assert not machine.inbox.unanswered
         with trio.CancelScope(deadline=trio.current_time()):  # before the caller has looked
             await machine.wait_applied(1)
         with trio.fail_after(5):
             await machine.wait_applied(node.parts.rows.applied_index)
-
-
-async def test_a_forwarded_proposal_is_found_though_older_entries_still_wait(autojump_clock):
-    """What waits to be applied grows by the proposal's own entry, which is no reason to apply
-    that before its caller is known."""
-    async with open_node(NodeSettings()) as node:
-        machine = node.parts.apply_actor
-        index = node.parts.rows.applied_index
-        machine.inbox.wake()  # so that nothing is applied at once
-        reply: Reply[Results] = Reply()
-        machine.committed([put(index + 1, 1)], [])
-        entry = put(index + 2, 2)
-        machine.forwarded(1, [entry.data], 2, reply, 0.0)
-        machine.committed([entry], [])
-        with trio.fail_after(5):
-            assert await reply.wait() == [(3, b"")]
 
 
 @pytest.mark.parametrize("write", ["delete", "compare", "revoke"])
@@ -115,6 +104,7 @@ async def test_others_go_on_while_a_long_entry_is_applied_and_see_nothing_of_it(
     assert last[1] in (0, keys)
 
 
+@pytest.mark.usefixtures("without_raft")
 async def test_the_old_state_is_served_while_a_leaders_is_read(autojump_clock):
     """Its index takes more than a second for a million keys."""
     async with open_node(NodeSettings()) as node, node.client() as client:
@@ -145,6 +135,7 @@ async def test_the_old_state_is_served_while_a_leaders_is_read(autojump_clock):
         assert store.revision == parse_row_key(newer[-1][0])[0]
 
 
+@pytest.mark.usefixtures("without_raft")
 async def test_a_step_applies_some_megabytes(autojump_clock):
     large = b"v" * (SLICE_BYTES // 4)
     async with open_node(NodeSettings()) as node:
@@ -154,7 +145,7 @@ async def test_a_step_applies_some_megabytes(autojump_clock):
             Entry(EntryType.NORMAL, 2, index + at, wrap(tag_of("put"), request, header_field(at)))
             for at in range(1, 41)
         ]
-        node.parts.apply_actor.committed(entries, [])
+        node.parts.apply_actor.apply(entries)
         before, steepest = store.revision, 0
         while store.revision < 41:
             await trio.lowlevel.checkpoint()
@@ -163,6 +154,7 @@ async def test_a_step_applies_some_megabytes(autojump_clock):
         assert steepest <= 2 * 4  # tasks take turns, in either order
 
 
+@pytest.mark.usefixtures("without_raft")
 async def test_the_first_slice_is_applied_at_once_and_the_rest_in_order(autojump_clock):
     async with open_node(NodeSettings()) as node:
         machine, store, index = (
@@ -172,30 +164,9 @@ async def test_the_first_slice_is_applied_at_once_and_the_rest_in_order(autojump
         )
         await trio.testing.wait_all_tasks_blocked()
         entries = [put(index + at, at) for at in range(1, SLICE_ENTRIES + 4)]
-        machine.committed(entries[:-1], [])
-        machine.committed(entries[-1:], [])
+        machine.apply(entries[:-1])
+        machine.apply(entries[-1:])
         assert store.revision == 1 + SLICE_ENTRIES
         await machine.wait_applied(entries[-1].index)
         assert store.revision == 1 + len(entries)
         assert store.current_row(b"key").endswith(b"%d" % entries[-1].index)
-
-
-async def test_nothing_is_stored_of_a_lost_write_that_ends_with_a_long_entry(
-    autojump_clock, monkeypatch
-):
-    """Before a long entry the backend commits, which stored what the log had lost."""
-    lost_from = [math.inf]
-    monkeypatch.setattr(WalActor, "until_durable", lambda _, index: index < lost_from[0])
-    monkeypatch.setattr("trioetcd.actors.apply.actor.SLICE_KEYS", 1)
-    async with open_node(NodeSettings()) as node, node.client() as client:
-        await client.txn(then=[put_("a", "1"), put_("b", "1")])
-        await node.parts.backend.flush()
-        await trio.testing.wait_all_tasks_blocked()
-        rows = node.parts.rows
-        stored = rows.engine.scan(KEY, b"", None, 100, 1 << 20)
-        lost_from[0] = first = rows.applied_index + 1
-        request = etcdserverpb.DeleteRangeRequest(key=b"a", range_end=b"z").SerializeToString()
-        long = Entry(0, 2, first + 1, wrap(tag_of("delete_range"), request, header_field(2)))
-        node.parts.apply_actor.committed([put(first, 1), long], [])
-        await trio.sleep(5)
-    assert rows.engine.scan(KEY, b"", None, 100, 1 << 20) == stored

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
 
@@ -11,13 +11,13 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from trioetcd.actors.raft.actor import RaftActor, run_raft
+from trioetcd.actors.kernel import Reply
+from trioetcd.actors.raft.actor import Propose, RaftActor, run_raft
 from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.core.ready import Write
-from trioetcd.actors.raft.driver import APPLIED_MEANWHILE, MAX_WAITING_TRANSFERS
-from trioetcd.actors.raft.proposal_queue import MAX_BYTES
-from trioetcd.actors.raft.proposed_batches import ProposedBatch
+from trioetcd.actors.raft.driver import MAX_WAITING_TRANSFERS, Driver
+from trioetcd.actors.raft.proposals import MAX_BYTES
 from trioetcd.actors.raft.reads import MAX_OPEN_REQUESTS
 from trioetcd.actors.raft.types import (
     ConfChange,
@@ -39,10 +39,8 @@ REMOVAL = ConfChange(ConfChangeType.REMOVE_NODE, 2)
 class Surroundings:
     """Member 1's log and state machine, and member 2, which agrees to everything."""
 
-    latest = 0.0, 0.0
-
     def __init__(self, conf_state: ConfState) -> None:
-        self.raft = RaftActor(1)
+        self.raft = RaftActor(1, inline_steps=True)
         self.core = Raft.restore(
             Config(node_id=1, pre_vote=False),
             random.Random(1),
@@ -50,23 +48,25 @@ class Surroundings:
             snapshot=SnapshotMetadata(0, 0, conf_state),
         )
         self.committed_index = 0
-        self.mute = False  # whether member 2 is
+        self.late: list[float] = []
+        self.mute = False  # member 2 does not respond
 
-    def write(self, write: Write) -> bool:
-        return True
+    def write(self, write: Write) -> None:
+        self.raft.persisted(write.receipt)
 
-    begin_write = write
-
-    def end_write(self, receipt: int = 0) -> bool:
-        return True
-
-    def committed(self, entries: list[Entry], batches: list[ProposedBatch]) -> None:
+    def apply(self, entries: list[Entry]) -> None:
         self.committed_index = entries[-1].index
 
-    def forwarded(self, *group: object) -> None:
-        raise AssertionError("a leader forwards nothing")
+    def leader_changed(self) -> None:
+        pass
 
-    withdraw = give_up_forwarded = forwarded
+    def heartbeats_late(self, seconds: float) -> None:
+        self.late.append(seconds)
+
+    async def propose(self, entries: list[bytes]) -> Reply:
+        call = Propose(entries)
+        await self.raft.inbox.send(call)
+        return call.reply
 
     def install(self, snapshot: Snapshot) -> None:
         raise AssertionError("nobody sends snapshots")
@@ -84,7 +84,7 @@ class Surroundings:
             self.raft.step((answer,))
 
     async def run(self) -> None:
-        await run_raft(self.raft, self.core, self, self, self)
+        await run_raft(self.raft, Driver(self.core, self.raft.status, self, self, self, len), self)
 
     @asynccontextmanager
     async def leading(self) -> AsyncIterator[RaftActor]:
@@ -98,7 +98,7 @@ class Surroundings:
 
     async def applied(self, index: int, *changes: tuple[int, ConfChange]) -> None:
         """The state machine has come so far."""
-        self.raft.applied(index, changes)
+        self.raft.applied(index, changes, [], [])
         await wait_all_tasks_blocked()
 
 
@@ -118,12 +118,11 @@ async def test_a_cancelled_wait_for_a_leader_leaves_nothing_behind(autojump_cloc
 
 
 async def test_what_is_applied_can_be_compacted_in_the_same_step(autojump_clock):
-    """The first needs no notice, the second has one."""
     member = Surroundings(ConfState(voters=(1,)))
     async with member.leading() as raft:
-        await raft.propose([b"entry"])
+        await member.propose([b"entry"])
         await wait_all_tasks_blocked()
-        raft.applied(member.committed_index)
+        raft.applied(member.committed_index, (), [], [])
         raft.compact(member.committed_index)
         await wait_all_tasks_blocked()
         assert member.core.log.offset == member.committed_index
@@ -163,9 +162,9 @@ async def test_a_proposal_that_waited_too_long_for_a_leader_is_refused(autojump_
     member.mute = True
     async with trio.open_nursery() as nursery:
         nursery.start_soon(member.run)
-        old = await member.raft.propose([b"old"])
+        old = await member.propose([b"old"])
         await trio.sleep(SECONDS)
-        new = await member.raft.propose([b"new"])
+        new = await member.propose([b"new"])
         assert not old.done
         member.mute = False
         with pytest.raises(NoLeader):
@@ -181,12 +180,12 @@ async def test_proposals_that_wait_for_a_leader_have_a_limit_in_bytes(autojump_c
     member.mute = True
     async with trio.open_nursery() as nursery:
         nursery.start_soon(member.run)
-        fits = await member.raft.propose([bytes(MAX_BYTES // 2)] * 2)
+        fits = await member.propose([bytes(MAX_BYTES // 2)] * 2)
         with pytest.raises(NoLeader):
-            await (await member.raft.propose([b"one more"])).wait()
+            await (await member.propose([b"one more"])).wait()
         assert not fits.done
         await trio.sleep(SECONDS)
-        later = await member.raft.propose([b"one more"])
+        later = await member.propose([b"one more"])
         with pytest.raises(NoLeader):
             await fits.wait()
         assert not later.done
@@ -202,7 +201,7 @@ async def test_a_member_left_alone_first_applies_what_the_removed_one_may_have_a
         assert not raft.status.reads_open
         nursery.start_soon(raft.propose_conf_change, REMOVAL)
         await wait_all_tasks_blocked()
-        await raft.propose([b"x"])
+        await member.propose([b"x"])
         await wait_all_tasks_blocked()
         assert member.committed_index == 3
         await member.applied(2, (2, REMOVAL))
@@ -226,41 +225,6 @@ async def test_a_member_alone_asks_before_it_reads_once_another_may_vote(autojum
         nursery.cancel_scope.cancel()
 
 
-@pytest.mark.parametrize(
-    ("older", "steps"),
-    [
-        (1, ["sync begins", "applied 1", "sync ends", "APPEND_REPLY"]),
-        (APPLIED_MEANWHILE + 1, ["written", "APPEND_REPLY", f"applied {APPLIED_MEANWHILE + 1}"]),
-    ],
-)
-async def test_the_leader_waits_for_a_followers_disk_and_not_for_older_entries(
-    older: int, steps: list[str], autojump_clock, monkeypatch
-):
-    """A follower applies few of them while the disk syncs new ones, and many of them afterwards."""
-    member = Surroundings(ConfState(voters=(1, 2)))
-    seen: list[str] = []
-
-    def step(name: str) -> Callable[..., bool]:
-        return lambda *_: seen.append(name) or True
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(member.run)
-        await wait_all_tasks_blocked()
-        entries = [Entry(0, 1, index, b"") for index in range(1, older + 2)]
-        append = Message(MessageType.APPEND, 1, sender=2, term=1)
-        member.raft.step((replace(append, entries=entries[:-1]),))
-        monkeypatch.setattr(member, "write", step("written"))
-        monkeypatch.setattr(member, "begin_write", step("sync begins"))
-        monkeypatch.setattr(member, "end_write", step("sync ends"))
-        monkeypatch.setattr(member, "send", lambda sent: seen.extend(one.type.name for one in sent))
-        monkeypatch.setattr(member, "committed", lambda new, _: seen.append(f"applied {len(new)}"))
-        append = replace(append, index=older, log_term=1, commit=older, entries=entries[-1:])
-        member.raft.step((append,))
-        await wait_all_tasks_blocked()
-        nursery.cancel_scope.cancel()
-    assert seen == steps
-
-
 @pytest.mark.parametrize(("under_way", "writes"), [(1, [1, 1]), (2, [2])])
 async def test_messages_share_a_write_while_several_entries_are_under_way(
     under_way: int, writes: list[int], autojump_clock, monkeypatch
@@ -277,9 +241,20 @@ async def test_messages_share_a_write_while_several_entries_are_under_way(
         nursery.start_soon(member.run)
         await wait_all_tasks_blocked()
         append(*range(1, under_way + 1))
-        monkeypatch.setattr(member, "write", lambda write: seen.append(len(write.entries)) or True)
+        monkeypatch.setattr(member, "write", lambda write: seen.append(len(write.entries)))
         append(under_way + 1)
         append(under_way + 2)
         await wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
     assert seen == writes
+
+
+async def test_a_leader_reports_heartbeats_that_are_an_interval_late(autojump_clock):
+    member = Surroundings(ConfState(voters=(1, 2)))
+    async with member.leading() as raft:
+        await trio.sleep(1)
+        assert member.late == []
+        autojump_clock.jump(0.5)
+        await wait_all_tasks_blocked()
+        assert member.late == [pytest.approx(0.35, abs=0.051)]
+        assert raft.status.late_heartbeats == 1

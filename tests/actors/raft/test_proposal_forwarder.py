@@ -11,17 +11,14 @@ import random
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from trioetcd.actors.apply.forwarded_proposals import ForwardedProposals
-from trioetcd.actors.apply.local_proposals import LocalProposals
 from trioetcd.actors.apply.operation import header_field, request_id, tag_of, wrap
 from trioetcd.actors.kernel import Reply
-from trioetcd.actors.raft.actor import Propose, handle
+from trioetcd.actors.raft.actor import Applied, Persisted, Propose, handle
 from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.raft.core.errors import ConfChangeTooEarly
 from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.raft.core.ready import Write
 from trioetcd.actors.raft.driver import Driver
-from trioetcd.actors.raft.proposed_batches import ProposedBatch
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
     ConfChange,
@@ -58,40 +55,26 @@ class Waiting:
 class Member:
     """`StableStorage`, `StateMachine` and `Peers` of one driver."""
 
-    latest = 0.0, 0.0
-
     def __init__(self, node: int, members: int, network: Network) -> None:
         start = SnapshotMetadata(0, 0, ConfState(voters=tuple(range(1, members + 1))))
         config = Config(node_id=node, max_uncommitted_bytes=10_000)
         core = Raft.restore(config, random.Random(node), 0.0, snapshot=start)
         self._network = network
-        self.driver = Driver(core, RaftStatus(node), self, self, self, lambda: network.now)
+        self.driver = Driver(core, RaftStatus(node), self, self, self, request_id)
         self.core = core
         self.applied: list[int] = []  # request ids
-        self._appended = LocalProposals()
-        self._forwarded = ForwardedProposals()
-        self.forwarded = self._forwarded.expect
-        self.withdraw = self._forwarded.withdraw
-        self.give_up_forwarded = self._forwarded.lose_leaders
+        self._notices: list[object] = []  # for the next step
 
-    def write(self, write: Write) -> bool:
-        return True
-
-    begin_write = write
-
-    def end_write(self, receipt: int = 0) -> bool:
-        return True
+    def write(self, write: Write) -> None:
+        self._notices.append(Persisted(write.receipt))
 
     def send(self, messages: list[Message]) -> None:
         self._network.sent += messages
 
-    def committed(self, entries: list[Entry], batches: list[ProposedBatch]) -> None:
-        self._appended.expect(batches)
+    def apply(self, entries: list[Entry]) -> None:
         results: Results = [(entry.index, b"") for entry in entries]
         self.applied += [request_id(entry.data) for entry in entries if entry.data]
-        self._appended.answer(entries, results, 0.0)
-        self._forwarded.answer(entries, results)
-        self.core.applied(entries[-1].index)
+        self._notices.append(Applied(entries[-1].index, (), entries, results))
 
     def install(self, snapshot: object) -> None:
         raise AssertionError("nothing is compacted")
@@ -101,6 +84,9 @@ class Member:
         handle(list(messages), self.driver, now)
         self.core.wake(now)
         self.driver.process_ready(now)
+        notices, self._notices = self._notices, []
+        if notices:
+            self.hear(*notices)
 
 
 def entry_of(number: int) -> bytes:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from trioetcd.actors.raft.proposal_queue import MAX_BATCHES, MAX_BYTES, ProposalQueue
+from trioetcd.actors.raft.proposals import MAX_BATCHES, MAX_BYTES, ProposalQueue
 
 SECONDS = 7.0
 

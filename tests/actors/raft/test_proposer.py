@@ -11,8 +11,7 @@ from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.actor import Propose
 from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.raft.core.raft import Raft
-from trioetcd.actors.raft.interfaces import DeclinedProposal
-from trioetcd.actors.raft.proposer import Proposer
+from trioetcd.actors.raft.proposals import DeclinedProposal, Proposer
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import (
     ConfChange,
@@ -23,23 +22,23 @@ from trioetcd.actors.raft.types import (
     MessageType,
     SnapshotMetadata,
 )
-from trioetcd.wire.errors import EtcdError, TooManyRequests, UnhealthyCluster
+from trioetcd.wire.errors import EtcdError, LeaderChanged, TooManyRequests, UnhealthyCluster
 
 PROMOTION = ConfChange(ConfChangeType.ADD_NODE, 3, id=9)
 
 
-class Machine:
-    """Records what was forwarded."""
+class Tracker:
+    """Stands in for `ForwardedProposals`, and records what was forwarded."""
 
     def __init__(self) -> None:
         self.sent: dict[int, list[DeclinedProposal]] = {}  # by message
         self.given_up = 0  # the last term whose leader is lost
 
     @property
-    def heard(self) -> list[object]:
+    def forwarded(self) -> list[object]:
         return [one for sent in self.sent.values() for each in sent for one in each.proposals]
 
-    def forwarded(
+    def expect(
         self, token: int, proposals: Sequence[bytes], term: int, reply: Reply[object], now: float
     ) -> None:
         self.sent.setdefault(token, []).append(DeclinedProposal(proposals, reply, now))
@@ -47,13 +46,8 @@ class Machine:
     def withdraw(self, token: int) -> list[DeclinedProposal]:
         return self.sent.pop(token, [])
 
-    def give_up_forwarded(self, term: int) -> None:
+    def lose_leaders(self, term: int) -> None:
         self.given_up = term
-
-    def committed(self, *_: object) -> None:
-        raise AssertionError("nothing is")
-
-    install = committed
 
 
 class Follower:
@@ -62,8 +56,8 @@ class Follower:
     def __init__(self) -> None:
         start = SnapshotMetadata(0, 0, ConfState(voters=(1, 2, 3)))
         self.core = Raft.restore(Config(node_id=1), random.Random(1), 0.0, snapshot=start)
-        self.machine = Machine()
-        self.proposer = Proposer(self.core, RaftStatus(1), self.machine)
+        self.proposer = Proposer(self.core, RaftStatus(1), len)
+        self.tracker = self.proposer.forwarded = Tracker()
 
     def hear(self, leader: int, term: int, now: float = 0.0) -> None:
         """A heartbeat, and what the driver makes of it."""
@@ -97,23 +91,23 @@ class Follower:
 def test_what_is_proposed_while_the_way_to_the_leader_is_broken_waits_for_it_or_another():
     member = Follower()
     member.hear(3, term=1)
-    machine, proposer = member.machine, member.proposer
+    tracker, proposer = member.tracker, member.proposer
     member.propose(b"a")
-    assert machine.heard == [b"a"]
+    assert tracker.forwarded == [b"a"]
 
     proposer.unreachable(3)
     member.propose(b"b")
     proposer.leader_changed(3, 0.0)  # in another term, but it still is not heard
-    assert machine.heard == [b"a"]
+    assert tracker.forwarded == [b"a"]
     proposer.leader_heard(0.0)
-    assert machine.heard == [b"a", b"b"]
+    assert tracker.forwarded == [b"a", b"b"]
 
     proposer.unreachable(3)
     member.propose(b"c")
     proposer.leader_changed(0, 0.0)
-    assert machine.heard == [b"a", b"b"]
+    assert tracker.forwarded == [b"a", b"b"]
     member.hear(2, term=2)
-    assert machine.heard == [b"a", b"b", b"c"]
+    assert tracker.forwarded == [b"a", b"b", b"c"]
 
 
 def test_what_gathers_in_a_step_travels_as_one_message():
@@ -121,7 +115,7 @@ def test_what_gathers_in_a_step_travels_as_one_message():
     member.hear(3, term=1)
     for data in (b"a", b"b", b"c"):
         member.propose(data)
-    assert len(member.machine.sent) == 1
+    assert len(member.tracker.sent) == 1
     assert member.messages() == [(3, [b"a", b"b", b"c"])]
     member.propose(b"d")
     member.proposer.propose_conf_change(PROMOTION, Reply(), 0.0)
@@ -137,7 +131,7 @@ def test_what_a_leader_declines_on_its_way_out_goes_to_the_next():
     member = Follower()
     member.hear(3, term=1)
     proposal = member.propose(b"a", now=1.0)
-    [(token, _)] = member.machine.sent.items()
+    [(token, _)] = member.tracker.sent.items()
     member.messages()
     member.decline(token, by=3, term=2, now=2.0)  # of the next one nothing is known yet
     assert member.messages() == []
@@ -152,7 +146,7 @@ def test_a_leader_that_declines_in_its_own_term_is_not_asked_again_until_it_lead
     member = Follower()
     member.hear(3, term=1)
     member.propose(b"a")
-    [(token, _)] = member.machine.sent.items()
+    [(token, _)] = member.tracker.sent.items()
     member.messages()
     member.decline(token, by=3, term=1)
     member.propose(b"b")
@@ -169,7 +163,7 @@ async def test_what_waiting_would_not_help_is_refused(why: DeclineReason, error:
     member = Follower()
     member.hear(3, term=1)
     proposal = member.propose(b"a")
-    [(token, _)] = member.machine.sent.items()
+    [(token, _)] = member.tracker.sent.items()
     member.messages()
     member.decline(token, by=3, term=1, why=why)
     with pytest.raises(error):
@@ -184,9 +178,9 @@ def test_a_leader_that_was_replaced_has_an_election_timeout_to_decline():
     member.propose(b"a")
     member.hear(2, term=2, now=10.0)
     member.proposer.retry_waiting(10.9)
-    assert member.machine.given_up == 0
+    assert member.tracker.given_up == 0
     member.proposer.retry_waiting(11.0)
-    assert member.machine.given_up == 1
+    assert member.tracker.given_up == 1
 
 
 def test_a_leader_that_is_not_reached_declines_nothing():
@@ -195,9 +189,28 @@ def test_a_leader_that_is_not_reached_declines_nothing():
     member.propose(b"a")
     member.hear(2, term=2)
     member.proposer.unreachable(3)
-    assert member.machine.given_up == 1
+    assert member.tracker.given_up == 1
     member.propose(b"b")
     member.proposer.unreachable(2)
-    assert member.machine.given_up == 1  # it may lead on
+    assert member.tracker.given_up == 1  # it may lead on
     member.hear(3, term=3)
-    assert member.machine.given_up == 2
+    assert member.tracker.given_up == 2
+
+
+@pytest.mark.parametrize("voters", [(1,), (1, 2, 3)])
+@pytest.mark.parametrize("term", [1, 3])
+async def test_a_proposal_for_another_term_is_neither_appended_nor_forwarded(voters, term):
+    """A lease that expired under one leadership may have been renewed under the next."""
+    start = SnapshotMetadata(0, 0, ConfState(voters=voters))
+    core = Raft.restore(Config(node_id=1), random.Random(1), 0.0, snapshot=start)
+    core.terms.become_follower(1, 0, 0.0)
+    core.terms.become_candidate(0.0)
+    core.terms.become_leader(0.0)
+    proposer, last = Proposer(core, RaftStatus(1), len), core.log.last_index
+    stale = Propose([b"revoke"], term=term)
+    proposer.propose(stale, 0.0)
+    assert core.log.last_index == last
+    with pytest.raises(LeaderChanged):
+        await stale.reply.wait()
+    proposer.propose(Propose([b"revoke"], term=2), 0.0)
+    assert core.log.last_index == last + 1

@@ -22,10 +22,10 @@ from trioetcd.actors.wal.actor import (
 from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.actors.wal.reader import read_log
 from trioetcd.actors.wal.records import Encoder, SnapshotRecord
-from trioetcd.actors.wal.sync_policy import AFTER_STALL_FACTOR, CALM_SECONDS, FsyncPolicy
+from trioetcd.actors.wal.sync_policy import AFTER_STALL_FACTOR, LOAD_CHECK_SECONDS, SyncPolicy
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
-from trioetcd.wire.support.histogram import Histogram
+from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.long_steps import LONG_SECONDS, long_steps
 
 START = SnapshotRecord(0, 0)
@@ -38,7 +38,8 @@ class Bench:
         self.disk = SimulatedDisk(random.Random(1))
         self.disk.mkdir("snap")
         self.writer = LogWriter.create(self.disk, "wal", b"m", 4096)
-        self.times = Histogram()
+        self.is_busy = False
+        self.policy = SyncPolicy(lambda: self.is_busy)
         self.persisted: list[tuple[int, int]] = []  # receipt, entries durable then
 
     def save_snapshot(self, snapshot: Snapshot) -> None:
@@ -55,15 +56,25 @@ class Bench:
         start = recovered.snapshot.metadata.index if recovered.snapshot else 0
         return start + len(recovered.entries)
 
+    def is_fast(self) -> Bench:
+        """Let the disk have proved fast."""
+        self.policy.synced(0.0, 0.0, inline=True)
+        return self
+
+    def write(self, wal: WalActor, write: Write) -> bool:
+        """Whether the write is durable when the inline step is over."""
+        wal.write(write)
+        return any(receipt == write.receipt for receipt, _ in self.persisted)
+
     async def start(self, nursery: trio.Nursery) -> WalActor:
         async def run(*, task_status: trio.TaskStatus[WalActor]) -> None:
             await run_wal(
-                WalActor(),
+                WalActor(self.policy, inline_steps=True),
                 self.writer,
                 self.worker,
                 lambda receipt: self.persisted.append((receipt, self.durable())),
-                self.times,
-                save_snapshot=self.save_snapshot,
+                self.save_snapshot,
+                NullLog(),
                 task_status=task_status,
             )
 
@@ -80,12 +91,12 @@ async def test_everything_that_waits_is_one_fdatasync():
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         before = bench.disk.syncs
-        for receipt in range(1, 6):
+        for receipt in range(1, 6):  # the last four wait while the first is on the worker
             wal.write(Write(receipt, None, entries(receipt, 1), None))
         await trio.testing.wait_all_tasks_blocked()
-        assert bench.disk.syncs - before == 1
-        assert bench.persisted == [(5, 5)]
-        assert sum(bench.times.counts) == 1
+        assert bench.disk.syncs - before == 2
+        assert bench.persisted == [(1, 1), (5, 5)]
+        assert sum(wal.syncs.counts) == 2
         nursery.cancel_scope.cancel()
 
 
@@ -111,7 +122,9 @@ async def test_nothing_is_called_durable_while_its_write_is_under_way(
         wal = await bench.start(nursery)
         reported = []
         for receipt, write in enumerate([(1, HardState(1, 1, 0)), (count, hard_state)], 1):
-            reported.append(wal.write(Write(receipt, None, entries(receipt, write[0]), write[1])))
+            reported.append(
+                bench.write(wal, Write(receipt, None, entries(receipt, write[0]), write[1]))
+            )
             await trio.testing.wait_all_tasks_blocked()
         reported += bench.persisted
         worker.free.set()  # before anything can fail: what is begun is done to the end
@@ -121,10 +134,9 @@ async def test_nothing_is_called_durable_while_its_write_is_under_way(
         nursery.cancel_scope.cancel()
 
 
-async def test_a_busy_disk_is_not_synced_on_the_event_loop(monkeypatch, autojump_clock):
+async def test_a_busy_disk_is_not_synced_on_the_event_loop(autojump_clock):
     """Its fdatasync may take seconds, however fast the disk is otherwise."""
-    bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
+    bench = Bench().is_fast()
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         receipt = 0
@@ -132,8 +144,8 @@ async def test_a_busy_disk_is_not_synced_on_the_event_loop(monkeypatch, autojump
         async def is_written_at_once() -> bool:
             nonlocal receipt
             receipt += 1
-            is_durable = wal.write(Write(receipt, None, entries(receipt, 1), None))
-            await trio.sleep(CALM_SECONDS)
+            is_durable = bench.write(wal, Write(receipt, None, entries(receipt, 1), None))
+            await trio.sleep(2 * LOAD_CHECK_SECONDS)
             assert is_durable or bench.persisted.pop() == (receipt, receipt)
             return is_durable
 
@@ -146,11 +158,10 @@ async def test_a_busy_disk_is_not_synced_on_the_event_loop(monkeypatch, autojump
         with wal.beside_large_writes(calm_seconds=0.0):
             assert not await is_written_at_once()
         assert await is_written_at_once()
-        with monkeypatch.context() as others_write:
-            others_write.setattr(wal.stalls, "is_disk_busy", lambda: True)
-            await trio.sleep(CALM_SECONDS)
-            assert not await is_written_at_once()
-        await trio.sleep(CALM_SECONDS)
+        bench.is_busy = True
+        assert not await is_written_at_once()
+        bench.is_busy = False
+        await trio.sleep(2 * LOAD_CHECK_SECONDS)
         assert await is_written_at_once()
         nursery.cancel_scope.cancel()
 
@@ -159,89 +170,31 @@ async def test_a_disk_that_has_stalled_is_not_waited_for_on_the_event_loop(
     monkeypatch, autojump_clock
 ):
     """Stalls come in groups, and everybody waits for each."""
-    bench = Bench()
+    bench = Bench().is_fast()
     stall, sync = [0.0], LogWriter.sync
 
     def sync_slowly(self: LogWriter) -> None:
         autojump_clock.jump(stall[0])
         sync(self)
 
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
     monkeypatch.setattr(LogWriter, "sync", sync_slowly)
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
-        assert wal.write(Write(1, None, entries(1, 1), None))
+        assert bench.write(wal, Write(1, None, entries(1, 1), None))
         stall[0] = 2 * LONG_SECONDS
-        assert wal.write(Write(2, None, entries(2, 1), None))
+        assert bench.write(wal, Write(2, None, entries(2, 1), None))
         stall[0] = 0.0
-        assert not wal.write(Write(3, None, entries(3, 1), None))
+        assert not bench.write(wal, Write(3, None, entries(3, 1), None))
         await trio.sleep(AFTER_STALL_FACTOR * 2 * LONG_SECONDS)
-        assert wal.write(Write(4, None, entries(4, 1), None))
+        assert bench.write(wal, Write(4, None, entries(4, 1), None))
         assert long_steps().kinds["log"].count == 1
         nursery.cancel_scope.cancel()
-
-
-async def test_the_event_loop_goes_on_while_a_disk_stalls_once_more(monkeypatch):
-    bench = Bench()
-    worker = bench.worker = HeldWorker()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
-    monkeypatch.setattr(LogWriter, "is_synced_within", lambda *_: False)
-    async with trio.open_nursery() as nursery:
-        wal = await bench.start(nursery)
-        wal.stalls.note(trio.current_time() - 1, LONG_SECONDS)
-        assert not wal.write(Write(1, None, entries(1, 1), None))
-        assert not wal.write(Write(2, None, entries(2, 1), None))  # it waits for the first
-        await trio.testing.wait_all_tasks_blocked()
-        assert bench.persisted == []
-        worker.free.set()
-        await trio.testing.wait_all_tasks_blocked()
-        assert bench.persisted == [(1, 1), (2, 2)]
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_disk_that_has_become_slow_is_synced_on_the_worker(monkeypatch, autojump_clock):
-    """And not waited for in vain each time."""
-    bench, sync, seconds = Bench(), LogWriter.sync, 0.0002
-
-    def sync_for_a_time(self: LogWriter) -> None:
-        autojump_clock.jump(seconds)
-        sync(self)
-
-    monkeypatch.setattr(LogWriter, "sync", sync_for_a_time)
-    async with trio.open_nursery() as nursery:
-        wal = await bench.start(nursery)
-        at_once = []
-        for receipt in range(1, 61):
-            if receipt == 20:
-                monkeypatch.setattr(LogWriter, "is_synced_within", lambda *_: False)
-                seconds = 0.01
-            at_once.append(wal.begin_write(Write(receipt, None, entries(receipt, 1), None)))
-            if at_once[-1]:
-                wal.end_write(receipt)
-            await trio.sleep(0.1)
-        assert all(at_once[5:20])
-        assert not any(at_once[50:])
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_failure_of_a_sync_that_was_left_ends_the_member(monkeypatch):
-    bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
-    monkeypatch.setattr(LogWriter, "is_synced_within", lambda *_: False)
-    with pytest.RaisesGroup(OSError):
-        async with trio.open_nursery() as nursery:
-            wal = await bench.start(nursery)
-            assert wal.begin_write(Write(1, None, entries(1, 1), None))
-            bench.disk.fail_next_sync = True
-            assert not wal.end_write(1)
-    assert bench.persisted == []
 
 
 async def test_a_write_that_is_interrupted_is_the_last(monkeypatch):
     """Ctrl-C strikes anywhere in a program that a member is part of; the checksums that follow
     would not fit those before."""
-    bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
+    bench = Bench().is_fast()
     encode = Encoder.entries
 
     def interrupted(self: Encoder, entries: list[Entry], out: list[bytes]) -> None:
@@ -253,10 +206,9 @@ async def test_a_write_that_is_interrupted_is_the_last(monkeypatch):
     with pytest.RaisesGroup(KeyboardInterrupt):
         async with trio.open_nursery() as nursery:
             wal = await bench.start(nursery)
-            assert wal.write(Write(1, None, entries(1, 2), HardState(1, 1, 0)))
+            assert bench.write(wal, Write(1, None, entries(1, 2), HardState(1, 1, 0)))
             monkeypatch.setattr(Encoder, "entries", interrupted)
-            with pytest.raises(KeyboardInterrupt):
-                wal.write(Write(2, None, entries(3, 2), None))
+            wal.write(Write(2, None, entries(3, 2), None))
             wal.write(Write(3, None, [], HardState(1, 1, 2)))
             nursery.cancel_scope.cancel()
     assert read_log(bench.disk, "wal", START).entries == entries(1, 2)
@@ -339,51 +291,14 @@ async def test_a_full_disk_ends_the_actor_by_name_and_the_log_is_good_when_there
     assert read_log(bench.disk, "wal", START).entries == entries(1, 3)
 
 
-async def test_a_write_that_was_begun_is_durable_at_its_end(monkeypatch):
-    bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
-    async with trio.open_nursery() as nursery:
-        wal = await bench.start(nursery)
-        assert wal.write(Write(1, None, entries(1, 2), HardState(1, 1, 2)))
-        assert wal.begin_write(Write(2, None, entries(3, 2), None))
-        assert wal.until_durable(2)
-        assert bench.durable() == 2, "nobody has to wait for what follows"
-        assert wal.until_durable(4)
-        assert bench.durable() == 4
-        assert wal.end_write()
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_lone_entry_is_applied_meanwhile_unless_the_disk_has_stalled(monkeypatch):
-    bench = Bench()
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
-    async with trio.open_nursery() as nursery:
-        wal = await bench.start(nursery)
-        assert wal.begin_write(Write(1, None, entries(1, 1), HardState(1, 1, 0)))
-        assert bench.durable() == 0
-        assert wal.until_durable(1)
-        assert bench.durable() == 1
-        wal.stalls.note(trio.current_time() - 1, 0.03)
-        monkeypatch.setattr(LogWriter, "is_synced_within", lambda *_: False)
-        assert not wal.begin_write(Write(2, None, entries(2, 1), None)), "left to the actor"
-        await trio.testing.wait_all_tasks_blocked()
-        assert (bench.durable(), bench.persisted) == (2, [(2, 2)])
-        nursery.cancel_scope.cancel()
-
-
-async def test_a_write_that_was_begun_and_fails_is_the_last(monkeypatch):
-    bench, failures = Bench(), []
-    monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
+async def test_a_failed_inline_fsync_is_raised_in_the_actor_and_is_the_last_write():
+    bench = Bench().is_fast()
     with pytest.RaisesGroup(OSError):
         async with trio.open_nursery() as nursery:
             wal = await bench.start(nursery)
-            wal.on_failure = lambda: failures.append(bench.durable())
-            assert wal.begin_write(Write(1, None, entries(1, 2), HardState(1, 1, 0)))
             bench.disk.fail_next_sync = True
-            assert not wal.until_durable(2)
-            assert failures == [0]
-            assert not wal.end_write(), "the system forgets that it could not write"
-            assert not wal.until_durable(1)
-            await trio.sleep_forever()
-    assert not wal.until_durable(2)
+            for receipt in (1, 2):  # a second fsync would succeed: the kernel forgets the error
+                wal.write(Write(receipt, None, entries(receipt, 1), None))
+            survived = True
+    assert survived
     assert bench.persisted == []

@@ -61,7 +61,7 @@ class Member(World):
 
     def __init__(self) -> None:
         super().__init__()
-        self.hub = WatchHub()
+        self.hub = WatchHub(inline_steps=True)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[WatchHub]:

@@ -12,8 +12,7 @@ import trio
 
 from tests.server.node.caller import Caller
 from trioetcd.actors.kernel import ActorStopped
-from trioetcd.actors.wal.actor import WalActor
-from trioetcd.actors.wal.sync_policy import FsyncPolicy
+from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import open_node
 from trioetcd.server.node.recovery import StartError
@@ -131,55 +130,27 @@ async def test_a_failed_fsync_ends_the_member_and_says_why(autojump_clock):
     assert answers in ([], [Stopped.text]), "an unsynced put was acknowledged"
 
 
-async def test_nobody_reads_what_the_log_has_lost(autojump_clock, monkeypatch: pytest.MonkeyPatch):
-    """A member applies two puts while its disk syncs them, and that fails."""
-    disk, read = SimulatedDisk(random.Random(1)), []
-    until_durable = WalActor.until_durable
-
-    async with trio.open_nursery() as clients:
-
-        def read_if_lost(wal: WalActor, index: int) -> bool:
-            is_durable = until_durable(wal, index)
-            if not is_durable:
-                assert node.parts.store.revision == 4, "both are applied"
-                clients.start_soon(get)
-            return is_durable
-
-        async def get() -> None:
-            read.append(await Caller(node).get(b"a", b"c", serializable=True))
-
-        monkeypatch.setattr(WalActor, "until_durable", read_if_lost)
-        with pytest.raises(BaseExceptionGroup) as caught:  # noqa: PT012
-            async with open_node(NodeSettings(), disk=disk) as node:
-                await Caller(node).put(b"a", b"0")
-                monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
-                disk.fail_next_sync = True
-                for key in (b"a", b"b"):
-                    clients.start_soon(Caller(node).put, key, b"1")
-                await trio.sleep_forever()
-    assert caught.group_contains(OSError, match="(?i)input/output error")
-    assert read == [Stopped.text]
-
-
-async def test_what_the_log_has_lost_is_withdrawn_from_readers_that_are_under_way(
-    autojump_clock, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("inline_steps", [True, False])
+@pytest.mark.parametrize("syncs_inline", [True, False])
+async def test_a_write_whose_fsync_fails_is_never_applied(
+    autojump_clock, monkeypatch: pytest.MonkeyPatch, inline_steps: bool, syncs_inline: bool
 ):
-    """A watch that caught up in the member's last steps was sent such events."""
+    """So no read, watch, index lookup or backend commit can show what the log has lost."""
     disk = SimulatedDisk(random.Random(1))
     async with trio.open_nursery() as clients:
         with pytest.raises(BaseExceptionGroup) as caught:  # noqa: PT012
-            async with open_node(NodeSettings(), disk=disk) as node:
+            async with open_node(NodeSettings(inline_steps=inline_steps), disk=disk) as node:
                 await Caller(node).put(b"a", b"0")
-                store = node.parts.store
+                store, applied_index = node.parts.store, node.parts.rows.applied_index
                 store.feed.activate(store.revision)
-                monkeypatch.setattr(FsyncPolicy, "is_inline", lambda *_, **__: True)
+                monkeypatch.setattr(SyncPolicy, "is_inline", lambda *_: syncs_inline)
                 disk.fail_next_sync = True
                 for key in (b"a", b"b", b"a"):
                     clients.start_soon(Caller(node).put, key, b"1")
                 await trio.sleep_forever()
     assert caught.group_contains(OSError, match="(?i)input/output error")
-    assert store.index.last == 5, "all were applied"
-    assert store.revision == 2
+    assert store.revision == store.index.last == 2
+    assert store.backend.applied_index == applied_index
     assert store.feed.drain(store.revision)[1] == []
     everything = store.cursor(etcdserverpb.RangeRequest(key=b"a", range_end=b"c"), 100).body
     found = etcdserverpb.RangeResponse.FromString(everything)

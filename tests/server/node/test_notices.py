@@ -11,7 +11,7 @@ from trioetcd.actors.kernel import Inbox, Notice
 from trioetcd.actors.lease.actor import CheckpointAnswered, LeadershipChanged, LeasesChanged
 from trioetcd.actors.lease.table import LeaseChanges
 from trioetcd.actors.raft.actor import (
-    AppliedTo,
+    Applied,
     CompactTo,
     HastenElection,
     Persisted,
@@ -19,23 +19,24 @@ from trioetcd.actors.raft.actor import (
     Unreachable,
 )
 from trioetcd.actors.raft.core.ready import Write
-from trioetcd.actors.raft.types import ConfState, Snapshot, SnapshotMetadata
+from trioetcd.actors.raft.types import ConfState, SnapshotMetadata
 from trioetcd.actors.snapshot.actor import AppliedThrough
 from trioetcd.actors.wal.actor import WriteLog
 from trioetcd.actors.watch.actor import StoreReplaced, StreamsClosed, StreamsWritable
+from trioetcd.server.api.pipeline.reads import AttemptFailed, AttemptSucceeded
 from trioetcd.server.node import tree
 
 FIRST, SECOND = "first", "second"  # for whatever is only handed on
-EARLIER, LATER = (Snapshot(SnapshotMetadata(index, 1, ConfState((1,)))) for index in (5, 9))
+EARLIER, LATER = (SnapshotMetadata(index, 1, ConfState((1,))) for index in (5, 9))
 WRITES = [Write(receipt, None, [], None) for receipt in (1, 2)]
 
 TOGETHER = [
+    (Committed([FIRST]), Committed([SECOND]), Committed([FIRST, SECOND])),
     (
-        Committed([FIRST], [FIRST]),
-        Committed([SECOND], [SECOND]),
-        Committed([FIRST, SECOND], [FIRST, SECOND]),
+        Applied(5, (FIRST,), [1], [10]),
+        Applied(9, (SECOND,), [2], [20]),
+        Applied(9, (FIRST, SECOND), [1, 2], [10, 20]),
     ),
-    (AppliedTo(5, (FIRST,)), AppliedTo(9, (SECOND,)), AppliedTo(9, (FIRST, SECOND))),
     (Unreachable(frozenset({2})), Unreachable(frozenset({3})), Unreachable(frozenset({2, 3}))),
     (
         SnapshotSent(((2, True),)),
@@ -58,6 +59,8 @@ THE_LATER_SAYS_ALL = [
     (HastenElection(2.0), HastenElection(1.0)),
     (LeadershipChanged(2), LeadershipChanged(None)),
     (AppliedThrough(5, 1, ConfState((1,))), AppliedThrough(9, 1, ConfState((1,)))),
+    (AttemptSucceeded(1, 5), AttemptSucceeded(2, 9)),
+    (AttemptFailed(1, FIRST), AttemptFailed(2, SECOND)),
     (StoreReplaced(FIRST), StoreReplaced(SECOND)),
 ]
 ONE_AT_A_TIME = {CheckpointAnswered}

@@ -114,15 +114,15 @@ async def test_a_new_leader_renews_no_lease_that_the_last_one_has_revoked(autoju
         await old.caller.call(path + "Grant", grant, etcdserverpb.LeaseGrantResponse)
         await cluster.settled()
         machine = new.node.parts.apply_actor
-        apply, held = machine.committed, []
-        machine.committed = lambda *committed: held.append(committed)
+        apply, held = machine.apply, []
+        machine.apply = lambda *committed: held.append(committed)
         revoke = etcdserverpb.LeaseRevokeRequest(ID=9)
         await old.caller.call(path + "Revoke", revoke, etcdserverpb.LeaseRevokeResponse)
         await old.node.parts.raft.transfer_leadership(new.node.member_id)
         await trio.sleep(1)
         with pytest.raises(NotPrimaryLessor):  # members and clients ask again then
             await new.node.parts.lessors.renew_here(9)
-        machine.committed = apply
+        machine.apply = apply
         for committed in held:
             apply(*committed)
         with pytest.raises(LeaseNotFound):

@@ -47,14 +47,14 @@ async def test_a_leader_that_applies_later_than_others_accuses_nobody(autojump_c
         leader = await cluster.leader()
         follower = next(one for one in cluster.running if one is not leader)
         parts = leader.node.parts
-        apply, held = parts.apply_actor.committed, []
-        parts.apply_actor.committed = lambda *committed: held.append(committed)
+        apply, held = parts.apply_actor.apply, []
+        parts.apply_actor.apply = lambda *committed: held.append(committed)
         assert (await follower.caller.put(b"key", b"x")).header.revision == 2
         assert parts.store.revision == 1
         async with trio.open_nursery() as nursery:
             nursery.start_soon(parts.corruption.check_now)
             await trio.sleep(1)
-            parts.apply_actor.committed = apply
+            parts.apply_actor.apply = apply
             for committed in held:
                 apply(*committed)
         assert await alarms(leader) == []

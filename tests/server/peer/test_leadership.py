@@ -51,7 +51,8 @@ async def test_nothing_of_a_leadership_outlives_it(autojump_clock):
             await old.node.parts.raft.transfer_leadership(heir.node.member_id)
             new = await cluster.leader()
             assert new is heir
-            assert probe.running == [(new.settings.name, term_of(new))]
+            await trio.testing.wait_all_tasks_blocked()
+        assert probe.running == [(new.settings.name, term_of(new))]
         assert len(set(probe.begun)) == len(probe.begun) == 6
 
 

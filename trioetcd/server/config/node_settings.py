@@ -92,6 +92,10 @@ class NodeSettings:
     corrupt_check_interval: float = 0.0  # between comparisons by the leader; 0: none
     compact_hash_check_interval: float = 0.0  # between comparisons after compactions; 0: none
 
+    # An idle actor's step may run in the sender's task.  False: every message travels through the
+    # actor's memory channel, which is slower and behaves the same.
+    inline_steps: bool = True
+
     @property
     def request_timeout(self) -> float:
         """How long a write may take: five seconds and two elections, as in etcd."""

@@ -34,7 +34,7 @@ def _log(parts: Components) -> Iterator[Family]:
     yield histogram(
         f"{disk}_wal_fsync_duration_seconds",
         "How long the log's fdatasync took.",
-        parts.fsync_times,
+        parts.wal.syncs,
     )
     yield histogram(
         f"{disk}_wal_write_duration_seconds",

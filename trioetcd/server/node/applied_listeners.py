@@ -1,52 +1,67 @@
-"""Notifies the actors that follow the state machine after each slice of applied entries."""
+"""Notifies the actors that follow the state machine, after each slice of applied entries."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 
-from trioetcd.actors.apply.slice_applier import AppliedProgress
+from trioetcd.actors.apply.actor import AppliedProgress
 from trioetcd.actors.lease.actor import Lessor
 from trioetcd.actors.lease.table import LeaseChanges
+from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.actor import RaftActor
+from trioetcd.actors.raft.types import Entry, Results, SnapshotMetadata
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.watch.actor import WatchHub
+from trioetcd.server.api.observe.slow_requests import SlowRequestLog
+from trioetcd.wire.support.log import Log
 
 
+@dataclass(eq=False)
 class AppliedListeners:
-    """Sends each follower one notice after each slice of entries."""
+    """The apply actor's `ApplyListener`: sends each of these actors at most one notice a slice."""
 
-    def __init__(
-        self,
-        raft: RaftActor,
-        snapshotter: Snapshotter,
-        lessor: Lessor,
-        hub: WatchHub,
-        store: Store,
-        times: Callable[[int], None],
-    ) -> None:
-        """`times` records when the store reached each revision."""
-        self._times = times
-        self._raft = raft
-        self._snapshotter = snapshotter
-        self._lessor = lessor
-        self._hub = hub
-        self._store = store
-        self._feed = store.feed
-        self._revision = 0
+    raft: RaftActor
+    snapshotter: Snapshotter
+    lessor: Lessor
+    hub: WatchHub
+    store: Store
+    revision_times: RevisionTimes
+    unix_seconds: Callable[[], float]
+    slow: SlowRequestLog
+    log: Log
+    _revision: int = 0
 
-    def applied(self, reached: AppliedProgress) -> None:
-        self._raft.applied(reached.index, reached.changes)
-        self._snapshotter.applied(reached.index, reached.term, reached.conf_state)
-        if reached.revision != self._revision:
-            self._revision = reached.revision
-            self._times(reached.revision)
-            if self._feed.is_active:  # without watches there is nothing to tell
-                self._hub.revision_exists()
+    def applied(self, progress: AppliedProgress) -> None:
+        index, term, revision, changes, conf_state, entries, results = progress
+        self.snapshotter.applied(index, term, conf_state)
+        if revision != self._revision:
+            self._revision = revision
+            self.revision_times.note(self.unix_seconds(), revision)
+            if self.store.feed.is_active:  # else there are no watchers
+                self.hub.revision_exists()
+        # Last, so that raft's inline step runs first: it responds to the writers.
+        self.raft.applied(index, changes, entries, results)
+
+    def applied_slowly(self, entries: list[Entry], results: Results, seconds: float) -> None:
+        self.slow.applied(entries, results, seconds)
 
     def leases_changed(self, changes: LeaseChanges) -> None:
-        self._lessor.changed(changes)
+        self.lessor.changed(changes)
 
-    def store_replaced(self, index: int) -> None:
-        self._snapshotter.snapshot_saved(index)
-        self._hub.store_replaced(self._store)
+    def installing(self, snapshot: SnapshotMetadata) -> None:
+        self.log.info("applying snapshot", **self._fields(snapshot))
+
+    def installed(self, snapshot: SnapshotMetadata) -> None:
+        self.snapshotter.snapshot_saved(snapshot.index)
+        self.hub.store_replaced(self.store)
+        self.log.info("applied snapshot", **self._fields(snapshot))
+
+    def _fields(self, snapshot: SnapshotMetadata) -> dict[str, object]:
+        return {
+            "current_snapshot_index": self.snapshotter.last_index,
+            "current_applied_index": self.store.backend.applied_index,
+            "incoming_leader_snapshot_index": snapshot.index,
+            "incoming_leader_snapshot_term": snapshot.term,
+        }

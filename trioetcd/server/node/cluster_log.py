@@ -11,8 +11,6 @@ from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import Role
 from trioetcd.wire.go import show_duration
-from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.pb.pool import word_of
 from trioetcd.wire.support.log import Log
 
 _STANDING = (Role.PRE_CANDIDATE, Role.CANDIDATE)
@@ -124,11 +122,6 @@ class ClusterLog:
                     expected_duration=show_duration(2 * self._heartbeat),
                     exceeded_duration=show_duration(round(seconds, 6)),
                 )
-
-    def alarm_changed(self, member: int, kind: int, is_raised: bool) -> None:
-        words = "alarm raised" if is_raised else "alarm disarmed"
-        alarm = word_of(etcdserverpb.AlarmType.DESCRIPTOR, kind)
-        self._log.warning(words, **{"alarm": alarm, "from": f"{member:x}"})
 
 
 def member_fields(who: str, member: Member, cluster: int) -> dict[str, object]:

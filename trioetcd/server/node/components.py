@@ -28,6 +28,7 @@ from trioetcd.actors.raft.core.raft import Raft
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.disk import Disk
+from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
@@ -41,8 +42,6 @@ from trioetcd.server.api.services.lease import PrimaryLessor
 from trioetcd.server.audit.audit import Audit, AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node import services
-from trioetcd.server.node.applied_listeners import AppliedListeners
-from trioetcd.server.node.auth_log import AuthLog
 from trioetcd.server.node.cluster_log import ClusterLog
 from trioetcd.server.node.collector import without_collections
 from trioetcd.server.node.compactor import ByAge, ByCount, Policy
@@ -59,7 +58,6 @@ from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.server import PeerService
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.net.network import Network
-from trioetcd.wire.support.histogram import Histogram
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
 
@@ -147,11 +145,12 @@ class Components:
                 self.tokens,
                 election_timeout=settings.election_timeout,
                 heartbeat_interval=settings.heartbeat_interval,
+                log=self.log_to,
             )
         self.leases, self.alarms, self.membership = state.leases, state.alarms, state.membership
         self.membership.own_release = settings.release
         self.store, self.auth, self.applier = state.store, state.auth, state.applier
-        self.prepare_state, self.restore_state = state.prepare, state.restore
+        self.state = state
 
     def _make_tokens(
         self, settings: NodeSettings, seams: Seams
@@ -173,37 +172,27 @@ class Components:
 
     def _build_actors(self, storage: Storage) -> None:
         """Build the actors' handles; the supervision tree starts the actors."""
-        settings = self.settings
-        self.wal = WalActor()
+        settings, inline = self.settings, self.settings.inline_steps
+        self.wal = WalActor(SyncPolicy(self.log.is_disk_busy), inline_steps=inline)
         self.backend = BackendActor(self.rows, settings.batch_rows)
         self.backend.large_writes = self.wal.beside_large_writes
         self.backend.large_commits = partial(self.wal.beside_large_writes, 0.0)
         self.apply_actor = ApplyActor(
             self.applier,
-            self.prepare_state,
-            self.restore_state,
             compacted_keys=settings.compaction.batch_keys,
             compaction_pause=settings.compaction.pause,
+            inline_steps=inline,
         )
-        self.apply_actor.until_durable = self.wal.until_durable
-        self.raft = RaftActor(self.member_id)
+        self.raft = RaftActor(self.member_id, inline_steps=inline)
         self.lessor = Lessor()
         # Without a data directory the WAL's segments occupy memory.
         retention = (
             settings.retention if settings.data_dir else replace(settings.retention, max_wals=1)
         )
         self.snapshotter = Snapshotter(storage.snapshot.index, retention, storage.log.segments)
-        self.hub = WatchHub()
+        self.hub = WatchHub(inline_steps=inline)
         self.revision_times = RevisionTimes(self.unix_seconds(), self.store.revision)
-
-        def note(revision: int) -> None:
-            self.revision_times.note(self.unix_seconds(), revision)
-
-        self.fanout = AppliedListeners(
-            self.raft, self.snapshotter, self.lessor, self.hub, self.store, note
-        )
         StorageLog(
-            self.wal,
             self.backend,
             self.apply_actor,
             self.snapshotter,
@@ -219,7 +208,6 @@ class Components:
         self.monitor = Monitor(self.member_id)
         self.quota.raise_alarm = self.monitor.raise_no_space
         self.commit_times = CommitTimes(self.quota)
-        self.fsync_times = Histogram()
         self.permissions = Permissions(
             self.applier.checks,
             self.tokens,
@@ -237,7 +225,6 @@ class Components:
         self.reads = Reads(self.raft, self.apply_actor, settings.request_timeout, self.log_to)
         self.permissions.until_current = self.reads.current
         self.gate = CallFilter(self.raft.status, self.membership, settings.election_timeout)
-        self.wal.on_failure = self.gate.close
         self.lessors = PrimaryLessor(
             self.lessor, self.raft, self.reads, self.links, settings.request_timeout
         )
@@ -263,7 +250,6 @@ class Components:
             request_seconds=settings.slow_request,
         )
         self.applier.times.slow_seconds = self.reads.slow_seconds = settings.slow_apply
-        self.apply_actor.on_slow_apply = self.slow.applied
         self.reads.read_slowly = self.slow.long_range
 
     def _observe_calls(self, settings: NodeSettings, seams: Seams) -> None:
@@ -303,11 +289,7 @@ class Components:
             )
         )
         interval = self.settings.heartbeat_interval
-        self.news = ClusterLog(self.membership, self.raft.status, log, interval)
-        self.raft.status.on_change = self.news.leader_changed
-        self.raft.status.on_stall = self.news.heartbeats_late
-        self.alarms.on_change = self.news.alarm_changed
-        self.applier.authority_applied = AuthLog(self.auth, log).applied
+        self.cluster_log = ClusterLog(self.membership, self.raft.status, log, interval)
         self.membership.on_change = self._follow_members
         self._follow_members()
 
@@ -371,7 +353,7 @@ class Components:
 
     def _follow_members(self) -> None:
         membership = self.membership
-        self.news.members_changed()
+        self.cluster_log.members_changed()
         before, self._cluster_version = self._cluster_version, membership.version
         if membership.version and before and is_below(membership.version, before):
             self.snapshotter.drop_log()  # older releases stop at an entry with a later version

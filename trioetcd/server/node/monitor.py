@@ -9,12 +9,14 @@ Source: etcd server/etcdserver/api/v3rpc/quota.go (raising NOSPACE).
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
+from functools import partial
 
 import trio
 
 from trioetcd.actors.apply.alarms import Alarms
-from trioetcd.actors.kernel import Call, Inbox, Reply
+from trioetcd.actors.kernel import Call, Continuation, Inbox, Reply
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
@@ -52,19 +54,34 @@ async def run_monitor(
     *,
     task_status: trio.TaskStatus[Monitor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    activate = etcdserverpb.AlarmRequest(
-        action=etcdserverpb.AlarmRequest.ACTIVATE,
-        memberID=monitor.member_id,
-        alarm=etcdserverpb.NOSPACE,
-    ).SerializeToString()
     with monitor.inbox:
         task_status.started(monitor)
-        while True:
-            calls: list[SpaceExceeded] = await monitor.inbox.batch()
-            if calls and not alarms.is_raised(monitor.member_id, etcdserverpb.NOSPACE):
-                try:
-                    await proposals.propose("alarm", activate)
-                except EtcdError as refusal:
-                    log.warning("failed to raise alarm", error=str(refusal))
-            for call in calls:
-                call.reply.answer(None)
+        await monitor.inbox.serve(_Monitor(monitor.member_id, alarms, proposals, log))
+
+
+@dataclass(frozen=True)
+class _Monitor:
+    """The running actor."""
+
+    member_id: int
+    alarms: Alarms
+    proposals: Proposals
+    log: Log
+    deadline: float = math.inf
+
+    def step(self, messages: list[SpaceExceeded]) -> Continuation | None:
+        return partial(self._raise_alarm, messages) if messages else None
+
+    async def _raise_alarm(self, calls: list[SpaceExceeded]) -> None:
+        if not self.alarms.is_raised(self.member_id, etcdserverpb.NOSPACE):
+            request = etcdserverpb.AlarmRequest(
+                action=etcdserverpb.AlarmRequest.ACTIVATE,
+                memberID=self.member_id,
+                alarm=etcdserverpb.NOSPACE,
+            )
+            try:
+                await self.proposals.propose("alarm", request.SerializeToString())
+            except EtcdError as refusal:
+                self.log.warning("failed to raise alarm", error=str(refusal))
+        for call in calls:
+            call.reply.answer(None)

@@ -14,6 +14,8 @@ from trioetcd.actors.lease.table import LeaseTable, min_ttl
 from trioetcd.actors.mvcc.restoration import StoredState, read_state
 from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.server.node.auth_log import AuthLog
+from trioetcd.wire.support.log import Log, NullLog
 
 
 class ReplicatedState:
@@ -27,22 +29,32 @@ class ReplicatedState:
         *,
         election_timeout: float = 1.0,
         heartbeat_interval: float = 0.1,
+        log: Log | None = None,
     ) -> None:
         """Times in seconds, with etcd's defaults; the shortest TTL of leases depends on them."""
         ticks = round(election_timeout / heartbeat_interval)
         shortest = min_ttl(ticks, round(heartbeat_interval * 1000))
+        self._log = log = log or NullLog()
         self.rows = rows
         self.leases = LeaseTable(rows, min_ttl=shortest)
-        self.alarms = Alarms(rows)
+        self.alarms = Alarms(rows, log)
         self.membership = Membership(rows, cluster_id)
         self.store = Store(rows, self.leases)
         self.auth = AuthStore(rows, tokens)
         self._prepared: StoredState | None = None
         self.restore()
-        self.applier = Applier(self.store, self.leases, self.alarms, self.membership, self.auth)
+        self.applier = Applier(
+            self.store,
+            self.leases,
+            self.alarms,
+            self.membership,
+            self.auth,
+            AuthLog(self.auth, log).applied,
+        )
 
     def prepare(self, rows: Backend) -> Slices[None]:
         """Read the keys of a received database, which the next `restore` takes over."""
+        self._log.info("applySnapshot: opened snapshot backend")
         self._prepared = yield from read_state(rows)
 
     def restore(self) -> None:

@@ -6,19 +6,14 @@ mvcc/kvstore_compaction.go), server/etcdserver/server.go (applySnapshot, snapsho
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-
 from trioetcd.actors.apply.actor import ApplyActor
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import FINISHED_COMPACTION
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.mvcc.compaction import is_due
 from trioetcd.actors.mvcc.size_estimate import DEFAULT_BYTES
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.actors.raft.types import SnapshotMetadata
 from trioetcd.actors.snapshot.actor import Snapshotter
-from trioetcd.actors.wal.actor import SLOW_SYNC, WalActor
 from trioetcd.server.node.recovery import Storage
 from trioetcd.wire.go import show_duration, show_size
 from trioetcd.wire.support.log import Log
@@ -29,7 +24,6 @@ class StorageLog:
 
     def __init__(
         self,
-        wal: WalActor,
         backend: BackendActor,
         apply_actor: ApplyActor,
         snapshotter: Snapshotter,
@@ -42,28 +36,13 @@ class StorageLog:
         self._directory = directory
         self._log = log
         self._sizes = 0, 0  # size of the database before a defragmentation, and bytes in use
-        wal.on_slow_sync = self._synced_slowly
-        wal.on_segment = self._segment_begun
         backend.defragmenting = self._defragmenting
         backend.defragmented = self._defragmented
         apply_actor.compactions.begun = self._compacting
         apply_actor.compactions.ended = self._compacted
-        apply_actor.on_installing = self._installing
-        apply_actor.on_installed = self._installed
-        apply_actor.prepare = self._opened(apply_actor.prepare)
         snapshotter.on_saving = self._saving
         snapshotter.on_saved = self._saved
         snapshotter.on_compacted = self._log_compacted
-
-    # -- The log
-
-    def _synced_slowly(self, seconds: float) -> None:
-        self._log.warning(
-            "slow fdatasync", took=_took(seconds), expected_duration=show_duration(SLOW_SYNC)
-        )
-
-    def _segment_begun(self, path: str) -> None:
-        self._log.info("created a new WAL segment", path=path)
 
     # -- The database
 
@@ -86,29 +65,6 @@ class StorageLog:
         )
 
     # -- Snapshots
-
-    def _installing(self, snapshot: SnapshotMetadata) -> None:
-        self._log.info("applying snapshot", **self._snapshot_fields(snapshot))
-
-    def _opened(
-        self, prepare: Callable[[Backend], Iterator[None]]
-    ) -> Callable[[Backend], Iterator[None]]:
-        def prepare_opened(rows: Backend) -> Iterator[None]:
-            self._log.info("applySnapshot: opened snapshot backend")
-            return prepare(rows)
-
-        return prepare_opened
-
-    def _installed(self, snapshot: SnapshotMetadata) -> None:
-        self._log.info("applied snapshot", **self._snapshot_fields(snapshot))
-
-    def _snapshot_fields(self, snapshot: SnapshotMetadata) -> dict[str, object]:
-        return {
-            "current_snapshot_index": self._snapshotter.last_index,
-            "current_applied_index": self._rows.applied_index,
-            "incoming_leader_snapshot_index": snapshot.index,
-            "incoming_leader_snapshot_term": snapshot.term,
-        }
 
     def _saving(self, applied: int) -> None:
         self._log.info(

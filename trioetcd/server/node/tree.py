@@ -21,11 +21,13 @@ from functools import partial
 import trio
 
 from trioetcd.actors.apply.actor import run_apply
+from trioetcd.actors.apply.operation import request_id
 from trioetcd.actors.auth.actor import run_tokens
 from trioetcd.actors.backend.actor import CommitSchedule, run_backend
 from trioetcd.actors.kernel import Child, Strategy, Supervisor, TreeNode
 from trioetcd.actors.lease.actor import run_lessor
 from trioetcd.actors.raft.actor import run_raft
+from trioetcd.actors.raft.driver import Driver
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.actor import run_snapshotter
 from trioetcd.actors.wal.actor import run_wal
@@ -33,6 +35,7 @@ from trioetcd.actors.watch.actor import WatchHub, run_watch_hub
 from trioetcd.actors.watch.progress_schedule import ProgressSchedule
 from trioetcd.server.api.pipeline.reads import run_long_reads, run_reads
 from trioetcd.server.audit.audit import run_audit
+from trioetcd.server.node.applied_listeners import AppliedListeners
 from trioetcd.server.node.compactor import run_compactor
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.monitor import run_monitor
@@ -89,8 +92,8 @@ def durable(parts: Components) -> list[Child]:
         parts.log,
         parts.wal_worker,
         parts.raft.persisted,
-        parts.fsync_times,
-        save_snapshot=partial(files.save, parts.disk, parts.snapshot_directory),
+        partial(files.save, parts.disk, parts.snapshot_directory),
+        parts.log_to,
     )
     backend = partial(
         run_backend,
@@ -99,17 +102,30 @@ def durable(parts: Components) -> list[Child]:
         schedule=CommitSchedule(parts.settings.batch_interval, parts.quota.limit_bytes),
         times=parts.commit_times,
     )
+    listeners = AppliedListeners(
+        parts.raft,
+        parts.snapshotter,
+        parts.lessor,
+        parts.hub,
+        parts.store,
+        parts.revision_times,
+        parts.unix_seconds,
+        parts.slow,
+        parts.log_to,
+    )
     apply_actor = partial(
         run_apply,
         parts.apply_actor,
+        parts.state,
         parts.membership,
         parts.conf_state,
         parts.backend,
-        parts.fanout,
+        listeners,
     )
-    raft = partial(
-        run_raft, parts.raft, parts.core, parts.wal, parts.apply_actor, parts.links, parts.duties
+    driver = Driver(
+        parts.core, parts.raft.status, parts.wal, parts.apply_actor, parts.links, request_id
     )
+    raft = partial(run_raft, parts.raft, driver, parts.cluster_log, parts.duties)
     snapshotter = partial(
         run_snapshotter,
         parts.snapshotter,

@@ -14,7 +14,7 @@ from tests.server.peer.cluster import three_members
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
-from trioetcd.actors.raft.proposal_timing import ProposalTiming
+from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.server.api.observe import request_summary
 from trioetcd.server.api.observe.request_summary import MOST_CHARACTERS, words
 from trioetcd.server.api.observe.slow_requests import LINES, SlowRequestLog
@@ -78,7 +78,7 @@ async def test_a_put_on_a_slow_disk_is_logged_with_its_stages_and_without_its_va
         caller = Caller(node)
         await caller.put(b"quick", b"1")
         assert log.warnings == []
-        node.parts.wal._state._policy._typical = 0.01  # the disk was found to be slow
+        node.parts.wal.policy._typical = 0.01  # the disk was found to be slow
         worker.seconds = 0.5
         await caller.put(b"a", b"secret")
     [fields] = [fields for message, fields in log.warnings if message == "request stats"]

@@ -325,9 +325,9 @@ async def test_an_alarm_is_bad_health_unless_excluded(node: Node):
     assert (await page(node, "/health?exclude=NOSPACE&serializable=true"))[0] == 200
 
 
-async def test_a_read_that_there_is_no_room_for_is_refused(node: Node, caller: Caller):
+async def test_a_read_beyond_the_inboxs_capacity_is_refused(node: Node, caller: Caller):
     node.parts.raft.status.reads_open = False  # raft must be asked
-    node.parts.reads.inbox.call_limit = 0
+    node.parts.reads.inbox._max_calls = 0
     answer = await kv(caller, "Range", RANGE(key=b"a"))
     assert answer == "etcdserver: too many requests"
 
@@ -335,14 +335,14 @@ async def test_a_read_that_there_is_no_room_for_is_refused(node: Node, caller: C
 async def test_writes_of_several_connections_in_one_step_are_one_proposal(
     node: Node, monkeypatch: pytest.MonkeyPatch
 ):
-    raft, proposed = node.parts.raft, []
-    try_propose = raft.try_propose
+    core, proposed = node.parts.core, []
+    propose = core.propose
 
-    def count(entries, *arguments, **options):
+    def count(entries, now):
         proposed.append(len(entries))
-        return try_propose(entries, *arguments, **options)
+        return propose(entries, now)
 
-    monkeypatch.setattr(raft, "try_propose", count)
+    monkeypatch.setattr(core, "propose", count)
     method = node.registry.methods[b"/etcdserverpb.KV/Put"]
     context, request = Context(method.path, {}, Peer()), b"\x0a\x01k"
     slots = [ResponseSlot() for _ in range(3)]
@@ -363,11 +363,11 @@ async def test_writes_that_nobody_answers_time_out(autojump_clock, node: Node):
     """The write is handed to raft, which is stuck; the client hears after the request timeout."""
     handed = []
 
-    def swallow(entries, reply, timing, *, sources):
-        handed.append(entries)
+    def swallow(call, inline):
+        handed.append(call)
         return True
 
-    node.parts.raft.try_propose = swallow
+    node.parts.raft.inbox.try_send = swallow
     began = trio.current_time()
     assert await Caller(node).put(b"a") == "etcdserver: request timed out"
     assert 7.0 <= trio.current_time() - began <= 8.0
@@ -380,11 +380,11 @@ async def test_a_write_that_has_timed_out_is_forgotten_though_raft_may_answer(
     """Until then raft remembers who asked: it should not be the client and all it has sent."""
     replies = []
 
-    def swallow(entries, reply, timing, *, sources):
-        replies.append(reply)
+    def swallow(call, inline):
+        replies.append(call.reply)
         return True
 
-    node.parts.raft.try_propose = swallow
+    node.parts.raft.inbox.try_send = swallow
     client = Caller(node)
     assert await client.put(b"a") == "etcdserver: request timed out"
     client_is_there = weakref.ref(client)

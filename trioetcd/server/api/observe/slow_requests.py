@@ -16,7 +16,7 @@ import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.mvcc.incremental_txn import Cursor
-from trioetcd.actors.raft.proposal_timing import ProposalTiming
+from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.actors.raft.types import Entry, Result
 from trioetcd.server.api.observe.request_summary import message_words, words
 from trioetcd.wire.errors import EtcdError

@@ -1,7 +1,7 @@
 """Refuses calls that a member must not answer.
 
 These are calls that require a leader while there is none, most calls on a learner, and all calls on
-a removed member or on one whose log has failed.
+a removed member.
 
 Source: etcd server/etcdserver/api/v3rpc/interceptor.go, util.go (isRPCSupportedForLearner).
 """
@@ -16,7 +16,7 @@ from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.request_parser import parse_flat
-from trioetcd.wire.errors import EtcdError, NoLeader, NotSupportedForLearner, Stopped
+from trioetcd.wire.errors import EtcdError, NoLeader, NotSupportedForLearner
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
@@ -38,33 +38,18 @@ class CallFilter:
         self._election_timeout = election_timeout
         self._streams: dict[trio.CancelScope, None] = {}  # streams that require a leader
         self._has_streams = trio.Event()
-        self._is_closed = False
-
-    def close(self) -> None:
-        """Refuse every call from now on: the log has failed, and this member is about to end.
-
-        It may have applied what a restart will not find.
-        """
-        self._is_closed = True
 
     @property
     def is_open(self) -> bool:
         """Whether all calls may pass: there is a leader, and this member votes."""
         me = self._membership.members.get(self._status.node_id)
-        return (
-            self._status.leader != 0
-            and me is not None
-            and not me.is_learner
-            and not self._is_closed
-        )
+        return self._status.leader != 0 and me is not None and not me.is_learner
 
     def _is_learner(self) -> bool:
         """Raises EtcdError if this member answers no calls at all.
 
         If it was removed, its clients would wait without an answer.
         """
-        if self._is_closed:
-            raise Stopped
         me = self._membership.members.get(self._status.node_id)
         if me is None and self._membership.is_removed(self._status.node_id):
             raise NoLeader

@@ -1,15 +1,16 @@
-"""Proposals: wraps requests into log entries, hands them to raft, and waits for their results.
+"""Proposals: wraps requests into log entries, sends them to raft, and returns their results.
 
-All changes of the store pass through here.  The KV service proposes all writes of one chunk
-together, other services one request at a time.
+All changes of the store pass through here, as `Propose` messages.  `Proposals.propose` serves one
+request in a task of its own.  The KV service needs no task: `PendingProposals` proposes the writes
+that a port has read in one pass as one batch, and responds to them from raft's reply.
 Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce).
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from itertools import chain
-from typing import Protocol
 
 import trio
 
@@ -18,45 +19,17 @@ from trioetcd.actors.auth.store import ROOT
 from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.kernel import ActorStopped, Reply
 from trioetcd.actors.lease.ids import IDGenerator
-from trioetcd.actors.raft.proposal_timing import ProposalTiming
-from trioetcd.actors.raft.types import Result
+from trioetcd.actors.raft.actor import Propose, RaftActor
+from trioetcd.actors.raft.proposals import ProposalTiming
+from trioetcd.actors.raft.types import Result, Results
+from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.wire.errors import EtcdError, RequestTimeout, RequestTooLarge, Stopped
-from trioetcd.wire.grpc.server.service import Context
+from trioetcd.wire.grpc.server.service import Context, Rest, UnaryCall
 from trioetcd.wire.pb.varint import encode_length
 
 DEFAULT_MAX_REQUEST_BYTES = 1_572_864
 REQUEST_OVERHEAD_BYTES = 512 * 1024  # that gRPC accepts above the request limit
-
-
-class RaftHandle(Protocol):
-    """The part of raft's handle that proposals use."""
-
-    @property
-    def has_room(self) -> bool:
-        """Whether the next proposal need not wait."""
-        ...
-
-    def try_propose(
-        self,
-        entries: Sequence[bytes],
-        reply: Reply[list[Result]],
-        timing: ProposalTiming,
-        *,
-        sources: Sequence[object],
-    ) -> bool:
-        """Do as `propose` without waiting; False if there is no room.  `sources` have sent them."""
-        ...
-
-    async def propose(
-        self,
-        entries: Sequence[bytes],
-        reply: Reply[list[Result]],
-        timing: ProposalTiming | None = None,
-        term: int | None = None,
-    ) -> object:
-        """Hand over entries.  Waits for room only; `reply` gets the results, one for each entry."""
-        ...
 
 
 class Proposals:
@@ -64,7 +37,7 @@ class Proposals:
 
     def __init__(
         self,
-        raft: RaftHandle,
+        raft: RaftActor,
         ids: IDGenerator,
         permissions: Permissions,
         *,
@@ -81,7 +54,7 @@ class Proposals:
         self.timed_out = 0
 
     def entry(
-        self, tag: bytes, payload: bytes, who: Identity = ANONYMOUS, *, is_own: bool = False
+        self, tag: bytes, payload: bytes, user: Identity = ANONYMOUS, *, is_own: bool = False
     ) -> bytes:
         """The data of an entry, with the request's bytes as the client sent them.
 
@@ -90,17 +63,17 @@ class Proposals:
         Raises:
             RequestTooLarge: the whole entry is over the limit.
         """
-        if who is ANONYMOUS:
+        if user is ANONYMOUS:
             header = next(self._anonymous_headers)
         else:
-            header = header_field(self._next_id(), who.username, who.revision)
+            header = header_field(self._next_id(), user.username, user.revision)
         data = wrap(tag, payload, header)
         if len(data) > self._max_bytes and not is_own:
             raise RequestTooLarge
         return data
 
     def anonymous_entries(self, tag: bytes, payloads: list[bytes]) -> list[bytes]:
-        """Do as `entry` for each request.  Raises RequestTooLarge if that holds for any."""
+        """Like `entry`, for a run of requests.  Raises RequestTooLarge if any is too large."""
         join = b"".join
         entries = [
             join((tag, encode_length(len(payload)), payload, header))
@@ -115,14 +88,14 @@ class Proposals:
     ) -> tuple[int, bytes]:
         """Propose one request ("lease_grant", …) and wait until it is applied.
 
-        `context` is that of the client's call; None means the member itself.  Returns the store's
-        revision, and the response's bytes without a header.
+        `caller` is the context of the client's call; None means the member itself.  Returns the
+        store's revision, and the response's bytes without a header.
 
         Raises:
             EtcdError: it was refused, or, with RequestTimeout, may still be applied.
         """
-        who = ANONYMOUS if caller is None else await self._permissions.who(caller)
-        entry = self.entry(tag_of(name), payload, who, is_own=caller is None)
+        user = ANONYMOUS if caller is None else await self._permissions.who(caller)
+        entry = self.entry(tag_of(name), payload, user, is_own=caller is None)
         return await self.propose_entry(entry)
 
     async def propose_as_leader(self, name: str, payload: bytes, term: int) -> tuple[int, bytes]:
@@ -146,12 +119,10 @@ class Proposals:
 
     async def propose_entry(self, data: bytes, term: int | None = None) -> tuple[int, bytes]:
         """`propose` an entry that `entry` has made; `term` as in `propose_as_leader`."""
-        reply: Reply[list[Result]] = Reply()
         self.pending += 1
         try:
             with trio.move_on_after(self.timeout) as waiting:
-                await self.raft.propose([data], reply, term=term)
-                [result] = await reply.wait()
+                [result] = await self.raft.inbox.call(Propose([data], term=term))
         except ActorStopped:
             raise Stopped from None
         finally:
@@ -162,3 +133,118 @@ class Proposals:
         if isinstance(result, EtcdError):
             raise result
         return result
+
+
+class PendingProposals:
+    """Batches of KV writes, from their validation to their responses.
+
+    Invariant: every added call is answered once, at the latest after the request timeout.
+    """
+
+    def __init__(
+        self, proposals: Proposals, write_header: Callable[[int], bytes], slow: SlowRequestLog
+    ) -> None:
+        self._proposals = proposals
+        self._raft = proposals.raft
+        self._header = write_header
+        self._slow = slow
+        self._now = trio.lowlevel.current_clock().current_time
+        self._entries: list[bytes] = []  # of the next batch
+        self._calls: list[UnaryCall] = []
+        self._open: dict[ProposalTiming, list[UnaryCall]] = {}  # proposed batches, oldest first
+
+    def __len__(self) -> int:
+        """The number of calls that wait for their results."""
+        return sum(map(len, self._open.values()))
+
+    def add(self, entries: list[bytes], calls: list[UnaryCall]) -> Rest:
+        """Add one connection's writes to the next batch; returns the function that proposes it."""
+        if not self._raft.inbox.has_capacity:  # each connection then waits for its own batch
+            return partial(self._propose, entries, calls)
+        self._entries += entries
+        self._calls += calls
+        return self._propose_next
+
+    def _propose_next(self) -> Awaitable[None] | None:
+        entries, calls = self._entries, self._calls
+        if not calls:
+            return None  # another connection's call has proposed the batch
+        self._entries, self._calls = [], []
+        return self._propose(entries, calls)
+
+    def _propose(self, entries: list[bytes], calls: list[UnaryCall]) -> Awaitable[None] | None:
+        """Send a batch to raft.  If its inbox is full, returns the wait for capacity."""
+        timing = ProposalTiming(self._now())
+        self._open[timing] = calls
+        reply = Reply(partial(self._applied, timing), partial(self._refused, timing))
+        message = Propose(entries, timing, reply=reply)
+        if self._raft.inbox.try_send(message, inline=self._raft.is_quiet):
+            return None
+        return self._send(message)
+
+    async def _send(self, message: Propose) -> None:
+        try:
+            await self._raft.inbox.send(message)
+        except ActorStopped as stopped:
+            message.reply.refuse(stopped)
+
+    def _applied(self, timing: ProposalTiming, results: Results) -> None:
+        calls = self._open.pop(timing, None)
+        if calls is None:
+            return  # `give_up` has refused them
+        connection, header = calls[0].connection, self._header
+        connection.cork()
+        for call, answer in zip(calls, results, strict=True):
+            if call.connection is not connection:
+                connection.uncork()
+                connection = call.connection
+                connection.cork()
+            if isinstance(answer, EtcdError):
+                call.refuse(answer)
+            else:
+                call.reply(header(answer[0]) + answer[1])
+        connection.uncork()
+        self._log_if_slow(calls, results, timing)
+
+    def _refused(self, timing: ProposalTiming, error: BaseException) -> None:
+        calls = self._open.pop(timing, None)
+        if calls is not None:
+            refuse_all(calls, error)
+            self._log_if_slow(calls, (), timing)
+
+    def _log_if_slow(
+        self, calls: list[UnaryCall], results: Sequence[Result], timing: ProposalTiming
+    ) -> None:
+        """Log a batch whose response took too long."""
+        if self._now() - timing.received > self._slow.request_seconds:
+            self._slow.proposals(calls, results, timing)
+
+    async def run(self) -> None:
+        """Answer proposals that time out; they may still be applied later."""
+        while True:
+            now = trio.current_time()
+            self._refuse_late(now)
+            # Later proposals have later deadlines.
+            first = next((timing.received for timing in self._open), now)
+            await trio.sleep_until(first + self._proposals.timeout)
+
+    def _refuse_late(self, now: float) -> None:
+        while self._open:
+            timing, calls = next(iter(self._open.items()))
+            if timing.received + self._proposals.timeout > now:
+                break
+            del self._open[timing]
+            self._proposals.timed_out += len(calls)
+            self._slow.proposals(calls, (), ProposalTiming(timing.received))
+            refuse_all(calls, RequestTimeout())
+
+    def give_up(self) -> None:
+        """Refuse all open proposals, because this member will not learn their results."""
+        while self._open:
+            refuse_all(self._open.pop(next(iter(self._open))), Stopped())
+
+
+def refuse_all(calls: list[UnaryCall], error: BaseException) -> None:
+    refusal = error if isinstance(error, EtcdError) else Stopped()
+    for call in calls:
+        call.refuse(refusal)

@@ -39,9 +39,13 @@ from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.call_filter import CallFilter
 from trioetcd.server.api.pipeline.header import HeaderWriter
-from trioetcd.server.api.pipeline.pending_proposals import PendingProposals, refuse_all
 from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
-from trioetcd.server.api.pipeline.proposals import DEFAULT_MAX_REQUEST_BYTES, Proposals
+from trioetcd.server.api.pipeline.proposals import (
+    DEFAULT_MAX_REQUEST_BYTES,
+    PendingProposals,
+    Proposals,
+    refuse_all,
+)
 from trioetcd.server.api.pipeline.quota import Quota
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat

@@ -2,22 +2,21 @@
 
 from __future__ import annotations
 
-from trioetcd.actors.apply.forwarded_proposals import (
+from trioetcd.actors.apply.operation import header_field, request_id, tag_of, wrap
+from trioetcd.actors.kernel import Reply
+from trioetcd.actors.raft.proposals import (
     FORGOTTEN_SECONDS,
     MAX_GROUPS,
     ForwardedProposals,
 )
-from trioetcd.actors.apply.operation import header_field, tag_of, wrap
-from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.types import Entry, EntryType, Results
 from trioetcd.wire.errors import RequestTimeout, TimeoutLeaderFailure
 from trioetcd.wire.pb import etcdserverpb
 
 
-def put(request_id: int, term: int = 2) -> Entry:
+def put(number: int, term: int = 2) -> Entry:
     request = etcdserverpb.PutRequest(key=b"key").SerializeToString()
-    data = wrap(tag_of("put"), request, header_field(request_id))
-    return Entry(EntryType.NORMAL, term, request_id, data)
+    return Entry(EntryType.NORMAL, term, number, wrap(tag_of("put"), request, header_field(number)))
 
 
 def empty(term: int) -> Entry:
@@ -33,7 +32,7 @@ def sent(
 
 
 async def test_a_group_is_answered_once_all_of_it_is_applied():
-    proposals = ForwardedProposals()
+    proposals = ForwardedProposals(request_id)
     reply = sent(proposals, 1, 3)
     proposals.answer([put(1), put(2)], [(1, b"a"), (2, b"b")])
     assert not reply.done
@@ -51,7 +50,7 @@ async def refusal(reply: Reply[Results]) -> type[Exception]:
 
 
 async def test_what_a_lost_leader_was_sent_is_given_up_when_its_successor_is_heard_of():
-    proposals = ForwardedProposals()
+    proposals = ForwardedProposals(request_id)
     lost, later = sent(proposals, 1), sent(proposals, 2, term=3)
     proposals.answer([put(9)], [(1, b"")])
     assert not lost.done
@@ -63,7 +62,7 @@ async def test_what_a_lost_leader_was_sent_is_given_up_when_its_successor_is_hea
 
 
 async def test_a_leader_that_is_lost_may_have_appended_it():
-    proposals = ForwardedProposals()
+    proposals = ForwardedProposals(request_id)
     kept, lost = sent(proposals, 1), sent(proposals, 2)
     proposals.lose_leaders(2)
     proposals.answer([put(1)], [(1, b"")])
@@ -74,7 +73,7 @@ async def test_a_leader_that_is_lost_may_have_appended_it():
 
 
 async def test_of_a_group_that_was_cut_off_what_is_known_is_told():
-    proposals = ForwardedProposals()
+    proposals = ForwardedProposals(request_id)
     reply = sent(proposals, 1, 2)
     proposals.answer([put(1), empty(3)], [(1, b"a"), (0, b"")])
     proposals.lose_leaders(2)
@@ -84,7 +83,7 @@ async def test_of_a_group_that_was_cut_off_what_is_known_is_told():
 
 
 async def test_what_was_declined_is_taken_back_once():
-    proposals = ForwardedProposals()
+    proposals = ForwardedProposals(request_id)
     before = sent(proposals, 1, token=7)
     together = [sent(proposals, 2, 3, token=8, now=5.0), sent(proposals, 4, token=8, now=6.0)]
     sent(proposals, 5, token=9)
@@ -99,14 +98,14 @@ async def test_what_was_declined_is_taken_back_once():
 
 
 async def test_what_a_lost_leader_has_passed_on_in_time_is_answered():
-    proposals = ForwardedProposals()
+    proposals = ForwardedProposals(request_id)
     reply = sent(proposals, 1)
     proposals.answer([put(1), empty(3)], [(5, b""), (0, b"")])
     assert await reply.wait() == [(5, b"")]
 
 
 async def test_waiting_callers_are_refused_when_the_state_is_replaced():
-    proposals = ForwardedProposals()
+    proposals = ForwardedProposals(request_id)
     reply = sent(proposals, 1)
     proposals.give_up()
     assert await refusal(reply) is RequestTimeout
@@ -114,7 +113,7 @@ async def test_waiting_callers_are_refused_when_the_state_is_replaced():
 
 
 def test_the_oldest_are_forgotten_beyond_the_limit():
-    proposals = ForwardedProposals()
+    proposals = ForwardedProposals(request_id)
     sent(proposals, MAX_GROUPS + 9, now=-FORGOTTEN_SECONDS)
     for number in range(1, MAX_GROUPS + 2):
         sent(proposals, number)

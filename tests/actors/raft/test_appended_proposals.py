@@ -7,8 +7,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from trioetcd.actors.apply.local_proposals import LocalProposals
-from trioetcd.actors.raft.proposed_batches import ProposedBatch, ProposedBatches
+from trioetcd.actors.raft.proposals import AppendedBatch, AppendedProposals
 from trioetcd.actors.raft.types import Entry, EntryType, Result
 from trioetcd.wire.errors import LeaderChanged, RequestTimeout, TimeoutLeaderFailure
 
@@ -44,8 +43,7 @@ class Member:
     committed: int = 0
     term: int = 1
     leads: bool = True
-    batches: ProposedBatches = field(default_factory=ProposedBatches)
-    local_proposals: LocalProposals = field(default_factory=LocalProposals)
+    batches: AppendedProposals = field(default_factory=AppendedProposals)
     applied: set[bytes] = field(default_factory=set)
     heard: list[Heard] = field(default_factory=list)
     elsewhere: list[list[Entry]] = field(default_factory=list)  # logs that others may have
@@ -58,7 +56,7 @@ class Member:
         first = len(self.log) + 1
         heard = Heard([b"%d-%d" % (len(self.heard), number) for number in range(size)])
         self.heard.append(heard)
-        self.batches.append(ProposedBatch(first, first + size - 1, self.term, heard), 0.0)
+        self.batches.append(AppendedBatch(first, first + size - 1, self.term, heard), 0.0)
         for name in heard.names:
             self._append(name)
         return heard
@@ -90,11 +88,10 @@ class Member:
 
     def commit(self, to: int, slice_entries: int) -> None:
         entries = self.log[self.committed : to]
-        self.local_proposals.expect(self.batches.committed(to, 0.0))
         for start in range(0, len(entries), slice_entries):
             part = entries[start : start + slice_entries]
             self.applied |= {entry.data for entry in part}
-            self.local_proposals.answer(part, [(0, entry.data) for entry in part], 0.0)
+            self.batches.answer(part, [(0, entry.data) for entry in part], 0.0)
         self.committed = to
 
     def check(self, heard: Heard) -> None:
@@ -144,7 +141,6 @@ def test_a_batch_that_was_answered_in_part_does_not_outlive_the_state():
     member = Member()
     half = member.propose(3)
     member.commit(2, 9)
-    member.local_proposals.give_up()
     member.batches.give_up()
     assert isinstance(half.error, RequestTimeout)
     member.follow(keep=3, others=2)
@@ -161,11 +157,10 @@ def test_waiting_callers_are_refused_when_the_fate_is_unknown():
     member = Member()
     half, whole = member.propose(3), member.propose(1)
     member.commit(2, 9)
-    member.local_proposals.give_up()
     member.batches.give_up()
     assert isinstance(half.error, RequestTimeout)
     assert isinstance(whole.error, RequestTimeout)
-    assert not member.local_proposals.batches
+    assert not member.batches.batches
 
 
 @pytest.mark.parametrize("seed", range(100))
