@@ -5,9 +5,9 @@ Source: etcd client/pkg/types/urlsmap.go; server/config/config.go (VerifyBootstr
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
-from trioetcd.actors.cluster.urls import check_urls
+from trioetcd.actors.cluster.urls import canonical_url, check_urls
 
 InitialCluster = Mapping[str, tuple[str, ...]]
 """Peer URLs by member name."""
@@ -35,23 +35,29 @@ def format_initial_cluster(cluster: InitialCluster) -> str:
     return ",".join(sorted(f"{name}={url}" for name, urls in cluster.items() for url in urls))
 
 
-def check_bootstrap(cluster: InitialCluster, name: str, advertised: Collection[str]) -> None:
+def check_bootstrap(
+    cluster: InitialCluster,
+    name: str,
+    advertised: Collection[str],
+    resolve: Callable[[str], str] = str,
+) -> None:
     """Check that member `name`, which advertises these peer URLs, can start the cluster.
 
-    Unlike etcd, URLs are compared as texts: two names of one host are two hosts.
+    URLs are compared by address.  `resolve` (see `canonical_url`) is called only for URLs that
+    differ without it.
 
     Raises:
         BadInitialCluster: the member is missing or has other URLs, or a URL is listed twice.
     """
     check_join(cluster, name)
     listed = cluster[name]
-    unadvertised = [url for url in listed if url not in advertised]
+    unadvertised = _missing(listed, advertised, resolve)
     if unadvertised:
         raise BadInitialCluster(
             f"--initial-cluster has {_pairs(name, unadvertised)} but missing from "
             f"--initial-advertise-peer-urls={','.join(sorted(advertised))}"
         )
-    unlisted = sorted(url for url in advertised if url not in listed)
+    unlisted = _missing(sorted(advertised), listed, resolve)
     if unlisted:
         raise BadInitialCluster(
             f"--initial-advertise-peer-urls has {','.join(unlisted)} but missing from "
@@ -69,10 +75,21 @@ def check_join(cluster: InitialCluster, name: str) -> None:
         raise BadInitialCluster(
             f'couldn\'t find local name "{name}" in the initial cluster configuration'
         )
-    every = [url for urls in cluster.values() for url in urls]
+    every = [canonical_url(url) for urls in cluster.values() for url in urls]
     if len(every) != len(set(every)):
         shown = format_initial_cluster(cluster)
         raise BadInitialCluster(f"initial cluster {shown} has duplicate url")
+
+
+def _missing(
+    urls: Sequence[str], others: Collection[str], resolve: Callable[[str], str]
+) -> list[str]:
+    """Those of `urls` whose address none of `others` has."""
+    for to_address in (str, resolve):
+        if urls:
+            present = {canonical_url(url, to_address) for url in others}
+            urls = [url for url in urls if canonical_url(url, to_address) not in present]
+    return list(urls)
 
 
 def _pairs(name: str, urls: Sequence[str]) -> str:

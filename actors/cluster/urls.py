@@ -6,8 +6,9 @@ Source: etcd client/pkg/types/urls.go; Go's net/url (its error messages).
 
 from __future__ import annotations
 
+import ipaddress
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 
 class BadURL(ValueError):
@@ -17,6 +18,7 @@ class BadURL(ValueError):
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):(.*)", re.DOTALL)
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _HOST_PORT = re.compile(r"(?:\[[^\[\]]*\]|[^:\[\]]*):[0-9]+")
+_TCP_URL = re.compile(r"(?P<scheme>https?)://(?P<host>[^/]*):(?P<port>[0-9]{1,10})")
 
 
 def check_urls(urls: Iterable[str]) -> tuple[str, ...]:
@@ -29,6 +31,31 @@ def check_urls(urls: Iterable[str]) -> tuple[str, ...]:
     if not checked:
         raise BadURL("no valid URLs given")
     return tuple(checked)
+
+
+def canonical_url(url: str, resolve: Callable[[str], str] = str) -> str:
+    """The form of a valid URL that is equal for all spellings of its address.
+
+    It is for comparisons only.  `resolve` maps a host name to an IP address, or to itself.
+    Source: etcd pkg/netutil (urlsEqual), which also leaves `localhost` unresolved.
+    """
+    found = _TCP_URL.fullmatch(url)
+    if found is None:
+        return url
+    host = found["host"].strip("[]").lower()
+    address = _ip_address(host) or _ip_address(host if host == "localhost" else resolve(host))
+    return f"{found['scheme']}://{address or host}:{int(found['port'])}"
+
+
+def _ip_address(host: str) -> str | None:
+    """The shortest spelling of an IP address; None for a host name."""
+    try:
+        address = ipaddress.ip_address(host)
+    except ValueError:
+        return None
+    if isinstance(address, ipaddress.IPv6Address):
+        return str(address.ipv4_mapped or f"[{address}]")
+    return str(address)
 
 
 def _check(url: str) -> str:

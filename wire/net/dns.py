@@ -7,8 +7,9 @@ Source: RFC 2782 (SRV records); Go's net package (LookupSRV, ResolveTCPAddr and 
 from __future__ import annotations
 
 import socket
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol
 
 import trio
 
@@ -40,6 +41,19 @@ class NameService(Protocol):
     async def address(self, host: str) -> str:
         """Return a host's first address, IPv4 if it has one, as text.  Raises NameNotFound."""
         ...
+
+
+def resolve_blocking(host: str) -> str:
+    """Like `NameService.address`, for code outside Trio.  Returns `host` if it has no address."""
+    try:
+        return _preferred(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM))
+    except (OSError, UnicodeError):
+        return host
+
+
+def _preferred(found: Sequence[tuple[Any, ...]]) -> str:
+    """The first IPv4 address among results of getaddrinfo, or else the first one."""
+    return str(min(found, key=lambda one: one[0] != socket.AF_INET)[4][0])
 
 
 class SystemNameService:
@@ -78,4 +92,4 @@ class SystemNameService:
             raise NameNotFound(None, f"lookup {host}: i/o timeout") from error
         except OSError as error:
             raise NameNotFound(None, f"lookup {host}: no such host") from error
-        return str(min(found, key=lambda one: one[0] != socket.AF_INET)[4][0])
+        return _preferred(found)

@@ -66,3 +66,29 @@ def test_a_joining_member_need_not_repeat_its_advertised_urls():
     check_join(cluster, "b")
     with pytest.raises(BadInitialCluster, match="couldn't find local name"):
         check_join(cluster, "c")
+
+
+@pytest.mark.parametrize(
+    ("listed", "advertised"),
+    [
+        ("http://[::1]:1", "http://[0:0:0:0:0:0:0:01]:1"),
+        ("http://[2001:DB8::A]:1", "http://[2001:db8:0::a]:1"),
+        ("http://[::ffff:10.0.0.1]:1", "http://10.0.0.1:01"),
+        ("http://Infra1:1", "http://infra1:1"),
+    ],
+)
+def test_spellings_of_one_address_are_equal_without_a_lookup(listed: str, advertised: str):
+    check_bootstrap({"a": (listed,)}, "a", [advertised], resolve=pytest.fail)
+    with pytest.raises(BadInitialCluster, match="duplicate url"):
+        check_join({"a": (listed,), "b": (advertised,)}, "a")
+
+
+def test_a_host_name_equals_its_address():
+    def resolve(host: str) -> str:
+        return {"infra1": "10.0.0.1"}.get(host, host)
+
+    cluster = {"a": ("http://infra1:1",)}
+    check_bootstrap(cluster, "a", ["http://10.0.0.1:1"], resolve)
+    for other in ("http://10.0.0.2:1", "http://10.0.0.1:2", "https://10.0.0.1:1", "http://b:1"):
+        with pytest.raises(BadInitialCluster, match="missing from"):
+            check_bootstrap(cluster, "a", [other], resolve)

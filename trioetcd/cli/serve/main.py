@@ -31,7 +31,7 @@ from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.server.node.node_server import serve_node
 from trioetcd.server.node.recovery import StartError
-from trioetcd.wire.net.dns import SystemNameService
+from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
 from trioetcd.wire.net.network import RealNetwork
 
 FATAL, MISUSED = 1, 2  # exit statuses
@@ -87,7 +87,7 @@ def check_beginning(config: ServerConfig) -> None:
     if node.joins or config.cluster.discovery.is_enabled:
         check_join(node.initial_cluster, node.name)
     else:
-        check_bootstrap(node.initial_cluster, node.name, node.peer_urls)
+        check_bootstrap(node.initial_cluster, node.name, node.peer_urls, resolve_blocking)
 
 
 def _has_log(config: ServerConfig) -> bool:

@@ -42,6 +42,7 @@ from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.node.cluster_log import member_fields
 from trioetcd.server.node.recovery import first_entries
+from trioetcd.wire.net.dns import resolve_blocking
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
@@ -157,7 +158,7 @@ def _make_directory(
 def _members(task: Restoration) -> list[Member]:
     """The members of the new cluster, by id."""
     cluster = parse_initial_cluster(task.initial_cluster)
-    check_bootstrap(cluster, task.name, check_urls(task.peer_urls))
+    check_bootstrap(cluster, task.name, check_urls(task.peer_urls), resolve_blocking)
     members = [
         Member(member_id(urls, task.cluster_token), urls, name=name)
         for name, urls in cluster.items()

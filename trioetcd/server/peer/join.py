@@ -14,6 +14,7 @@ import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.urls import canonical_url
 from trioetcd.server.peer.protocol import MEMBERS
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.net.network import BadURL, Network, parse_url
@@ -103,7 +104,7 @@ def _assign(
         raise CannotJoin(f"error validating peerURLs {_show(there)}: member count is unequal")
     found: dict[str, Member] = {}
     for called, urls in described.items():
-        matching = [one for one in there if sorted(one.peer_urls) == sorted(urls)]
+        matching = [one for one in there if _addresses(one.peer_urls) == _addresses(urls)]
         if not matching:
             raise CannotJoin(
                 f"error validating peerURLs {_show(there)}: "
@@ -113,6 +114,10 @@ def _assign(
     own = found[name]
     others = tuple(one for one in there if one.id != own.id)
     return Joining(answer.header.cluster_id, own, others)
+
+
+def _addresses(urls: Iterable[str]) -> list[str]:
+    return sorted(map(canonical_url, urls))
 
 
 def _show(members: Iterable[Member]) -> str:
