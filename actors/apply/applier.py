@@ -33,7 +33,7 @@ from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.cluster.versions import has_rules_of_3_5
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.actors.mvcc.flat_txn import run_flat_txn
-from trioetcd.actors.mvcc.incremental_txn import apply_txn
+from trioetcd.actors.mvcc.incremental_txn import apply_txn, check_puts
 from trioetcd.actors.mvcc.put_decoder import decode_run, find_put
 from trioetcd.actors.mvcc.put_runs import apply_put_run
 from trioetcd.actors.mvcc.size_estimate import has_put
@@ -248,6 +248,7 @@ class Applier:
     def _do_rest(self, request: etcdserverpb.TxnRequest, refusal: EtcdError) -> Slices[None]:
         """Apply a failed transaction without its ranges; see `is_done_without_ranges`."""
         if is_done_without_ranges(refusal, self.members.version):
+            yield from check_puts(self.store, request)  # etcd 3.5 reports their errors first
             remove_ranges(request)
             try:
                 apply_txn(self.store, request)

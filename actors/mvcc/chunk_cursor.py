@@ -9,7 +9,7 @@ Source: etcd 3.7.1 server/etcdserver/v3_server.go (rangeStream, adjustChunkLimit
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import cast
 
@@ -21,17 +21,19 @@ from trioetcd.actors.mvcc.ranges import (
     ReadableStore,
     bounds,
     revisions_at,
-    without_value,
+    stripper,
 )
 from trioetcd.actors.mvcc.revision import row_keys
 from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.pb.varint import encode
+from trioetcd.wire.pb.varint import decode, encode
 from trioetcd.wire.support.invariant import invariant
 
 FIRST_KEYS = 10  # in the first chunk, at most
 CHUNK_BYTES = (4 << 20) - 1024  # of rows: the 4 MiB that gRPC clients accept, less the other fields
 BATCH_ROWS = 16  # read in one call; each may be as large as a request
+
+_KVS = 0x12  # the tag of RangeResponse field 2, kvs
 
 _Range = etcdserverpb.RangeRequest
 
@@ -63,7 +65,7 @@ class ChunkCursor:
         self._rows = store.backend.rows
         self._start, self._stop = bounds(request.key, request.range_end)
         self._count_only = self._is_searched = request.count_only
-        self._keys_only = request.keys_only
+        self._strip = stripper(request, store) if request.keys_only else None
         self._remaining = request.limit if request.limit > 0 else NO_LIMIT  # rows until the limit
         self._found: list[bytes] = []  # row keys that have not been read, the next one last
         self._ahead: deque[bytes] = deque()  # rows that have been read and belong to a later chunk
@@ -124,8 +126,8 @@ class ChunkCursor:
         del found[-BATCH_ROWS:]
         invariant(None not in rows, "a revision of the index has no row", revision=self.current)
         kvs = cast("list[bytes]", rows)
-        if self._keys_only:
-            kvs = list(map(without_value, kvs))
+        if self._strip is not None:
+            kvs = list(map(self._strip, kvs))
         self._ahead.extend(frame_rows(kvs))
 
     def _search(self, revision: int) -> None:
@@ -160,3 +162,64 @@ class ChunkCursor:
             if count:
                 chunk.append(b"\x20" + encode(count))  # field 4, count
         return b"".join(chunk)
+
+
+class SortedChunkCursor:
+    """A ChunkCursor for a range with a sort target: Range's response, cut into chunks.
+
+    etcd sorts each chunk by itself, and then skips or repeats keys.  The results are the same as
+    long as the range fits into etcd's first chunk.
+    """
+
+    def __init__(self, request: _Range, store: ReadableStore, target_bytes: int) -> None:
+        self._range = RangeCursor(request, store)
+        self.current = self._range.current
+        self.is_last = False
+        self._fields = self._split()
+        self._chunk: list[bytes] = []
+        self._size = 0  # bytes of `_chunk`
+        self._max_bytes = min(target_bytes, CHUNK_BYTES)
+        self._next_row = b""  # did not fit into the chunk
+
+    def close(self) -> None:
+        self._range.close()
+
+    def step(self) -> bool:
+        """Do a slice of the work.  Returns False when the chunk is complete."""
+        if self._range.step():
+            return True
+        for _ in range(SLICE_KEYS):
+            field = next(self._fields, None)
+            if field is None:
+                self.is_last = True
+                return False
+            if field[0] == _KVS and self._chunk and self._size + len(field) > self._max_bytes:
+                self._next_row = field
+                return False
+            self._chunk.append(field)
+            self._size += len(field)
+        return True
+
+    def take_chunk(self) -> bytes:
+        chunk = b"".join(self._chunk)
+        self._chunk, self._size = [self._next_row], len(self._next_row)
+        return chunk
+
+    def _split(self) -> Iterator[bytes]:
+        """The fields of the complete response: one for each row, then `more` and `count`."""
+        for piece in self._range.pieces(b""):
+            start = 0
+            while start < len(piece):
+                number, end = decode(piece, start + 1)
+                if piece[start] == _KVS:
+                    end += number
+                yield piece[start:end]
+                start = end
+
+
+def open_chunks(
+    request: _Range, store: ReadableStore, target_bytes: int
+) -> ChunkCursor | SortedChunkCursor:
+    """Start a RangeStream.  Raises EtcdError if the requested revision cannot be read."""
+    kind = ChunkCursor if request.sort_target == _Range.KEY else SortedChunkCursor
+    return kind(request, store, target_bytes)

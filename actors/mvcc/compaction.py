@@ -14,6 +14,7 @@ from collections.abc import Callable
 
 from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META
 from trioetcd.actors.mvcc.compaction_times import CompactionTimes
+from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.revision import row_key, tombstone_key
 from trioetcd.actors.mvcc.store import Store
@@ -68,6 +69,7 @@ class BackgroundCompaction:
         self._times = times
         self._clock = clock
         self._running: Compaction | None = None
+        self._hash: KVHash | None = None  # completed before `_running` removes anything
         self._since = 0.0
 
     @property
@@ -88,8 +90,14 @@ class BackgroundCompaction:
                 return False
             self._since = self._clock()
             self._running = Compaction(self._store)
+            self._hash = KVHash.before_compaction(self._store)
             self._times.begun(self._running.revision)
             self._times.indexed.note(1000 * (self._clock() - self._since))
+        if self._hash is not None:
+            if self._hash.step():
+                return True
+            self._hash.keep()
+            self._hash = None
         began, removed = self._clock(), self._running.removed
         goes_on = self._running.step(work)
         now = self._clock()
@@ -104,4 +112,4 @@ class BackgroundCompaction:
 
     def abandon(self) -> None:
         """Drop the compaction, because the store was replaced and does not have those rows."""
-        self._running = None
+        self._running = self._hash = self._store.previous_compaction = None

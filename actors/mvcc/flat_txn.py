@@ -15,14 +15,12 @@ from trioetcd.actors.mvcc.txn import (
     SUCCEEDED,
     add_response,
     check_operation,
-    check_readable,
     count_operations,
     cursor_in_txn,
     response_header,
 )
 from trioetcd.actors.mvcc.txn_decoder import FlatTxn, Operation
 from trioetcd.wire.errors import Compacted, FutureRevision, LeaseNotFound
-from trioetcd.wire.pb import etcdserverpb
 
 
 def check_flat_txn(txn: FlatTxn, max_ops: int) -> TxnFacts | None:
@@ -92,14 +90,11 @@ def run_flat_txn(store: Store, txn: FlatTxn) -> Answer | None:
 def _check(store: Store, operations: list[Operation]) -> None:
     """Raise the exceptions of `run_txn`."""
     store.charged_keys = 0
-    historical: list[etcdserverpb.RangeRequest] = []
     for kind, _, _, lease, request in operations:
         if request is not None:
-            check_operation(store, kind, request, historical)
+            check_operation(store, store, kind, request)
         elif lease and not store.leases.exists(lease):
             raise LeaseNotFound
-    if historical:
-        check_readable(store, historical)
 
 
 def _execute(store: Store, operations: list[Operation], pieces: list[bytes]) -> None:

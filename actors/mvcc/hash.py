@@ -2,6 +2,9 @@
 
 It is the CRC-32C of the bucket's name, followed by the key and value of every row up to the
 revision, in order.  Rows that a compaction may or may not have removed yet are left out.
+
+A compaction changes the hash at its own revision.  Like etcd 3.6, the store therefore hashes that
+revision before it removes rows, and keeps the result in memory.
 Source: etcd server/storage/mvcc/hash.go, index.go (Keep).
 """
 
@@ -13,13 +16,14 @@ import google_crc32c
 
 from trioetcd.actors.backend.backend import may_be_cut
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.mvcc.keyvalue import key_of
 from trioetcd.actors.mvcc.revision import is_tombstone, parse_row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
-from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.wire.errors import Compacted, FutureRevision
-from trioetcd.wire.pb import mvccpb
 
 SLICE_ROWS = 2000  # hashed between two turns of the event loop
+KEPT_HASHES = 10  # of the latest compactions; etcd's number
 
 
 class KVHash:
@@ -42,6 +46,30 @@ class KVHash:
         self._asked = revision
         self._store = store
         self._begin()
+
+    @classmethod
+    def before_compaction(cls, store: Store) -> KVHash | None:
+        """Start the hash that the compact revision had before its compaction was applied.
+
+        The caller makes sure that this compaction has removed no rows yet.  Returns None if the
+        compaction was applied before a restart, and so may have.
+        """
+        if store.previous_compaction is None:
+            return None
+        run = cls(store, store.compact_revision)
+        run.compact_revision = store.previous_compaction
+        return run
+
+    @property
+    def result(self) -> Hash:
+        return Hash(self.value, self.revision, self.compact_revision)
+
+    def keep(self) -> None:
+        """Store the complete hash of a compaction, in place of the oldest."""
+        hashes = self._store.compaction_hashes
+        hashes[self.revision] = self.result
+        if len(hashes) > KEPT_HASHES:
+            del hashes[min(hashes)]
 
     def _begin(self) -> None:
         store = self._store
@@ -91,7 +119,7 @@ class KVHash:
             self._anything_alive = any(self._alive_keys())
         if not self._anything_alive:
             return False
-        entry = self._store.index.at(mvccpb.KeyValue.FromString(keyvalue).key, self.revision)
+        entry = self._store.index.at(key_of(keyvalue), self.revision)
         return entry is None or entry[:2] != (main, sub)
 
     def _alive_keys(self) -> Iterator[bool]:

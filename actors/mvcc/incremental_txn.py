@@ -25,7 +25,6 @@ from trioetcd.actors.mvcc.txn import (
     Step,
     add_nested,
     check_operation,
-    check_readable,
     count_operations,
     cursor_in_txn,
     execute,
@@ -69,6 +68,21 @@ def run_txn_incrementally(store: Store, request: etcdserverpb.TxnRequest) -> Sli
     return store.revision, b"".join(pieces)
 
 
+def check_puts(store: Store, request: etcdserverpb.TxnRequest) -> Slices[None]:
+    """Raise the error of the first invalid put, whatever the revisions of the ranges are."""
+    copy = etcdserverpb.TxnRequest()
+    copy.CopyFrom(request)
+    transactions = [copy]
+    for transaction in transactions:
+        for operation in (*transaction.success, *transaction.failure):
+            if operation.HasField("request_range"):
+                operation.request_range.revision = 0
+            elif operation.HasField("request_txn"):
+                transactions.append(operation.request_txn)
+        yield
+    yield from _choose(store, store, copy)
+
+
 def _choose(
     store: Store, source: ReadableStore, request: etcdserverpb.TxnRequest
 ) -> Slices[tuple[Path, int]]:
@@ -77,11 +91,7 @@ def _choose(
     Raises the exceptions of `run_txn`, except StepLimitExceeded.
     """
     before = store.counts.ranges
-    historical: list[etcdserverpb.RangeRequest] = []
-    path = yield from _without_limit(
-        store, _path(store, source, request, historical, {}, counted(1))
-    )
-    check_readable(source, historical)
+    path = yield from _without_limit(store, _path(store, source, request, {}, counted(1)))
     return path, store.counts.ranges - before
 
 
@@ -106,7 +116,6 @@ def _path(
     store: Store,
     source: ReadableStore,
     request: etcdserverpb.TxnRequest,
-    historical: list[etcdserverpb.RangeRequest],
     results: ComparisonResults,
     looked: Iterator[int],
 ) -> Slices[Path]:
@@ -126,13 +135,11 @@ def _path(
             yield
         kind = operation.WhichOneof("request")
         if kind == "request_txn":
-            nested = yield from _path(
-                store, source, operation.request_txn, historical, results, looked
-            )
+            nested = yield from _path(store, source, operation.request_txn, results, looked)
             steps.append((kind, nested))
         else:
             subrequest = getattr(operation, kind) if kind else None
-            check_operation(store, kind, subrequest, historical)
+            check_operation(store, source, kind, subrequest)
             steps.append((kind, subrequest))
     return succeeded, steps
 
@@ -207,6 +214,7 @@ class _StoreAtRevision:
         self._index = store.index
         self._compact_revision = store.compact_revision
         self.revision = store.revision
+        self.keys_only_has_lease = store.keys_only_has_lease
 
     @property
     def index(self) -> KeyIndex:

@@ -62,6 +62,9 @@ class ReadableStore(Protocol):
     @property
     def pins(self) -> Pins: ...
 
+    @property
+    def keys_only_has_lease(self) -> bool: ...
+
 
 def bounds(key: bytes, range_end: bytes) -> tuple[bytes, bytes | None]:
     """Return the interval [start, stop) of a request.  None is the end of the key space."""
@@ -125,7 +128,7 @@ class RangeCursor:
         self._single = request.key if not request.range_end else None
         self._start, self._stop = bounds(request.key, request.range_end)
         self._count_only = request.count_only
-        self._response = _ResponseBody(request)
+        self._response = _ResponseBody(request, store)
         # If the index can count the live keys, the range need not be read to its end. It cannot if
         # it has unpublished changes, which are newer than the present revision.
         self._counted = index.last <= self.revision == current and self._single is None
@@ -278,9 +281,9 @@ class _ResponseBody:
     _slices: Iterator[list[bytes]] | None = None  # while many rows are sorted
     _left = 0  # rows that may still be added from `_slices`
 
-    def __init__(self, request: _Range) -> None:
+    def __init__(self, request: _Range, store: ReadableStore) -> None:
         self._limit = request.limit if request.limit > 0 else NO_LIMIT
-        self._keys_only = request.keys_only
+        self._strip = stripper(request, store) if request.keys_only else None
         self._filter = _filter_of(request) if has_filters(request) else None
         self._descending = request.sort_order == _Range.DESCEND
         sorts = self._descending or request.sort_target != _Range.KEY
@@ -323,8 +326,8 @@ class _ResponseBody:
         kvs = kvs[:remaining]
         if self._sort_key is not None:
             self._order += [self._sort_key(_parse(kv)) for kv in kvs]
-        if self._keys_only:
-            kvs = list(map(without_value, kvs))
+        if self._strip is not None:
+            kvs = list(map(self._strip, kvs))
         if self._sort_key is not None:
             self.pieces += frame_rows(kvs)
         else:
@@ -391,7 +394,18 @@ def _filter_of(request: _Range) -> Callable[[bytes], bool]:
     return passes
 
 
-def without_value(kv: bytes) -> bytes:
-    parsed = _parse(kv)
-    parsed.ClearField("value")
-    return parsed.SerializeToString()
+def stripper(request: _Range, store: ReadableStore) -> Callable[[bytes], bytes]:
+    """Return the function that reduces a stored KeyValue to what `keys_only` shows.
+
+    etcd 3.7 reads only its index, which has no leases, unless it has to sort by value.
+    """
+    has_lease = store.keys_only_has_lease or request.sort_target == _Range.VALUE
+
+    def strip(kv: bytes) -> bytes:
+        parsed = _parse(kv)
+        parsed.ClearField("value")
+        if not has_lease:
+            parsed.ClearField("lease")
+        return parsed.SerializeToString()
+
+    return strip

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from itertools import islice
+from typing import NamedTuple
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import META, SCHEDULED_COMPACTION
@@ -53,6 +54,14 @@ Answer = tuple[int, bytes]
 DELETED_KEYS = 500  # deleted between two turns of the event loop: a few milliseconds
 
 
+class Hash(NamedTuple):
+    """The hash of the keys at `revision`, in a store compacted at `compact_revision`."""
+
+    value: int
+    revision: int
+    compact_revision: int
+
+
 class Store:
     """All keys of a member.
 
@@ -69,11 +78,15 @@ class Store:
         self.revision = FIRST_REVISION
         self.compact_revision = NEVER_COMPACTED  # revisions below it cannot be read
         self.finished_compaction = NEVER_COMPACTED  # rows below it have been removed
+        # The compact revision before the present one; None if that came with the database.
+        self.previous_compaction: int | None = None
+        self.compaction_hashes: dict[int, Hash] = {}  # by revision; see `hash.py`
         self.changes = 0  # in the present step; the next change gets this sub-revision
         self.has_unpublished = False  # the index is ahead of `revision`; see `begin_unpublished`
         self.step_keys = NO_LIMIT  # keys that one step may read; beyond it, StepLimitExceeded
         self.charged_keys = 0  # keys that the present transaction reads
         self.counts = OperationCounts()
+        self.keys_only_has_lease = True  # False: as in etcd 3.7; see `ranges.stripper`
 
     # -- Single requests
 
@@ -140,7 +153,7 @@ class Store:
         if request.revision > self.revision:
             raise FutureRevision
         self.counts.ranges += 1
-        self.compact_revision = request.revision
+        self.previous_compaction, self.compact_revision = self.compact_revision, request.revision
         self.backend.put(META, SCHEDULED_COMPACTION, row_key(request.revision, 0))
         return self.revision, b""
 

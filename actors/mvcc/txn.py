@@ -60,9 +60,7 @@ def run_txn(store: Store, request: etcdserverpb.TxnRequest) -> Answer:
     counts = store.counts
     before = counts.ranges
     store.charged_keys = 0
-    historical: list[etcdserverpb.RangeRequest] = []
-    path = choose_path(store, request, historical)
-    check_readable(store, historical)
+    path = choose_path(store, request)
     looked, after = counts.ranges - before, counts.operations
     pieces: list[bytes] = []
     execute(store, path, store.revision, pieces, _range)
@@ -70,19 +68,6 @@ def run_txn(store: Store, request: etcdserverpb.TxnRequest) -> Answer:
     count_operations(counts, looked, counts.operations - after, is_read)
     store.end_revision()
     return store.revision, b"".join(pieces)
-
-
-def check_readable(source: ReadableStore, historical: list[etcdserverpb.RangeRequest]) -> None:
-    """Check that the ranges which name a revision can be read.
-
-    Raises:
-        FutureRevision, Compacted: one of them cannot be read.
-    """
-    for old in historical:
-        if old.revision > source.revision:
-            raise FutureRevision
-        if old.revision < source.compact_revision:
-            raise Compacted
 
 
 def count_operations(counts: OperationCounts, looked: int, done: int, is_read: bool) -> None:
@@ -103,13 +88,10 @@ def only_reads(request: etcdserverpb.TxnRequest) -> bool:
     return all(operation.HasField("request_range") for operation in operations)
 
 
-def choose_path(
-    store: Store, request: etcdserverpb.TxnRequest, historical: list[etcdserverpb.RangeRequest]
-) -> Path:
-    """Return the operations to execute.  Its puts have been checked.
+def choose_path(store: Store, request: etcdserverpb.TxnRequest) -> Path:
+    """Return the operations to execute, checked in their order as in etcd 3.6.
 
-    Ranges that name a revision are added to `historical`.  etcd refuses them only after it has
-    checked all puts of the whole transaction, so the caller checks them at the end.
+    etcd 3.5 checks all puts first; see `check_puts`.
     """
     # Iterating over a repeated field is slower than copying it: the iteration ends with an
     # exception.
@@ -128,23 +110,18 @@ def choose_path(
     for operation in operations:
         kind = operation.WhichOneof("request")
         if kind == "request_txn":
-            nested = choose_path(store, operation.request_txn, historical)
+            nested = choose_path(store, operation.request_txn)
             store.charge(len(nested[1]))
             steps.append((kind, nested))
         else:
             subrequest = getattr(operation, kind) if kind else None
-            check_operation(store, kind, subrequest, historical)
+            check_operation(store, store, kind, subrequest)
             steps.append((kind, subrequest))
     return succeeded, steps
 
 
-def check_operation(
-    store: Store,
-    kind: str | None,
-    subrequest: Any,
-    historical: list[etcdserverpb.RangeRequest],
-) -> None:
-    """Check the request of an operation of this kind; see `choose_path`."""
+def check_operation(store: Store, source: ReadableStore, kind: str | None, subrequest: Any) -> None:
+    """Check one operation of a transaction whose ranges read from `source`."""
     if kind == "request_put":
         if subrequest.ignore_value or subrequest.ignore_lease:
             store.counts.ranges += 1
@@ -153,8 +130,11 @@ def check_operation(
         if subrequest.lease and not store.leases.exists(subrequest.lease):
             raise LeaseNotFound
     elif kind == "request_range":
-        if subrequest.revision:
-            historical.append(subrequest)
+        if revision := subrequest.revision:
+            if revision > source.revision:
+                raise FutureRevision
+            if revision < source.compact_revision:
+                raise Compacted
         if subrequest.range_end:
             store.charge(keys_to_read(store.index, subrequest))
     elif kind == "request_delete_range" and subrequest.range_end:

@@ -46,8 +46,8 @@ KEPT_AND_LEASED = PutRequest(key=b"c", ignore_value=True, lease=UNKNOWN_LEASE)
 
 
 @pytest.mark.parametrize("nested_at", [-1, 0, 1])
-def test_puts_are_checked_before_ranges_wherever_they_are(nested_at: int):
-    assert refusal(OLD_RANGE, LEASED, nested_at=nested_at) is LeaseNotFound
+def test_operations_are_checked_in_their_order_also_when_nested(nested_at: int):
+    assert refusal(OLD_RANGE, LEASED, nested_at=nested_at) is Compacted
     assert refusal(LEASED, OLD_RANGE, nested_at=nested_at) is LeaseNotFound
 
 

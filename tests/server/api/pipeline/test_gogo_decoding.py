@@ -91,7 +91,7 @@ def test_on_a_stream_the_words_in_front_are_others():
     with pytest.raises(Refused) as refused:
         parse_streamed(pb.WatchRequest, b"\x08\x01")
     words = "proto: wrong wireType = 0 for field CreateRequest"
-    assert str(refused.value) == f"grpc: failed to unmarshal the received message {words}"
+    assert str(refused.value) == f"grpc: failed to unmarshal the received message: {words}"
 
 
 @pytest.mark.parametrize(

@@ -241,3 +241,14 @@ async def test_kubernetes_pages_tell_how_many_remain(caller: Caller, limit: int)
         assert (remaining or 0) == 120 - len(found)
         await caller.put(b"k%06d" % (len(found) + 1_000))
     assert found == [b"k%06d" % number for number in range(120)]
+
+
+@pytest.mark.parametrize("target", ["VERSION", "CREATE", "MOD", "VALUE"])
+async def test_a_sort_target_without_an_order_sorts_as_range_does(caller: Caller, target: str):
+    await fill(caller, [300_000 - number for number in range(12)])
+    await caller.put(b"k000003", b"")
+    for fields in ({}, {"limit": 4}, {"keys_only": True}, {"count_only": True}, {"key": b"kz"}):
+        request = everything(sort_target=target, **fields)
+        chunks = await chunks_of(caller, request)
+        assert merged(chunks) == await caller.call(RANGE, request, pb.RangeResponse)
+        assert len(chunks) == (1 if fields else 3)

@@ -119,7 +119,7 @@ async def test_bytes_that_are_no_request_end_the_stream(member, autojump_clock):
     async with member.running(), watching(member, client):
         client.stream.ask(b"\xff\xff")
         await trio.testing.wait_all_tasks_blocked()
-        assert str(client.ended).startswith("grpc: failed to unmarshal the received message ")
+        assert str(client.ended).startswith("grpc: failed to unmarshal the received message: ")
 
 
 async def test_a_client_that_goes_away_takes_its_watches_along(member, autojump_clock):
@@ -225,3 +225,20 @@ async def test_who_may_not_read_a_range_is_refused_in_his_turn(member, autojump_
 )
 def test_reasons_are_in_the_words_of_go(error, words):
     assert as_go_says(error) == words
+
+
+@pytest.mark.parametrize("revision", [-1, -2, -(1 << 63)])
+async def test_a_negative_start_revision_is_rejected_as_by_3_6(member, autojump_clock, revision):
+    client = Client()
+    async with member.running(), watching(member, client):
+        client.create(b"a", start_revision=revision, watch_id=7)
+        response = await client.response()
+        response.ClearField("header")
+        assert response == etcdserverpb.WatchResponse(
+            watch_id=-1,
+            created=True,
+            canceled=True,
+            cancel_reason="etcdserver: mvcc: required revision has been compacted",
+        )
+        client.create(b"a", watch_id=7)
+        assert not (await client.response()).canceled

@@ -56,7 +56,7 @@ def parse_streamed(kind: type[M], payload: bytes) -> M:
     try:
         return _parse(kind, payload)[0]
     except Malformed as error:
-        text = f"grpc: failed to unmarshal the received message {error}"
+        text = f"grpc: failed to unmarshal the received message: {error}"
         raise Refused(Status.INTERNAL, text) from None
 
 

@@ -17,7 +17,7 @@ from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import can_downgrade, downgrade_version
 from trioetcd.actors.mvcc.hash import KVHash, backend_hash
-from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.pipeline.header import HeaderWriter
@@ -155,21 +155,34 @@ class MaintenanceService:
         return b""
 
     async def hash_kv(self, call: UnaryCall) -> bytes:
-        parse(etcdserverpb.HashKVRequest, call)
+        """Like `hash_kv_of`, but a recent compaction's revision keeps the hash it had before."""
+        revision = parse(etcdserverpb.HashKVRequest, call).revision
         await self._reads.leader_applied()
-        return await self.hash_kv_of(call.payload)
+        store = self._store
+        with self._apply_actor.pins.pinned(0):
+            await self._apply_actor.wait_compaction_idle()
+            if revision and revision in store.compaction_hashes:
+                return self._hash_response(store.compaction_hashes[revision])
+            is_pending = 0 < revision == store.compact_revision > store.finished_compaction
+            run = KVHash.before_compaction(store) if is_pending else None
+            return await self._compute(run or KVHash(store, revision))
 
     async def hash_kv_of(self, payload: bytes) -> bytes:
         """The hash of all keys at a revision, computed in slices between other calls."""
         request = etcdserverpb.HashKVRequest.FromString(payload)
-        began = trio.current_time()
         with self._apply_actor.pins.pinned(0):  # no compaction starts while rows are hashed
             await self._apply_actor.wait_compaction_idle()
-            run = KVHash(self._store, request.revision)
-            await read_through(run.step)
+            return await self._compute(KVHash(self._store, request.revision))
+
+    async def _compute(self, run: KVHash) -> bytes:
+        began = trio.current_time()
+        await read_through(run.step)
         self.revision_hashes.note(trio.current_time() - began)
+        return self._hash_response(run.result)
+
+    def _hash_response(self, found: Hash) -> bytes:
         response = etcdserverpb.HashKVResponse(
-            hash=run.value, compact_revision=run.compact_revision, hash_revision=run.revision
+            hash=found.value, compact_revision=found.compact_revision, hash_revision=found.revision
         )
         return self._header() + response.SerializeToString()
 

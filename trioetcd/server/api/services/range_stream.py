@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import closing
 
 from trioetcd.actors.mvcc.checks import check_range_stream
-from trioetcd.actors.mvcc.chunk_cursor import ChunkCursor
+from trioetcd.actors.mvcc.chunk_cursor import open_chunks
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.reads import Reads
@@ -48,7 +48,7 @@ class RangeStream:
             await self._reads.current()
         key, end = request.key, request.range_end
         who = await self._permissions.require_read(stream.context, key, end)
-        with closing(ChunkCursor(request, self._store, self._chunk_bytes)) as cursor:
+        with closing(open_chunks(request, self._store, self._chunk_bytes)) as cursor:
             while not cursor.is_last:
                 await read_through(cursor.step)
                 self._permissions.still(who)

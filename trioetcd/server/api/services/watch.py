@@ -9,13 +9,15 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.actors.watch.watcher import Stream
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
-from trioetcd.wire.errors import EtcdError, Status, Stopped
+from trioetcd.wire.errors import Compacted, EtcdError, Status, Stopped
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.version import ETCD_VERSION
 
 UNSENT_BYTES = 1 << 20  # on one stream; its watchers then pause
 ROOM_BYTES = UNSENT_BYTES // 2  # unsent bytes at which they go on
@@ -26,11 +28,16 @@ Permit = Callable[[Context, bytes, bytes], Awaitable[object]]
 
 class WatchService:
     def __init__(
-        self, hub: WatchHub, permit: Permit, catch_up: Callable[[], Awaitable[None]]
+        self,
+        hub: WatchHub,
+        permit: Permit,
+        catch_up: Callable[[], Awaitable[None]],
+        release: str = ETCD_VERSION,
     ) -> None:
         """`catch_up` waits for changes of permissions that are committed and not applied yet."""
         self._catch_up = catch_up
         self._hub = hub
+        self._rejects_negative_revisions = not is_below(release, "3.6.0")
         self._permit = permit
 
     def register(self, registry: Registry) -> None:
@@ -81,6 +88,9 @@ class WatchService:
         watching: Stream,
         request: etcdserverpb.WatchCreateRequest,
     ) -> None:
+        if request.start_revision < 0 and self._rejects_negative_revisions:
+            await self._hub.refuse(watching, Compacted.text)
+            return
         await self._catch_up()  # an error closes the stream, which the client then reopens
         try:
             await self._permit(stream.context, request.key or b"\0", request.range_end)
