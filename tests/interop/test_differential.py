@@ -1,4 +1,4 @@
-"""trioetcd and both versions of Go's etcd under the same traffic: the short form.
+"""trioetcd and each release of Go's etcd under the same traffic: the short form.
 
 The long form is scripts/differential.py, which also replays a seed that failed here.
 """
@@ -10,18 +10,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.differential.run import Differential, servers
+from tests.interop.differential.run import REFERENCES, Differential, servers
 from tests.interop.differential.scenes import SCENES
 
 SEED = 20
 CALLS = 3000  # some seconds of them
 
 
-@pytest.fixture(scope="module")
-def differential(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Differential]:
+@pytest.fixture(scope="module", params=REFERENCES)
+def differential(request, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Differential]:
     directory: Path = tmp_path_factory.mktemp("servers")
-    with servers(directory) as running:
-        run = Differential({kind: server.address for kind, server in running.items()}, SEED)
+    with servers(directory, request.param) as addresses:
+        run = Differential(addresses, SEED)
         yield run
         run.close()
 

@@ -53,8 +53,8 @@ class Report:
             self.headline,
             *_table("calls", self.by_method),
             *_table("answers", self.by_code),
-            *_table("trioetcd follows a newer rule", self.newer),
-            *_table("3.4.23 differs from 3.5.1", self.go_differences),
+            *_table("allowed differences", self.newer),
+            *_table("3.4.23 differs from the reference", self.go_differences),
             *self.mismatches,
         ]
         return "\n".join(lines)

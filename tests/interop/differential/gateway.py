@@ -56,18 +56,30 @@ class Page(NamedTuple):
         except ValueError:
             return self.body
 
+    def covers(self, reference: Page) -> bool:
+        """Whether it equals the reference's page; an error may have further fields."""
+        ours, theirs = self.document, reference.document
+        if isinstance(ours, dict) and isinstance(theirs, dict):
+            if isinstance(ours.get("error"), dict) and isinstance(theirs.get("error"), dict):
+                ours, theirs = ours["error"], theirs["error"]
+            if "message" in theirs:
+                ours = {name: ours.get(name) for name in theirs}
+        return (self.status, ours) == (reference.status, theirs)
+
     def answer(self, kind: type[Message]) -> Answer:
         """What gRPC would have been answered."""
         found = self.document
         if isinstance(found, dict):  # a line of a stream
             failure = found.get("error")
             if isinstance(failure, dict):
-                return Answer(Status(failure["grpc_code"]).name, failure["message"])
+                return Answer(
+                    Status(failure.get("code") or failure["grpc_code"]).name, failure["message"]
+                )
             found = found.get("result", found)
         if self.status == 200 and isinstance(found, dict):
             return Answer("OK", "", json_format.ParseDict(found, kind()).SerializeToString())
         if isinstance(found, dict) and "code" in found:
-            return Answer(Status(found["code"]).name, found.get("error", ""))
+            return Answer(Status(found["code"]).name, found.get("message", ""))
         return Answer(f"HTTP {self.status}", repr(found))
 
 

@@ -13,18 +13,15 @@ from tests.interop.differential.rules import (
     HASH_COMPACTED,
     HASH_REVISION,
     LEASE_KEYS,
-    NESTED_PUTS,
     SORT_OPTION,
     TIES,
     WIDE_TAG,
 )
 from tests.interop.differential.traffic import REQUESTS, RESPONSES, Call
-from tests.interop.differential.world import World
 from trioetcd.wire.pb import etcdserverpb as pb
 
 TIME_SECONDS = 2  # by which remaining times may differ
 BAD_SORT = Answer("INVALID_ARGUMENT", "etcdserver: invalid sort option")
-NO_SPACE = Answer("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded")
 COMPACTED = Answer("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
 INVALID = Answer(
     "INTERNAL",
@@ -39,10 +36,11 @@ ORDERS, TARGETS = range(3), range(5)  # those there are
 
 
 class Judge:
-    """`follows` hears the name of each rule that an answer needed."""
+    """`follows` is called with the name of each rule that a response needed."""
 
-    def __init__(self, world: World, history: History, follows: Callable[[str], None]) -> None:
-        self._world = world
+    def __init__(self, history: History, follows: Callable[[str], None], is_old: bool) -> None:
+        """`is_old`: the reference is a release before 3.6."""
+        self._is_old = is_old
         self._history = history
         self._follows = follows
 
@@ -54,16 +52,7 @@ class Judge:
         if ours == theirs:
             return True
         request = request_of(call)
-        if isinstance(request, pb.HashKVRequest) and self._is_newer_hash(request, ours, theirs):
-            return True
-        if ours == BAD_SORT and request is not None and _has_unknown_sort(request):
-            self._follows(SORT_OPTION)
-            return theirs.code == "OK"
-        if ours == NO_SPACE and theirs.code == "OUT_OF_RANGE" and _has_nested_put(request):
-            self._follows(NESTED_PUTS)
-            return True
-        if ours == INVALID and theirs.code == "OK" and _has_wide_tag(call.request):
-            self._follows(WIDE_TAG)
+        if self._is_old and self._is_fixed_since(call, request, ours, theirs):
             return True
         if (ours.code, ours.text) != (theirs.code, theirs.text) or request is None:
             return False
@@ -76,12 +65,21 @@ class Judge:
             return False
         return _canonical(mine) == _canonical(other)
 
-    def _is_newer_hash(self, request: pb.HashKVRequest, ours: Answer, theirs: Answer) -> bool:
-        if theirs != COMPACTED or request.revision != self._world.compacted or ours.code != "OK":
-            return False
-        self._follows(HASH_COMPACTED)
-        response = pb.HashKVResponse.FromString(ours.body)
-        return response.hash == self._history.hash(request.revision, self._world.compacted)
+    def _is_fixed_since(
+        self, call: Call, request: Message | None, ours: Answer, theirs: Answer
+    ) -> bool:
+        if isinstance(request, pb.HashKVRequest) and theirs == COMPACTED and ours.code == "OK":
+            self._follows(HASH_COMPACTED)
+            found = pb.HashKVResponse.FromString(ours.body)
+            expected = self._history.hash(request.revision, found.compact_revision)
+            return found.compact_revision < request.revision and found.hash == expected
+        if ours == BAD_SORT and request is not None and _has_unknown_sort(request):
+            self._follows(SORT_OPTION)
+            return theirs.code == "OK"
+        if ours == INVALID and theirs.code == "OK" and _has_wide_tag(call.request):
+            self._follows(WIDE_TAG)
+            return True
+        return False
 
     def _allow(self, request: Message, mine: Message, other: Message) -> bool:
         """Take out what may differ, if it differs as it may."""
@@ -89,7 +87,7 @@ class Judge:
             if message.HasField("header"):
                 message.header.raft_term = 0  # type: ignore[attr-defined]
         match mine, other:
-            case pb.HashKVResponse(), pb.HashKVResponse():
+            case pb.HashKVResponse(), pb.HashKVResponse() if self._is_old:
                 assert isinstance(request, pb.HashKVRequest)
                 self._follows(HASH_REVISION)
                 hashed = mine.hash_revision
@@ -146,14 +144,6 @@ def _ranges(request: Message) -> Iterable[pb.RangeRequest]:
                 yield operation.request_range
             elif operation.HasField("request_txn"):
                 yield from _ranges(operation.request_txn)
-
-
-def _has_nested_put(request: Message | None) -> bool:
-    return isinstance(request, pb.TxnRequest) and any(
-        inner.HasField("request_put")
-        for operation in (*request.success, *request.failure)
-        for inner in (*operation.request_txn.success, *operation.request_txn.failure)
-    )
 
 
 def _has_unknown_sort(request: Message) -> bool:

@@ -23,7 +23,6 @@ from tests.interop.differential.judge import Judge
 from tests.interop.differential.permitted import KEYS, Rights, rights_of, wants
 from tests.interop.differential.rules import BACKPORTED, OURS, OVERLOOKED, REFERENCE, WATCH_REFUSED
 from tests.interop.differential.traffic import RESPONSES, Call, show
-from tests.interop.differential.world import World
 from trioetcd.wire.pb import authpb
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -52,7 +51,8 @@ class People:
         self._requests = Requests(self._rng)
         self._clients = {kind: Client(address) for kind, address in addresses.items()}
         self._gateways = {kind: Gateway(address) for kind, address in addresses.items()}
-        self._judge = Judge(World(), History(), self.report.follows_newer)
+        self._is_old = BACKPORTED in addresses
+        self._judge = Judge(History(), self.report.follows_newer, self._is_old)
         self._passwords = {"root": PASSWORDS[0]}
         self._tokens: dict[str, dict[str, str]] = {
             NOBODY: dict.fromkeys(addresses, ""),
@@ -101,7 +101,7 @@ class People:
         call = Call(f"etcdserverpb.{name}", request.SerializeToString())
         reference = answers[REFERENCE]
         self.refusals[f"{reference.code} {reference.text}"] += 1
-        if refusal_of(name, reference) and name == "Watch/Watch":
+        if self._is_old and refusal_of(name, reference) and name == "Watch/Watch":
             self.report.follows_newer(WATCH_REFUSED)
             reference = answers[BACKPORTED]
         if name != "Auth/Authenticate" and not self._judge.same(call, answers[OURS], reference):
@@ -146,14 +146,15 @@ class People:
         """What `call` does not see of them: the status and the fields' names."""
         ours, theirs = pages[OURS], pages[REFERENCE]
         kind = RESPONSES[f"etcdserverpb.{name}"]
-        if ours.answer(kind) == theirs.answer(kind) and (
-            (ours.status, ours.document) != (theirs.status, theirs.document)
-        ):
+        if ours.answer(kind) == theirs.answer(kind) and not ours.covers(theirs):
             self.report.mismatch(what, dict(pages))
 
     # -- What is asked
 
     def _work(self, who: str, name: str, request: Message) -> None:
+        if not self._is_old:
+            self.call(who, name, request)
+            return
         if name in UNLOOKED:
             if who == NOBODY:
                 return

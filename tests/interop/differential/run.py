@@ -5,8 +5,11 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from random import Random
+
+from google.protobuf.message import DecodeError
 
 from tests.interop.differential.clients import Answer, Client, Conversation
 from tests.interop.differential.compare import Report, describe
@@ -21,14 +24,37 @@ from tests.interop.differential.gateway import (
 from tests.interop.differential.history import History
 from tests.interop.differential.invalid import Invalid
 from tests.interop.differential.judge import Judge, request_of
-from tests.interop.differential.rules import BASE64, HASH_PATH, OURS, REFERENCE
-from tests.interop.differential.traffic import LEASE_SPACING, READS, RESPONSES, Call, Traffic
+from tests.interop.differential.rules import (
+    BACKPORTED,
+    BASE64,
+    HASH_PATH,
+    JSON_DECODER,
+    OURS,
+    PROTOBUF_DECODER,
+    REFERENCE,
+)
+from tests.interop.differential.traffic import (
+    LEASE_SPACING,
+    READS,
+    REQUESTS,
+    RESPONSES,
+    Call,
+    Traffic,
+)
 from tests.interop.differential.watches import SETTLE_KEY, WatchStream
 from tests.interop.differential.world import LARGEST, World
-from tests.interop.processes import KINDS, Server, running
+from tests.interop.processes import GO, running
+from trioetcd.actors.cluster.versions import is_below
+from trioetcd.server.api.pipeline.request_parser import (
+    Malformed,
+    TooDeep,
+    TooManyFields,
+    decode_anew,
+)
 from trioetcd.wire.pb import etcdserverpb as pb
 
 PEER_URL, CLIENT_URL = "http://127.0.0.1:2380", "http://127.0.0.1:2379"  # advertised only
+REFERENCES = [kind for kind in GO if kind != BACKPORTED]
 STREAMS = 3
 MOST_WATCHES = 25  # on one stream
 SETTLE_EVERY = 100  # calls
@@ -44,20 +70,23 @@ class Diverged(Exception):
 
 
 @contextmanager
-def servers(directory: Path, flags: Sequence[str] = ()) -> Iterator[dict[str, Server]]:
-    """One of each kind, with the same ids."""
+def servers(directory: Path, kind: str, flags: Sequence[str] = ()) -> Iterator[dict[str, str]]:
+    """Run an etcd of this kind and a trioetcd that reports its release; yield their addresses.
+
+    All servers have the same member and cluster ids.
+    """
+    release = kind.removeprefix("etcd-")
+    kinds = {OURS: OURS, REFERENCE: kind}
+    if is_below(release, "3.6.0"):
+        kinds[BACKPORTED] = BACKPORTED
+    addresses = {}
     with ExitStack() as stack:
-        yield {
-            kind: stack.enter_context(
-                running(
-                    kind,
-                    directory / kind,
-                    [f"--advertise-client-urls={CLIENT_URL}", *flags],
-                    peer_url=PEER_URL,
-                )
-            )
-            for kind in KINDS
-        }
+        for role, one in kinds.items():
+            own = [f"--reported-version={release}"] if role == OURS else []
+            given = [f"--advertise-client-urls={CLIENT_URL}", *flags, *own]
+            server = running(one, directory / role, given, peer_url=PEER_URL)
+            addresses[role] = stack.enter_context(server).address
+        yield addresses
 
 
 class Differential:
@@ -72,7 +101,10 @@ class Differential:
         self.gateways = {kind: Gateway(address) for kind, address in addresses.items()}
         self.traffic = Traffic(self.rng, self.world)
         self.invalid = Invalid(self.rng, self.world, self.traffic)
-        self._judge = Judge(self.world, self.history, self.report.follows_newer)
+        self.is_old = BACKPORTED in addresses
+        status = self.clients[REFERENCE].call("etcdserverpb.Maintenance/Status", b"")
+        self.is_3_7 = not is_below(pb.StatusResponse.FromString(status.body).version, "3.7.0")
+        self._judge = Judge(self.history, self.report.follows_newer, self.is_old)
         self._record = self._watch_everything()
         self._recorded = 0
         self._keep_alives = {
@@ -118,7 +150,7 @@ class Differential:
     def _step(self) -> None:
         kind = self.rng.random()
         if kind < INVALID:
-            self.call(self.invalid.next())
+            self._call_invalid(self.invalid.next())
             self._revoke_short_leases()
         elif kind < INVALID + WATCH:
             self._watch_step()
@@ -129,9 +161,20 @@ class Differential:
         else:
             self.call(self.traffic.next())
 
+    def _call_invalid(self, call: Call) -> None:
+        rejections = _rejections(call)
+        if not self.is_3_7 or not rejections:
+            self.call(call)
+            return
+        self.report.follows_newer(PROTOBUF_DECODER)
+        if rejections == 2:
+            codes = {kind: client.call(*call).code for kind, client in self.clients.items()}
+            if codes[OURS] != codes[REFERENCE]:
+                self.report.mismatch(call, dict(codes))
+
     def call_in_json(self, call: Call) -> None:
         """The same over HTTP: the same status, and the same document."""
-        if call.method == HASH_KV:
+        if call.method == HASH_KV and self.is_old:
             self.report.follows_newer(HASH_PATH)
             self.call(call)
             return
@@ -150,7 +193,7 @@ class Differential:
         ours, theirs = pages[OURS], pages[REFERENCE]
         self._take(call, answers, f"{path} {text!r}")
         if answers[OURS] == answers[REFERENCE]:
-            if (ours.status, ours.document) != (theirs.status, theirs.document):
+            if not ours.covers(theirs):
                 self.report.mismatch(f"{path} {text!r}", dict(pages))
         elif ours.status != theirs.status and "OK" not in (
             answers[OURS].code,
@@ -164,13 +207,17 @@ class Differential:
         self.report.calls += 1
         self.report.by_method["garbled JSON"] += 1
         ours, theirs = pages[OURS], pages[REFERENCE]
-        if ours.status == 200 and b"illegal base64" in theirs.body:
+        if self.is_old and ours.status == 200 and b"illegal base64" in theirs.body:
             self.report.follows_newer(BASE64)
             theirs = self._ask_all(path, with_standard_base64(body))[REFERENCE]
         self.report.by_code[f"HTTP {theirs.status}"] += 1
-        if ours.status != theirs.status or (
-            ours.status != 200 and ours.document != theirs.document
-        ):
+        if ours.status == theirs.status == 200 or ours.covers(theirs):
+            return
+        is_enum = (ours.status, theirs.status) == (400, 200) and b" for enum " in ours.body
+        is_worded = ours.status == theirs.status == 400 and _code(ours) == _code(theirs)
+        if not self.is_old and (is_enum or is_worded):
+            self.report.follows_newer(JSON_DECODER)
+        else:
             self.report.mismatch(f"{path} {body!r}", dict(pages))
 
     def _ask_all(self, path: str, body: str | bytes) -> dict[str, Page]:
@@ -343,16 +390,31 @@ class Differential:
         return request
 
     def _start_revision(self) -> int:
-        """Not where a tombstone may be gone, and not below 1 before the first compaction: Go's
-        etcd then forgets other watchers that are to catch up at the same moment."""
+        """Before 3.6, not where a tombstone may be gone, and not below 1 before the first
+        compaction: etcd then forgets other watchers that catch up at the same moment."""
         start = self.world.any_revision(self.rng)
-        if self.world.compacted < 0:
+        if self.world.compacted < 0 and self.is_old:
             start = max(1, start)
-        if start == self.world.compacted:
+        if start == self.world.compacted and self.is_old:
             self._read_record()
             if any(change.is_deletion for change in self.history.at(start)):
                 return start + 1
         return start
+
+
+def _rejections(call: Call) -> int:
+    """How many of the two decoders, etcd 3.6's and protobuf's own, reject the request."""
+    kind, count = REQUESTS.get(call.method), 0
+    for decode in (partial(decode_anew, kind.DESCRIPTOR), kind.FromString) if kind else ():
+        try:
+            decode(call.request)
+        except (Malformed, TooDeep, TooManyFields, DecodeError):
+            count += 1
+    return count
+
+
+def _code(page: Page) -> str:
+    return page.answer(pb.RangeResponse).code
 
 
 def _grants_any_id(call: Call) -> bool:

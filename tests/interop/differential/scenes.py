@@ -7,7 +7,7 @@ from collections.abc import Callable
 from google.protobuf.message import Message
 
 from tests.interop.differential.clients import Answer, Conversation
-from tests.interop.differential.rules import OURS, REFERENCE
+from tests.interop.differential.rules import OURS, PROTOBUF_DECODER, REFERENCE, STREAM_COLON
 from tests.interop.differential.run import Differential
 from tests.interop.differential.traffic import MAX_DEPTH, Call
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -20,6 +20,7 @@ LARGE = 700_000  # bytes of a value: two of them, with what they were before, ne
 MEMBER = 0xABCDEF  # an id nobody has
 UNDER_ALARM = 25  # calls
 EXPIRY_SECONDS = 30.0
+MALFORMED = "grpc: failed to unmarshal the received message"
 WATCH, KEEP_ALIVE = "etcdserverpb.Watch/Watch", "etcdserverpb.Lease/LeaseKeepAlive"
 
 
@@ -140,9 +141,10 @@ def fragments(run: Differential) -> None:
 
 def streams_end(run: Differential) -> None:
     """How streams end that the client ends, or breaks."""
-    garbage = (b"\x0a", b"\x0a\x05abc", b"\x07", b"\x0a\x02\x08\x01")
+    garbage = (b"\x0a", b"\x0a\x05abc", b"\x07")
     for method, wrong_type in ((WATCH, b"\x08\x01"), (KEEP_ALIVE, b"\x0d\x01\x02\x03\x04")):
-        for message in (*garbage, wrong_type):
+        wrong_types = () if run.is_3_7 else (b"\x0a\x02\x08\x01", wrong_type)
+        for message in (*garbage, *wrong_types):
             _compare_ends(run, method, [message], lambda one: one.wait_end())
     ask = pb.LeaseKeepAliveRequest(ID=12345).SerializeToString()
 
@@ -165,11 +167,23 @@ def _compare_ends(
         conversation = client.converse(method)
         for message in messages:
             conversation.send(message)
-        found[kind] = finish(conversation), conversation.received
+        found[kind] = _comparable(run, finish(conversation)), conversation.received
         conversation.close()
     run.report.calls += 1
     if found[OURS] != found[REFERENCE]:
         run.report.mismatch(f"the end of {method} after {messages}", dict(found))
+
+
+def _comparable(run: Differential, end: Answer | None) -> Answer | None:
+    if end is None or not end.text.startswith(MALFORMED):
+        return end
+    if run.is_3_7:
+        run.report.follows_newer(PROTOBUF_DECODER)
+        return end._replace(text=MALFORMED)
+    if run.is_old:
+        run.report.follows_newer(STREAM_COLON)
+        return end._replace(text=end.text.replace(f"{MALFORMED}:", MALFORMED))
+    return end
 
 
 def half_closed_watch(run: Differential) -> None:

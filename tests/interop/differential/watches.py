@@ -18,7 +18,15 @@ from typing import NamedTuple
 from tests.interop.differential.clients import ANSWER_SECONDS, Client, Conversation
 from tests.interop.differential.compare import Report
 from tests.interop.differential.history import History, Wanted
-from tests.interop.differential.rules import BATCHED, OURS, REFERENCE, SILENT_PROGRESS, SLOW
+from tests.interop.differential.rules import (
+    BACKPORTED,
+    BATCHED,
+    COMPACTED_PROGRESS,
+    OURS,
+    REFERENCE,
+    SILENT_PROGRESS,
+    SLOW,
+)
 from tests.interop.differential.traffic import show
 from tests.interop.differential.world import World
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -202,14 +210,19 @@ class WatchStream:
         request = pb.WatchRequest()
         request.progress_request.SetInParent()
         self._send(request)
-        silent = {OURS} if self.waits_for_future else set()
+        is_old = BACKPORTED in self._views
+        silent = set()
+        if self.waits_for_future:
+            silent = {OURS} if is_old else {OURS, REFERENCE}
+        elif not is_old and None in self.watches.values():
+            silent = {REFERENCE}
         self._await(
             "progress",
             request,
             lambda kind, view: kind in silent or view.progressed > before[kind],
         )
-        if silent:
-            self.report.follows_newer(SILENT_PROGRESS)
+        if len(silent) == 1:
+            self.report.follows_newer(SILENT_PROGRESS if is_old else COMPACTED_PROGRESS)
             for kind, view in self._views.items():
                 if kind not in silent and view.progress:
                     view.progress.pop()
