@@ -48,7 +48,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--clients", type=int, default=usual.clients)
     parser.add_argument("--seconds", type=float, default=usual.seconds, help="simulated")
     parser.add_argument("--trouble", type=float, default=usual.trouble, help="mean pause; 0: none")
-    for flag in ("--auth", "--real-storage"):
+    for flag in ("--auth", "--real-storage", "--inline-steps"):
         parser.add_argument(
             flag, action=argparse.BooleanOptionalAction, help="default: by the seed"
         )
@@ -59,11 +59,13 @@ def arguments() -> argparse.Namespace:
 
 def scenario_of(options: argparse.Namespace) -> Scenario | Bulk | Slowness:
     if options.slow:
-        return Slowness(members=options.members)
+        return Slowness(members=options.members, inline_steps=options.inline_steps)
     if options.bulk:
         kinds = tuple(options.actions.split(",")) if options.actions else ()
         faults = tuple(options.faults.split(","))
-        return Bulk(members=options.members, kinds=kinds, faults=faults)
+        return Bulk(
+            members=options.members, kinds=kinds, faults=faults, inline_steps=options.inline_steps
+        )
     return Scenario(
         members=options.members,
         clients=options.clients,
@@ -71,6 +73,7 @@ def scenario_of(options: argparse.Namespace) -> Scenario | Bulk | Slowness:
         trouble=options.trouble or None,
         auth=options.auth,
         real_storage=options.real_storage,
+        inline_steps=options.inline_steps,
     )
 
 

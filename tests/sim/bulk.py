@@ -57,6 +57,7 @@ class Bulk:
     seconds: float = 0.3  # within which they begin, at most
     faults: tuple[str, ...] = ("move",)  # see `FaultInjector`
     trouble: float | None = 0.3  # seconds between them, on average; None: none
+    inline_steps: bool | None = None  # None: the seed decides
 
 
 def simulate_bulk(seed: int, bulk: Bulk | None = None, trace: Trace | None = None) -> Outcome:
@@ -82,8 +83,11 @@ class _World:
 
     def settings(self, rng: random.Random) -> list[NodeSettings]:
         retention = rng.choice((Retention(), Retention(snapshot_count=40, catchup_entries=10)))
+        inline = self.bulk.inline_steps
+        if inline is None:
+            inline = self.outcome.seed % 2 == 0
         return [
-            replace(settings, retention=retention)
+            replace(settings, retention=retention, inline_steps=inline)
             for settings in simple_settings(self.bulk.members)
         ]
 

@@ -7,9 +7,10 @@ repeats its run.  A member can also be paused while the others go on (see `proce
 
     outcome = simulate(48213, Scenario(members=3))
 
-The seed also decides whether authentication is enabled, and whether the members use real files and
-LMDB (see `real_storage`).  The run must keep etcd's promises (see `final_checks`), and once the
-faults have stopped every kind of call must succeed (see `liveness`).
+The seed also decides whether authentication is enabled, whether actors run inline steps, and
+whether the members use real files and LMDB (see `real_storage`).  The run must keep etcd's promises
+(see `final_checks`), and once the faults have stopped every kind of call must succeed (see
+`liveness`).
 """
 
 from __future__ import annotations
@@ -70,13 +71,15 @@ class Scenario:
     seconds: float = 10.0
     pause: float = 0.05  # on average between a client's operations
     trouble: float | None = 1.0  # on average between disturbances; None: none
-    auth: bool | None = None  # None: the seed decides
-    real_storage: bool | None = None  # None: the seed decides
+    # None: the seed decides.
+    auth: bool | None = None
+    real_storage: bool | None = None
+    inline_steps: bool | None = None
 
     def decided(self, seed: int) -> Scenario:
         """The scenario with what was left to the seed."""
         rng = random.Random(seed)
-        chances = {"auth": 0.3, "real_storage": 0.4}
+        chances = {"auth": 0.3, "real_storage": 0.4, "inline_steps": 0.5}
         drawn = {name: rng.random() < chance for name, chance in chances.items()}
         return replace(self, **{name: drawn[name] for name in drawn if getattr(self, name) is None})
 
@@ -169,6 +172,7 @@ class _Simulation:
                 election_timeout=10 * heartbeat,
                 pre_vote=pre_vote,
                 bcrypt_cost=4,
+                inline_steps=bool(self.scenario.inline_steps),
                 retention=retention,
                 lease_checkpoints=rng.random() < 0.5,
                 watch_progress_interval=3.0,

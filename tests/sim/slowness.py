@@ -3,13 +3,14 @@
     outcome = simulate_slowness(48213, Slowness(members=3))
 
 The seed chooses an election timeout up to the documented maximum, and for each link and each disk a
-delay that this timeout allows for.  Clients read and write all the while, so that the members
-always have uncommitted and unapplied entries.
+delay that this timeout allows for.  Clients read, write and use leases all the while, so that
+the members always have uncommitted and unapplied entries.
 """
 
 from __future__ import annotations
 
 import random
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import combinations
 
@@ -23,7 +24,7 @@ from tests.sim.simulation import Outcome
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace
-from trioetcd.wire.errors import AuthOldRevision
+from trioetcd.wire.errors import AuthOldRevision, EtcdError
 
 ELECTION_TIMEOUTS = (1.0, 2.0, 10.0, 50.0)  # seconds
 # In election timeouts.  A write takes up to two round trips and, behind others, four syncs.
@@ -34,6 +35,7 @@ CLIENTS = 2
 @dataclass(frozen=True, kw_only=True)
 class Slowness:
     members: int = 3
+    inline_steps: bool | None = None  # None: the seed decides
 
 
 def simulate_slowness(seed: int, slowness: Slowness, trace: Trace | None = None) -> Outcome:
@@ -49,6 +51,9 @@ def simulate_slowness(seed: int, slowness: Slowness, trace: Trace | None = None)
                 heartbeat_interval=timeout / 10,
                 corrupt_check_interval=5 * timeout,
                 bcrypt_cost=4,
+                inline_steps=seed % 2 == 0
+                if slowness.inline_steps is None
+                else slowness.inline_steps,
             )
             for usual in simple_settings(slowness.members)
         ]
@@ -64,6 +69,7 @@ def simulate_slowness(seed: int, slowness: Slowness, trace: Trace | None = None)
         async with trio.open_nursery() as nursery:
             for number in range(CLIENTS):
                 nursery.start_soon(_work, cluster, number, timeout / 3)
+            nursery.start_soon(_use_leases, cluster)
             await check_liveness(cluster, cluster.rng.choice(cluster.members))
             nursery.cancel_scope.cancel()
         check_keys(cluster.notes.operations)
@@ -92,3 +98,12 @@ async def _work(cluster: Cluster, number: int, mean_pause: float) -> None:
             # As in etcd, a write is rejected if users or roles change while it is on its way.
             if failures := cluster.notes.refusals.keys() - {AuthOldRevision.text}:
                 raise Violation(f"a call fails without a fault: {failures}")
+
+
+async def _use_leases(cluster: Cluster) -> None:
+    async with cluster.client(CLIENTS, patient=True) as client:
+        try:
+            with suppress(AuthOldRevision):  # the liveness check changes roles at its end
+                await client.churn_leases()
+        except EtcdError as error:
+            raise Violation(f"a call about a lease fails without a fault: {error}") from None

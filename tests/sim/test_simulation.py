@@ -5,23 +5,28 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
 import pytest
+import trio
 
 from tests.sim.checker import Violation
+from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.simulation import Outcome, Scenario, simulate
 from tests.sim.slowness import Slowness, simulate_slowness
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline import reads
+from trioetcd.server.api.services.lease import PrimaryLessor
 from trioetcd.server.api.services.watch import StreamSink
 from trioetcd.testing.disk import _File
 from trioetcd.testing.trace import Trace
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 SHORT = Scenario(seconds=2.0, auth=True, real_storage=True)
+PLAIN = Scenario(workers=0, holders=0, auth=False, real_storage=False)  # reads, writes and watches
 SEEDS_TO_FIND = 12  # within which a broken server must be detected
 
 ONE_RUN = """
@@ -60,9 +65,9 @@ def test_another_seed_is_another_run(first_run):
     assert simulate(18, SHORT).digest != first_run[0].digest
 
 
-def find(scenario: Scenario) -> None:
+def find(scenario: Scenario, seeds: range = range(SEEDS_TO_FIND)) -> None:
     """Run seeds until one fails."""
-    for seed in range(SEEDS_TO_FIND):
+    for seed in seeds:
         simulate(seed, scenario)
 
 
@@ -78,7 +83,7 @@ def test_reads_without_a_read_index_are_detected(monkeypatch):
     with pytest.RaisesGroup(
         pytest.RaisesExc(Violation, match="had been seen before"), flatten_subgroups=True
     ):
-        find(Scenario(seconds=6.0, workers=0, holders=0, auth=False))  # these would fail first
+        find(replace(PLAIN, seconds=6.0))
 
 
 def test_a_partly_visible_transaction_is_detected(monkeypatch):
@@ -89,8 +94,9 @@ def test_a_partly_visible_transaction_is_detected(monkeypatch):
         store.has_unpublished = False
 
     monkeypatch.setattr(Store, "begin_unpublished", show_it)
+    busy = replace(PLAIN, members=1, trouble=None, seconds=1.0, pause=0.005)
     with pytest.RaisesGroup(Violation, flatten_subgroups=True):
-        find(Scenario(members=1, trouble=None))
+        find(busy, range(1, SEEDS_TO_FIND, 2))  # odd seeds cut transactions into steps
 
 
 def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
@@ -102,7 +108,7 @@ def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
 
     monkeypatch.setattr(StreamSink, "offer", forgetful)
     with pytest.RaisesGroup(pytest.RaisesExc(Violation, match="missed"), flatten_subgroups=True):
-        find(Scenario(members=1, trouble=None))
+        find(replace(PLAIN, members=1, trouble=None, seconds=4.0))
 
 
 def test_discarding_late_read_indexes_is_detected(monkeypatch):
@@ -113,8 +119,23 @@ def test_discarding_late_read_indexes_is_detected(monkeypatch):
             confirm(pending, attempt, index, now)
 
     monkeypatch.setattr(reads._PendingReads, "_confirm", only_the_latest)
-    with pytest.RaisesGroup(
-        pytest.RaisesExc(Violation, match="without a fault"), flatten_subgroups=True
-    ):
+    starved = pytest.RaisesExc(Violation, match="without a fault")
+    with pytest.RaisesGroup(starved, flatten_subgroups=True):
         for seed in range(SEEDS_TO_FIND):
             simulate_slowness(seed, Slowness())
+
+
+def test_lease_responses_from_a_lagging_leader_are_detected(monkeypatch):
+    async def unconfirmed(_) -> None:
+        await trio.lowlevel.checkpoint()
+
+    async def play(cluster: Cluster) -> None:
+        (await cluster.leader()).slow_disk(0.3)
+        async with cluster.client(1, patient=True) as client:
+            with trio.move_on_after(30):
+                await client.churn_leases()
+
+    monkeypatch.setattr(PrimaryLessor, "_confirm_leadership", unconfirmed)
+    stale = pytest.RaisesExc(Violation, match="after its revoke|reports the keys")
+    with pytest.RaisesGroup(stale, flatten_subgroups=True):
+        run_scenario(0, play)

@@ -365,6 +365,16 @@ class Client:
             else:
                 await self._keep(held)
 
+    async def churn_leases(self) -> None:
+        """Grant leases, attach a key to each and revoke it, until cancelled.  Raises EtcdError."""
+        for number in count(1):
+            lease = self.number * 1000 + number
+            held = LeasedKey(lease, int(HOUR), LEASED + b"%d" % lease)
+            await self.rpc("Lease/LeaseGrant", ID=lease, TTL=held.ttl)
+            await self.rpc("KV/Put", key=held.key, lease=lease)
+            await self._expect_attached(held)
+            await self._revoke(held)
+
     async def _expect_attached(self, held: LeasedKey) -> None:
         """Raises Violation: the lease exists, without the key whose put was acknowledged."""
         left = await self.rpc("Lease/LeaseTimeToLive", ID=held.lease, keys=True)
