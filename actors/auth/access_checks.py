@@ -1,6 +1,6 @@
 """Access checks: the permissions that each kind of request needs.
 
-They hold both where a request is applied and where a read is answered.
+The same checks run when a write is applied and when a read is served.
 Pure.  Source: etcd server/etcdserver/apply/auth.go; v3_server.go (checkLeaseRenew …).
 """
 
@@ -13,7 +13,7 @@ from trioetcd.actors.auth.tokens import Identity
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.wire.pb import etcdserverpb
 
-MAX_PASSED = 1000  # permitted lease accesses that are cached
+MAX_CACHED = 1000  # permitted lease accesses that are cached
 
 
 class AccessChecks:
@@ -25,8 +25,8 @@ class AccessChecks:
     def __init__(self, auth: AuthStore, leases: LeaseTable) -> None:
         self.auth = auth
         self._leases = leases
-        self._passed: set[tuple[Identity, LeaseID, bool]] = set()  # (user, lease, writes)
-        self._passed_at = (0, 0)  # attachments and auth revision for which `_passed` is true
+        self._permitted: set[tuple[Identity, LeaseID, bool]] = set()  # (user, lease, writes)
+        self._cached_at = (0, 0)  # attachments and auth revision for which `_permitted` is true
 
     def range(self, identity: Identity, request: etcdserverpb.RangeRequest) -> None:
         self.auth.require_read(identity, request.key, request.range_end)
@@ -54,7 +54,7 @@ class AccessChecks:
     ) -> None:
         """Check both branches, whichever is taken, because the choice alone reveals something.
 
-        `leases`: those of puts are checked, too.
+        `leases`: the leases of puts are checked, too.
         """
         for compare in request.compare:
             self.auth.require_read(identity, compare.key, compare.range_end)
@@ -76,11 +76,11 @@ class AccessChecks:
                     self.txn(identity, operation.request_txn, leases=leases)
 
     def lease_write(self, identity: Identity, lease: LeaseID) -> None:
-        """Check that every key of a lease is writable, as revokes and renewals need."""
+        """Check that every key of a lease is writable, as a revoke or a renewal requires."""
         self._lease(identity, lease, write=True)
 
     def lease_read(self, identity: Identity, leases: Iterable[LeaseID]) -> None:
-        """Check that every key of these leases is readable, as answers about them need."""
+        """Check that every key of these leases is readable, which listing them requires."""
         for lease in leases:
             self._lease(identity, lease, write=False)
 
@@ -92,9 +92,9 @@ class AccessChecks:
         if self.auth.is_root(identity) or not self._leases.exists(lease):
             return
         now = self._leases.attachments, self.auth.revision
-        if now != self._passed_at or len(self._passed) > MAX_PASSED:
-            self._passed, self._passed_at = set(), now
-        asked = identity, lease, write
-        if asked not in self._passed:
+        if now != self._cached_at or len(self._permitted) > MAX_CACHED:
+            self._permitted, self._cached_at = set(), now
+        access = identity, lease, write
+        if access not in self._permitted:
             self.auth.require_all(identity, self._leases.unordered_keys_of(lease), write=write)
-            self._passed.add(asked)
+            self._permitted.add(access)

@@ -1,7 +1,7 @@
 """Simple tokens: random strings that every member learns from the log and keeps for a while.
 
 A token ends in the index of the log entry that made it.  So a member that has not applied this
-entry knows that it cannot judge the token yet.  Each member measures by itself when a token was
+entry knows that it cannot validate the token yet.  Each member tracks separately when a token was
 last used.  etcd 3.5.3 and later end the same token in the index of the entry before; both forms
 are accepted.
 Source: etcd server/auth/simple_token.go.
@@ -72,7 +72,7 @@ class SimpleTokens:
         return Identity(username, revision)
 
     def known_at(self, token: str) -> int:
-        """Return the log index that must be applied before a token can be judged, or 0."""
+        """Return the log index that must be applied before a token can be validated, or 0."""
         index = _index_of(token)
         return index if index > self._applied() else 0
 

@@ -4,7 +4,8 @@ It is stored in the backend's buckets `auth`, `authUsers` and `authRoles` as etc
 for the keys of long names (`actors/backend/buckets.py`).  Every change of users and roles
 increases the auth revision.  A request that was permitted at an older revision must be checked
 again.
-Pure.  Source: etcd server/auth/store.go; server/storage/schema/auth*.go.
+The rows are read and written through `Rows`, which never waits for a sync.
+Source: etcd server/auth/store.go; server/storage/schema/auth*.go.
 """
 
 from __future__ import annotations
@@ -85,8 +86,8 @@ class AuthStore:
     def restore(self) -> None:
         """Replace everything by the contents of the buckets.
 
-        Tokens from another auth revision end.  Passwords may have changed since, and users may have
-        been deleted and created anew.
+        Tokens from another auth revision are invalidated.  Passwords may have changed since, and
+        users may have been deleted and created anew.
         """
         rows, before = self._rows, self.revision
         users = [authpb.User.FromString(value) for _, value in rows.scan(USERS)]
@@ -135,7 +136,7 @@ class AuthStore:
         self._validity.invalidate_all(self.revision)
 
     def needed_format(self) -> int:
-        """Return the storage format that a member must support to take over this state."""
+        """Return the storage format that a member must support to receive this state."""
         found = any(has_long_names(self._rows.scan(bucket)) for bucket in (USERS, ROLES))
         return LONG_NAMES if found else FIRST_FORMAT
 
@@ -265,7 +266,7 @@ class AuthStore:
     ) -> None:
         """Grant a permission.  It replaces one on the same keys.
 
-        `any_range`: also on a range that is none, which permits nothing.
+        `any_range`: accept an invalid range, which permits nothing.
         """
         if not request.HasField("perm"):
             raise PermissionNotGiven
@@ -285,7 +286,7 @@ class AuthStore:
         self._changed()
 
     def permissions_of(self, name: str) -> list[authpb.Permission]:
-        """Return a role's permissions as clients are shown them.  Raises RoleNotFound."""
+        """Return a role's permissions as they are reported to clients.  Raises RoleNotFound."""
         role = self._role(name)
         return [ROOT_PERMISSION] if name == ROOT else list(role.keyPermission)
 
@@ -326,7 +327,7 @@ class AuthStore:
     def _has_root(self, username: str) -> bool:
         """Return whether a user has the role root.
 
-        The result is cached, because every request asks for it and a user may have thousands of
+        The result is cached, because every request needs it and a user may have thousands of
         roles.
         """
         found = self._roots.get(username)
@@ -343,7 +344,7 @@ class AuthStore:
         self._require(identity, key, range_end, write=True)
 
     def require_all(self, identity: Identity, keys: Collection[bytes], *, write: bool) -> None:
-        """Do `require_read` or `require_write` for each of these keys."""
+        """Like `require_read` or `require_write`, for each of these keys."""
         if not keys:
             return
         self._require(identity, next(iter(keys)), b"", write=write)

@@ -16,7 +16,7 @@ from trioetcd.wire.errors import AuthFailed, AuthOldRevision
 class Identity(NamedTuple):
     """A user name, and the auth store's revision when the token was made.
 
-    For everything but JSON Web Tokens, the revision is the present one.
+    For everything but JSON Web Tokens, the revision is the current one.
     """
 
     username: str

@@ -1,10 +1,12 @@
 """Backend: the applied state, as two layers of changes over a database.
 
 Applied changes go into the pending layer.  A commit takes that layer, which becomes the committing
-layer, and writes it to the database while a new pending layer fills.  Reads ask the pending layer,
-then the committing one, then the database, so they always see everything that has been applied.
+layer, and writes it to the database while a new pending layer fills.  Reads look in the pending
+layer, then the committing one, then the database, so they always see everything that has been
+applied.
 
-Pure: `actor.py` decides when to commit, and makes the calls that may block.
+Nothing here writes to the database or waits for a sync: `actor.py` decides when to commit, and
+makes those calls.  Reads go to the engine, whose file is mapped into memory.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from trioetcd.actors.backend.row_cache import RowCache
 from trioetcd.wire.support.invariant import invariant
 
 Change = TypeVar("Change", Row, tuple[bytes, bytes | None])
-ROW_BYTES = 96  # memory of one pending row, beside its key and value
+ROW_BYTES = 96  # memory of one pending row, in addition to its key and value
 
 
 class Layer:
@@ -50,7 +52,7 @@ class Layer:
     def shrink(self, rows: int) -> bool:
         """Free about `rows` changes, which have been committed.  Returns whether there are more.
 
-        Python frees a whole dictionary in one step, which would stop the event loop.
+        Python frees a whole dictionary in one step, which would block the event loop.
         """
         del self.order[-rows:]
         for changes in self.buckets.values():
@@ -77,7 +79,7 @@ class Backend:
 
     `applied_index` and `applied_term` name the last applied log entry.  They are committed in the
     same transaction as the rows of that entry.  While an entry is being applied, the caller sets
-    `is_whole` to False.  If applying fails halfway, nothing more is committed, and the next start
+    `is_whole` to False.  If applying fails halfway, nothing more is committed, and the next startup
     applies the entry again.
     """
 
@@ -90,7 +92,7 @@ class Backend:
     def reload(self) -> None:
         """Drop all changes, because the engine has another state."""
         engine = self.engine
-        self.listed = RowCache()  # of lists that `RangeCursor` reads in one step
+        self.listed = RowCache()  # for ranges that `RangeCursor` reads in one step
         self._pending = Layer()
         self._committing: Layer | None = None
         self.applied_index = _number(engine.get(META, CONSISTENT_INDEX))
@@ -114,7 +116,7 @@ class Backend:
         pending.bytes += len(value) + ROW_BYTES
 
     def put_rows(self, revisions: list[bytes], values: list[bytes]) -> None:
-        """Do as `put_row` for each."""
+        """Like `put_row`, for several rows."""
         pending = self._pending
         pending.rows.update(zip(revisions, values, strict=True))
         pending.order += revisions
@@ -138,7 +140,7 @@ class Backend:
 
     @property
     def stored_bytes(self) -> int:
-        """Bytes of all changes since the start, as they are stored."""
+        """Bytes of all changes since startup, as they are stored."""
         return self._stored_bytes + self._pending.stored_bytes
 
     # -- Reads
@@ -182,7 +184,7 @@ class Backend:
         return found
 
     def _each_row(self, revisions: list[bytes]) -> Iterator[bytes | None]:
-        """Iterate over rows of bucket KEY.  Each is read when it is taken."""
+        """Iterate over rows of bucket KEY.  Each is read lazily."""
         found = self.engine.rows(revisions)
         for layer in (self._committing, self._pending):
             if layer is not None and layer.rows:
@@ -216,18 +218,18 @@ class Backend:
         # Each pass merges the next rows of the database and of both layers.  A layer's value hides
         # the one below it, and deleted rows drop out, so a pass may find fewer rows than requested.
         while len(found) < limit:
-            most = limit - len(found)
-            stored = self.engine.scan(bucket, start, stop, most, max_bytes)
+            wanted = limit - len(found)
+            stored = self.engine.scan(bucket, start, stop, wanted, max_bytes)
             rows: dict[bytes, bytes | None] = dict(stored)
             sources = [list(rows)]
             for layer in layers:
-                sources.append(layer.keys(bucket, start, stop, most))
+                sources.append(layer.keys(bucket, start, stop, wanted))
                 rows.update(dict.fromkeys(sources[-1]))
             keys = sorted(rows)
-            # A source that returned as many rows as requested may have more behind them, so keys
+            # A source that returned as many rows as requested may have more after them, so keys
             # after its last one are left for the next pass.
-            ends = [source[-1] for source in sources if len(source) == most]
-            if stored and may_be_cut(stored, most, max_bytes):
+            ends = [source[-1] for source in sources if len(source) == wanted]
+            if stored and may_be_cut(stored, wanted, max_bytes):
                 ends.append(stored[-1][0])
             if ends:
                 del keys[bisect_right(keys, min(ends)) :]
@@ -247,8 +249,8 @@ class Backend:
     def begin_commit(self) -> Layer | None:
         """Return the changes to commit, including their log index, or None if there are none."""
         invariant(self._committing is None, "two commits at once")
-        is_news = len(self._pending) or self.durable_index != self.applied_index
-        if not is_news or not self.is_whole:
+        has_changes = len(self._pending) or self.durable_index != self.applied_index
+        if not has_changes or not self.is_whole:
             return None
         self.put(META, CONSISTENT_INDEX, self.applied_index.to_bytes(8, "big"))
         self.put(META, TERM, self.applied_term.to_bytes(8, "big"))

@@ -1,7 +1,8 @@
 """Database engine: the interface that the backend uses, and an implementation in memory.
 
 A write has three parts.  The first and the last may block in a database on disk, so they run on a
-worker.  The part between them never blocks and runs on the event loop.
+worker.  The part between them runs on the event loop: it works in memory and never waits for a
+sync.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class Engine(Protocol):
     def get(self, bucket: str, key: bytes) -> bytes | None: ...
 
     def rows(self, revisions: list[bytes]) -> Iterator[bytes | None]:
-        """Iterate over rows of bucket KEY.  Each is read when it is taken."""
+        """Iterate over rows of bucket KEY.  Each is read lazily."""
         ...
 
     def scan(
@@ -43,7 +44,7 @@ class Engine(Protocol):
     ) -> list[Row]:
         """Return the first `limit` rows with start <= key < stop, in order.
 
-        No stop means to the end.
+        A `stop` of None means no upper bound.
 
         The result ends with the row that brings the values to `max_bytes`.
         """
@@ -54,11 +55,11 @@ class Engine(Protocol):
         ...
 
     def append(self, bucket: str, rows: list[Row]) -> None:
-        """Write rows in order, whose keys come after every key of the bucket.  Never blocks."""
+        """Write rows in order, whose keys come after every key of the bucket."""
         ...
 
     def write(self, bucket: str, changes: Iterable[tuple[bytes, bytes | None]]) -> None:
-        """Put rows, and delete those whose value is None.  Never blocks."""
+        """Put rows, and delete those whose value is None."""
         ...
 
     def commit(self) -> None:
@@ -80,7 +81,7 @@ class Engine(Protocol):
     def grow(self) -> None:
         """Enlarge the address space after MapFull, outside of a transaction.  Never blocks.
 
-        It ends snapshots that read the database itself, so `next_copy` must have copied them
+        It closes snapshots that read the database itself, so `next_copy` must have copied them
         before.
 
         Raises:
@@ -101,7 +102,7 @@ class Engine(Protocol):
         ...
 
     def defragment(self) -> None:
-        """Write a compact copy beside the database, and open it.  May block.
+        """Write a compact copy next to the database, and open it.  May block.
 
         Raises:
             OSError: the copy could not be written or opened; the database has not changed.
@@ -109,9 +110,9 @@ class Engine(Protocol):
         ...
 
     def swap(self) -> None:
-        """Replace the database by the compact copy.  Never blocks.
+        """Replace the database by the compact copy.  Renames files, and does not sync.
 
-        Open snapshots go on reading the old file, which a later `begin` closes.
+        Open snapshots continue to read the old file, which a later `begin` closes.
 
         Raises:
             OSError: the copy could not be renamed; the database has not changed.
@@ -138,7 +139,7 @@ class Engine(Protocol):
     def next_copy(self, *, must: bool = False) -> CopyJob | None:
         """Return the copy to make of a slow snapshot that keeps the database growing, if any.
 
-        `must`: copy all snapshots, since `grow` ends those that read the database itself.
+        `must`: copy all snapshots, since `grow` closes those that read the database itself.
         """
         ...
 
@@ -146,11 +147,11 @@ class Engine(Protocol):
     # `actors/snapshot/transfer.py`.
 
     def receive(self, durable_index: int) -> Engine:
-        """Return a new, empty database beside this one.  May block.
+        """Return a new, empty database next to this one.  May block.
 
-        Removes an unfinished one, and kept ones that this database has overtaken.  Later ones stay:
-        the log may refer to them, and the member could not start without them.  Commits to the new
-        database need not be durable before `keep`.
+        Removes an unfinished one, and kept ones that are older than this database.  Later ones
+        stay: the log may refer to them, and the member could not start without them.  Commits to
+        the new database need not be durable before `keep`.
         """
         ...
 
@@ -197,7 +198,7 @@ class Snapshot(Protocol):
         """Return the rows of a bucket.
 
         Raises:
-            Refused: the snapshot had to be given up, because the disk had no room for its copy.
+            Refused: the snapshot was aborted, because the disk had no space for its copy.
         """
         ...
 

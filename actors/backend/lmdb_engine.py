@@ -1,10 +1,10 @@
 """LMDB engine: the database on disk, in one file, with a named database for each bucket.
 
 Threads: py-lmdb releases the GIL around every row that it writes.  A thread that writes 10,000 rows
-beside a busy event loop waits up to 5 ms for the GIL each time, which makes a commit hundreds of
-times slower.  So the rows are written on the event loop, which has the GIL already, and only
-`begin` and `commit`, one C call each, run on the worker.  LMDB requires that the thread which began
-a transaction commits it, so the worker must be a single thread.  Between the two calls the
+concurrently with a busy event loop waits up to 5 ms for the GIL each time, which makes a commit
+hundreds of times slower.  So the rows are written on the event loop, which has the GIL already, and
+only `begin` and `commit`, one C call each, run on the worker.  LMDB requires that the thread which
+began a transaction commits it, so the worker must be a single thread.  Between the two calls the
 transaction is used by one thread at a time, which LMDB allows.
 
 WRITEMAP is never used: with it, a stray write or a full disk causes corruption or SIGBUS.
@@ -42,12 +42,12 @@ from trioetcd.wire.support.durable_files import (
 )
 from trioetcd.wire.support.invariant import invariant
 
-FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be taken for this one
+FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be mistaken for this one
 FIRST_MAP_BYTES = 16 << 30  # address space, not memory; doubled when it is too small
 INCOMING_NAME = "incoming.lmdb"  # another member's database while it is being received
 COPY_SUFFIX = ".copy"  # copy of a slow snapshot; the file is unlinked as soon as it is open
 KEPT_SUFFIX = ".snap.lmdb"  # a received database, after its log index; etcd's is `.snap.db`
-READ_BYTES = 4 << 20  # read ahead in one call, without the interpreter lock
+READ_BYTES = 4 << 20  # read ahead in one call, which releases the GIL
 
 
 def check_file(path: Path) -> None:
@@ -191,10 +191,10 @@ class LMDBEngine:
             raise self._write_error(error) from error
 
     def _write_error(self, error: lmdb.Error) -> OSError:
-        words = str(error)
-        if os.strerror(errno.EIO) in words:
-            words += ": the disk is full, or broken"  # LMDB has one message for both
-        return OSError(f"cannot write {self._path}: {words}")
+        message = str(error)
+        if os.strerror(errno.EIO) in message:
+            message += ": the disk is full, or broken"  # LMDB has one message for both
+        return OSError(f"cannot write {self._path}: {message}")
 
     def abort(self) -> None:
         if self._write is not None:
@@ -203,7 +203,7 @@ class LMDBEngine:
 
     def grow(self) -> None:
         for snapshot in list(self._opened.snapshots):
-            snapshot.give_up("the map had to grow")  # LMDB ends all transactions
+            snapshot.abort("the map had to grow")  # LMDB aborts all transactions
         self._read.abort()
         try:
             self._opened.grow()
@@ -241,12 +241,12 @@ class LMDBEngine:
                 sync_large_file(file)
             finally:
                 os.close(file)
-            self._next = self._open_beside(self._defragmented)
+            self._next = self._open_replacement(self._defragmented)
         except (lmdb.Error, OSError) as error:
             remove(self._defragmented)
             raise OSError(f"cannot copy {self._path}: {error}") from error
 
-    def _open_beside(self, path: Path) -> OpenDatabase:
+    def _open_replacement(self, path: Path) -> OpenDatabase:
         """Open the database that will replace this one.
 
         Raises:
@@ -304,9 +304,9 @@ class LMDBEngine:
 
     def next_copy(self, *, must: bool = False) -> SnapshotCopy | None:
         # Also copy before the map has to grow, when commits would have to wait for the copies.
-        is_near = 4 * self.size() > 3 * self._opened.map_bytes
+        is_map_nearly_full = 4 * self.size() > 3 * self._opened.map_bytes
         for snapshot in list(self._opened.snapshots):
-            if snapshot.copy is None and (must or is_near or snapshot.is_due()):
+            if snapshot.copy is None and (must or is_map_nearly_full or snapshot.is_due()):
                 snapshot.begin_copy(self._copy, must=must)
             if snapshot.copy is not None:
                 return snapshot.copy
@@ -333,7 +333,7 @@ class LMDBEngine:
             self._remove_incoming()
 
     def _remove_incoming(self) -> None:
-        """Remove an unfinished database, which may occupy all that was free on the disk."""
+        """Remove an unfinished database, which may occupy all free disk space."""
         remove(self._path.parent / INCOMING_NAME)
 
     def keep(self, received: Engine, index: int) -> None:
@@ -363,7 +363,7 @@ class LMDBEngine:
             return False
         if kept != self._checked:
             check_file(kept)
-        self._next = self._open_beside(kept)
+        self._next = self._open_replacement(kept)
         return True
 
     def adopt(self, index: int) -> bool:

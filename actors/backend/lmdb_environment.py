@@ -42,7 +42,7 @@ class OpenDatabase:
     """An LMDB environment, and the snapshots that read it, the oldest first.
 
     A defragmentation may replace the file while snapshots read it.  The old file then has no name,
-    and is closed when its last snapshot ends.
+    and is closed when its last snapshot is closed.
     """
 
     environment: lmdb.Environment
@@ -50,14 +50,14 @@ class OpenDatabase:
     file: int  # descriptor of the data file, for reading and syncing
     map_bytes: int
     page_bytes: int
-    is_replaced: bool = False  # whether this is not the member's present database
+    is_replaced: bool = False  # whether this is not the member's current database
     snapshots: dict[LMDBSnapshot, None] = field(default_factory=dict)
 
     def size(self) -> int:
         return (int(self.environment.info()["last_pgno"]) + 1) * self.page_bytes
 
     def grow(self) -> None:
-        """Enlarge the map.  Ends all transactions.
+        """Enlarge the map.  Aborts all transactions.
 
         Raises:
             OSError: there is no address space left; nothing has changed.
@@ -151,7 +151,7 @@ class Closeable(Protocol):
 
 
 Retire = Callable[[Closeable], None]
-"""Lets the worker close an object."""
+"""Queues an object to be closed on the worker."""
 
 
 class LMDBSnapshot:
@@ -160,11 +160,11 @@ class LMDBSnapshot:
     def __init__(self, opened: OpenDatabase, retire: Retire) -> None:
         self.copy: SnapshotCopy | None = None  # the copy while it is being made
         self._retire = retire
-        self._loss = "the snapshot is closed"
+        self._abort_reason = "the snapshot is closed"
         transaction = self._read(opened)
         self.size = opened.size()  # after the transaction began, since a commit may end at any time
-        # Commits write the two meta pages in turn, so this one is unchanged until the next commit
-        # but one.
+        # Commits write the two meta pages in turn, so this one is unchanged until the second commit
+        # from now.
         at = transaction.id() % META_PAGES * opened.page_bytes
         self.meta = os.pread(opened.file, opened.page_bytes, at)
 
@@ -178,7 +178,7 @@ class LMDBSnapshot:
         """Yield the rows of a bucket.
 
         Raises:
-            Refused: the snapshot was given up.
+            Refused: the snapshot was aborted.
         """
         last: bytes | None = None
         while (transaction := self._transaction) is not None:
@@ -198,7 +198,7 @@ class LMDBSnapshot:
         raise self._refusal()
 
     def _refusal(self) -> Refused:
-        return Refused(Status.UNAVAILABLE, self._loss)
+        return Refused(Status.UNAVAILABLE, self._abort_reason)
 
     def is_due(self) -> bool:
         """Return whether the snapshot keeps the database growing, and should be copied."""
@@ -206,17 +206,17 @@ class LMDBSnapshot:
         return grown > max(MIN_GROWTH_BYTES, self.size // GROWTH_PART)
 
     def begin_copy(self, path: Path, *, must: bool) -> None:
-        """Start a copy if the disk has room for it.
+        """Start a copy if the disk has space for it.
 
         Otherwise the snapshot may keep pages until half of the free space is used.
-        `must`: the snapshot cannot go on reading this file.
+        `must`: the snapshot cannot continue to read this file.
         """
-        room = os.statvfs(path.parent)
-        free = room.f_bavail * room.f_frsize
+        status = os.statvfs(path.parent)
+        free = status.f_bavail * status.f_frsize
         if 2 * self.size <= free:
             self.copy = SnapshotCopy(self, path)
         elif must or self.opened.size() - self.size > free:
-            self.give_up(f"{free} bytes are free on its disk")
+            self.abort(f"{free} bytes are free on its disk")
 
     def copied(self) -> None:
         """Continue after a step of the copy: read the copy if it is complete."""
@@ -224,14 +224,14 @@ class LMDBSnapshot:
         if copy is None:
             return  # the snapshot was closed in the meantime
         if copy.failure:
-            self.give_up(copy.failure)
+            self.abort(copy.failure)
         elif copy.opened is not None:
             self.copy = None
-            self._end()
+            self._close_transaction()
             self._read(copy.opened)
 
-    def give_up(self, reason: str) -> None:
-        self._loss = (
+    def abort(self, reason: str) -> None:
+        self._abort_reason = (
             "the snapshot was read too slowly while the database grew, and cannot be copied: "
             + reason
         )
@@ -239,14 +239,14 @@ class LMDBSnapshot:
 
     def close(self) -> None:
         self.stop_copy()
-        self._end()
+        self._close_transaction()
 
     def stop_copy(self) -> None:
         if self.copy is not None:
             self._retire(self.copy)
             self.copy = None
 
-    def _end(self) -> None:
+    def _close_transaction(self) -> None:
         if self._transaction is None:
             return
         self._transaction.abort()

@@ -1,4 +1,4 @@
-"""LMDB format check: whether a file is a complete LMDB database, without using LMDB.
+"""LMDB format check: whether a file is an intact LMDB database, without using LMDB.
 
 LMDB trusts its files.  It maps them and follows page numbers wherever they lead, so a truncated or
 altered file kills the process with SIGBUS instead of an error, and LMDB has no function that

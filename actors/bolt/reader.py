@@ -1,9 +1,9 @@
 """Reader for bbolt files that may be damaged or hostile.
 
 Whatever the bytes are, the result is their rows, or a BoltCorrupt that names the page and the
-fault. A page is visited at most once, so a file cannot lead the reader in circles.  Nothing is
-recursive, and no memory is allocated for a size that the file does not have. Pure: callers pass an
-open file as a ByteSource.
+fault. A page is visited at most once, so a file cannot make the reader loop.  Nothing is
+recursive, and no memory is allocated for a size that the file does not have. Callers pass an open
+file as a ByteSource, whose reads may block.
 Source: bbolt db.go (mmap, meta), bucket.go, cursor.go, tx_check.go.
 """
 

@@ -79,7 +79,7 @@ def _by_name(rows: Iterable[Row]) -> list[Row]:
 def rows_for_new_cluster(
     reader: BoltReader, *, are_keys_checked: bool = False
 ) -> Iterator[tuple[str, list[Row]]]:
-    """Yield the rows that a new cluster takes over from a file, each with its bucket.
+    """Yield the rows that a new cluster keeps from a file, each with its bucket.
 
     Rows of one page come together, and in order, except for users and roles.  Membership, positions
     in the old cluster's log and unknown buckets are left out.  `are_keys_checked`: another process
@@ -90,14 +90,14 @@ def rows_for_new_cluster(
     """
     for name in reader.buckets:
         bucket = name.decode("utf-8", "replace")
-        is_taken = bucket in ALL and bucket not in _MEMBERSHIP
+        is_kept = bucket in ALL and bucket not in _MEMBERSHIP
         for rows in reader.leaves(name):  # all pages are checked, also those of ignored buckets
             if bucket == KEY:
                 if not are_keys_checked:
                     check_keys(rows)
                 yield bucket, rows
-            elif is_taken:
-                yield bucket, _taken_over(bucket, rows)
+            elif is_kept:
+                yield bucket, _for_new_cluster(bucket, rows)
 
 
 def check_keys(rows: list[Row]) -> None:
@@ -107,7 +107,7 @@ def check_keys(rows: list[Row]) -> None:
 
 
 def _are_keys(rows: list[Row]) -> bool:
-    """Return whether `_check` accepts these rows of bucket KEY, at a fifth of its price."""
+    """Return whether `_check` accepts these rows of bucket KEY, in a fifth of its time."""
     if not all(map(_is_revision, [row for row, _ in rows])):
         return False
     fields = [(_KVS, encode(len(keyvalue)), keyvalue) for _, keyvalue in rows]
@@ -134,7 +134,7 @@ def _refusal(bucket: str, key: bytes, error: Exception) -> BoltCorrupt:
     return BoltCorrupt(f"bucket {bucket!r}, row {key[:MAX_KEY_BYTES].hex()}: {error}")
 
 
-def _taken_over(bucket: str, rows: list[Row]) -> list[Row]:
+def _for_new_cluster(bucket: str, rows: list[Row]) -> list[Row]:
     """Return the rows of another bucket than KEY as a new cluster has them."""
     if bucket in (AUTH_USERS, AUTH_ROLES):
         rows = [_readable(bucket, row) for row in rows]
@@ -156,7 +156,7 @@ def _is_text(data: bytes) -> bool:
 
 
 def _readable(bucket: str, row: Row) -> Row:
-    """A user or role; if etcd's name is not UTF-8, named as its entries are applied here."""
+    """Return the row of a user or role, with a name that is not UTF-8 replaced as on apply."""
     key, value = row
     if _is_text(key + value):
         return row

@@ -1,6 +1,6 @@
 """Snapshot file: a bbolt database, followed by its SHA-256 digest.
 
-Pure: callers pass an open file as a ByteSource.
+Callers pass an open file as a ByteSource, whose reads may block.
 Source: etcd etcdutl/snapshot/v3_snapshot.go (hasChecksum, copyAndVerifyDB, Status).
 """
 
@@ -64,10 +64,12 @@ def check_digest(source: ByteSource) -> None:
         found.update(source.read(offset, min(READ_BYTES, size - offset)))
     expected = source.read(size, DIGEST_BYTES)
     if expected != found.digest():
-        raise SnapshotRefused(f"expected sha256 {_go(expected)}, got {_go(found.digest())}")
+        raise SnapshotRefused(
+            f"expected sha256 {_go_format(expected)}, got {_go_format(found.digest())}"
+        )
 
 
-def _go(digest: bytes) -> str:
+def _go_format(digest: bytes) -> str:
     """Format bytes as Go prints them."""
     return f"[{' '.join(map(str, digest))}]"
 

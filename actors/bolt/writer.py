@@ -4,12 +4,12 @@ The meta pages are at the start of the file, but they name the root page and the
 which are known only at the end.  So the writer passes over the rows twice: first for the layout,
 which needs only their sizes, then for the bytes.  Without a layout, the metas would have to
 announce more pages than needed, and the file would be padded.  A temporary file takes longer to
-write and to read than the first pass does, and it takes disk space.
+write and to read than the first pass does, and it needs disk space.
 
-Trees are built from below.  Rows fill a leaf.  A full leaf gets the next page number, and its first
+Trees are built bottom-up.  Rows fill a leaf.  A full leaf gets the next page number, and its first
 key goes to the branch above it, which fills in turn.  Only one page per level is in memory.
 
-Pure.
+The rows come from the caller; nothing here does I/O.
 Source: bbolt node.go (split, spill), bucket.go (inlineable).
 """
 
@@ -124,7 +124,7 @@ class BoltWriter:
             yield page.encode()
 
     def _measure(self, rows: Iterable[Row]) -> Iterator[Leaf]:
-        """A Cutter that fills each leaf, and notes how many rows that takes."""
+        """A Cutter that fills each leaf, and records its number of rows."""
         counts = array("I")
         self._leaves.append(counts)
         first, count, size = b"", 0, 0
@@ -190,7 +190,7 @@ def _tree(leaves: Iterable[Leaf], numbers: _PageNumbers, flags: int) -> Generato
         # While the file is laid out, only `BoltWriter.layout` has to see a page from time to time.
         if rows is not None or overflow or number % LAYOUT_PAGES == 0:
             yield Page(number, overflow, rows, None, flags)
-        if parent.has_room(key):
+        if parent.has_space(key):
             parent.add((key, number))
         else:
             yield from _add_to_parent(levels, 0, (key, number), numbers)
@@ -210,7 +210,7 @@ class _OpenBranch:
         self.children: list[Child] = []
         self.size = 0
 
-    def has_room(self, key: bytes) -> bool:
+    def has_space(self, key: bytes) -> bool:
         return self.size + ELEMENT_BYTES + len(key) <= PAGE_CAPACITY
 
     def add(self, child: Child) -> None:
@@ -239,7 +239,7 @@ def _add_to_parent(
         if height == len(levels):
             levels.append(_OpenBranch())
         level = levels[height]
-        if level.has_room(child[0]) or len(level.children) <= MIN_CHILDREN:
+        if level.has_space(child[0]) or len(level.children) <= MIN_CHILDREN:
             level.add(child)
             return
         branch = level.close(numbers, keep=1)

@@ -1,7 +1,7 @@
 """Reads and writes `.snap` files, which record up to which entry the database is complete.
 
 A file is a snappb.snapshot, a CRC-32C over a raftpb.Snapshot. The state itself is in the database,
-so the snapshot's data are empty, as etcd's are for v3. A file counts only if the log has a record
+so the snapshot's data are empty, as etcd's are for v3. A file is valid only if the log has a record
 of it, too, since that is written after the file.
 Source: etcd server/etcdserver/api/snap/snapshotter.go.
 """
@@ -25,7 +25,7 @@ _MAX_BYTES = 64 << 20  # of one file; etcd's files, which contain a v2 store, ar
 
 
 class SnapshotBroken(Exception):
-    """The file does not hold what was written into it."""
+    """A snapshot file or stream is damaged."""
 
 
 def name_of(metadata: SnapshotMetadata) -> str:
@@ -93,7 +93,7 @@ def newest_first(disk: Disk, directory: str, *, tidy: bool = True) -> Iterator[S
 def purge(disk: Disk, directory: str, index: int, keep: int) -> list[str]:
     """Remove all but the newest `keep` (0: keep all) files up to `index`, and return their names.
 
-    `index` is that of a snapshot that counts. Later files may not count: a leader's snapshot whose
+    `index` is that of a valid snapshot. Later files may be invalid: a leader's snapshot whose
     installation was interrupted must not displace the one that is needed.
     """
     names = [name for name in _names(disk, directory) if _index_of(name) <= index]

@@ -1,4 +1,4 @@
-"""Recovers a member's state at its start: the newest valid snapshot, and the log after it.
+"""Recovers a member's state at startup: the newest valid snapshot, and the log after it.
 
 Source: etcd server/etcdserver/bootstrap.go (bootstrapSnapshot, bootstrapWALFromSnapshot).
 """
@@ -20,7 +20,7 @@ class Recovered:
 
     metadata: bytes  # an etcdserverpb.Metadata: the ids of member and cluster
     hard_state: HardState
-    snapshot: Snapshot | None  # the newest that counts, or None
+    snapshot: Snapshot | None  # the newest valid one, or None
     # All entries after the snapshot; those beyond the commit index may yet be replaced.
     entries: list[Entry]
     log: LogContents  # for `LogWriter.resume`
@@ -31,9 +31,9 @@ def recover(disk: Disk, wal: str, snap: str, *, tidy: bool = True, applied: int 
 
     Without `tidy` nothing there changes, not even damaged files. For `applied`, see `read_log`.
 
-    Only the segments from the newest snapshot on are read, and nearly always once. A snapshot does
-    not count only if a crash came between its file and its record, or (for a leader's) before it
-    was committed.
+    Only the segments from the newest snapshot on are read, and nearly always once. A snapshot file
+    is skipped if the member crashed before it wrote the snapshot's record to the log, or before a
+    leader's snapshot was committed.
 
     Raises:
         LogCorrupt: the log is damaged; names the file and offset.

@@ -47,7 +47,7 @@ class SnapshotSource(Protocol):
 
 
 class IncomingSnapshot(Protocol):
-    """A snapshot that is being received. Its methods block; either `finish` or `abort` ends it."""
+    """A snapshot that is being received. Its methods block. Call `finish` or `abort`."""
 
     def write(self, chunk: bytes) -> None:
         """Store a chunk.
@@ -70,7 +70,7 @@ class IncomingSnapshot(Protocol):
 
 
 class SnapshotTarget(Protocol):
-    """Stores received snapshots beside the database in use."""
+    """Stores received snapshots next to the database in use."""
 
     def begin(self, metadata: SnapshotMetadata) -> IncomingSnapshot: ...
 
@@ -145,12 +145,12 @@ class RowWriter:
         store_rows(self._engine, rows)
 
 
-def store_rows(engine: Engine, rows: Mapping[str, list[Row]], *, behind_all: bool = True) -> None:
+def store_rows(engine: Engine, rows: Mapping[str, list[Row]], *, append_only: bool = True) -> None:
     """Store rows in one transaction. Blocks.
 
-    With `behind_all` this is cheaper, but the rows must follow all others.
+    `append_only` is cheaper, but the keys must sort after all stored ones.
     """
-    put = engine.append if behind_all else engine.write
+    put = engine.append if append_only else engine.write
     while True:
         engine.begin()
         try:
@@ -171,7 +171,7 @@ def store_all(engine: Engine, rows: Iterable[tuple[str, list[Row]]]) -> None:
     Rows of a bucket must be adjacent, and those of keys in order.
     """
     for bucket, some in batches(rows):
-        store_rows(engine, {bucket: some}, behind_all=bucket == KEY)
+        store_rows(engine, {bucket: some}, append_only=bucket == KEY)
 
 
 def batches(rows: Iterable[tuple[str, list[Row]]]) -> Iterator[tuple[str, list[Row]]]:

@@ -19,8 +19,8 @@ from trioetcd.actors.wal.kernel_sync import KernelSync, begin_sync, end_sync
 from trioetcd.wire.support import durable_files
 
 # A sync takes a third longer if what was written lies in blocks that were never written before: the
-# file system must note that they have contents now. So zeros are written ahead of the data. Short
-# writes mostly stay within a block, and long ones lose more by the zeros than they gain.
+# file system must also update their metadata. So zeros are written ahead of the data. Short writes
+# mostly stay within a block, and long ones lose more by the zeros than they gain.
 ZEROED_BEFORE = range(1024, 64 * 1024)  # lengths of writes that have zeros written ahead of them
 ZEROED_BYTES = 256 * 1024  # at a time
 
@@ -127,7 +127,7 @@ class Disk(Protocol):
     def open(self, path: str) -> ReadableFile: ...
 
     def rename(self, old: str, new: str) -> None:
-        """Rename a file or directory. A replaced file hands on its mode and owner."""
+        """Rename a file or directory. It gets the mode and owner of a file it replaces."""
         ...
 
     def copy_access(self, source: str, target: str) -> None:
@@ -415,7 +415,7 @@ class DeviceLoad:
         except OSError:  # no block device, or another system
             self._descriptor = -1
         self._done = 0  # sectors written or discarded
-        self.is_busy()  # what was written before is of no interest
+        self.is_busy()  # sets the baseline
 
     def is_busy(self) -> bool:
         """Whether much was written or deleted since the last call, or waits. Takes 5 µs."""

@@ -1,6 +1,6 @@
 """A `Disk` in memory, for members without a data directory.
 
-Everything is lost when the member ends, so nothing is synced.
+Everything is lost when the member exits, so nothing is synced.
 """
 
 from __future__ import annotations

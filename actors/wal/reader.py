@@ -1,7 +1,7 @@
 """Reads a log back, from a snapshot on, and checks it.
 
-Complete records count, a torn end is cut off, and a record that raft would never have written is
-refused.
+Complete records are kept, a torn end is cut off, and a record that raft would never have written is
+rejected.
 Source: etcd server/storage/wal/wal.go (ReadAll, ValidSnapshotEntries); Raft thesis §3.5, §3.6.
 """
 
@@ -50,7 +50,7 @@ class LogContents:
     segments: list[Segment] = field(default_factory=list)  # all segments in the directory
     crc: int = 0  # checksum of the chain at the end
     end: int = 0  # offset in the last segment at which the next record goes
-    torn: bool = False  # what follows `end` is a half written record, which counts for nothing
+    torn: bool = False  # what follows `end` is a torn record, which is ignored
 
 
 def read_log(disk: Disk, directory: str, snapshot: SnapshotRecord, applied: int = 0) -> LogContents:
@@ -107,7 +107,7 @@ class _ImpossibleRecord(Exception):
 
 
 class _LogReader:
-    """Puts the log together from its records, in the order in which they were written.
+    """Rebuilds the log from its records, in the order in which they were written.
 
     The checksum does not cover a record's type, so a flipped bit can turn an entry into a hard
     state. Therefore raft's guarantees are checked, too: terms never fall, the commit index never

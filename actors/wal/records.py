@@ -107,7 +107,7 @@ class Encoder:
         return frame(b"\x08\x04\x10" + encode(self.crc))
 
     def state(self, state: HardState) -> bytes:
-        return self.record(_STATE, _voted(state.term, state.vote) + encode(state.commit))
+        return self.record(_STATE, _before_commit(state.term, state.vote) + encode(state.commit))
 
     def snapshot(self, snapshot: SnapshotRecord) -> bytes:
         """Encode a walpb.Snapshot."""
@@ -126,7 +126,7 @@ def _before_index(kind: int, term: int) -> bytes:
 
 
 @lru_cache(maxsize=16)
-def _voted(term: int, vote: int) -> bytes:
+def _before_commit(term: int, vote: int) -> bytes:
     """A raftpb.HardState up to its commit index, the only field that changes with every write.
 
     term = 1, vote = 2, and the tag of commit = 3.
@@ -200,10 +200,10 @@ def parse_snapshot(data: bytes) -> SnapshotRecord:
 
 
 def stated_size(start: bytes) -> int:
-    """The size that a record gives itself in its first bytes.
+    """The size of a record according to its first bytes.
 
     Raises:
-        ValueError: no record begins so, or `start` ends too early.
+        ValueError: no record begins with these bytes, or `start` ends too early.
     """
     at = 0
     for tag in (b"\x08", b"\x10"):
@@ -211,7 +211,7 @@ def stated_size(start: bytes) -> int:
             raise ValueError(f"no field {tag!r} at {at}")
         _, at = decode(start, at + 1)
     if at == len(start):
-        raise ValueError("it ends before it says")
+        raise ValueError("the record ends before its size")
     if start[at : at + 1] != b"\x1a":
         return at  # no data
     size, at = decode(start, at + 1)

@@ -156,7 +156,7 @@ class SegmentScan:
     def _buffered_records(self) -> Iterator[Record]:
         """Yield the records in the buffer, up to the first that needs a closer look.
 
-        A start reads hundreds of thousands of records, and this halves its time.
+        Startup reads hundreds of thousands of records, and this halves its time.
         """
         buffer, at = self._buffer, self.offset - self._buffer_at
         last_header = len(buffer) - FRAME.size
@@ -222,7 +222,7 @@ class SegmentScan:
         try:
             record = parse_record(body[:size])
         except DecodeError as error:
-            self._refuse_unless_torn(body, size)
+            self._raise_if_torn(body, size)
             raise self._corrupt(f"no record ({error})") from error
         if record.kind == Kind.CRC:
             if self._chain is not None and record.crc != self.crc:
@@ -231,13 +231,13 @@ class SegmentScan:
             return record
         crc = google_crc32c.extend(self.crc, record.data)
         if crc != record.crc:
-            self._refuse_unless_torn(body, size)
+            self._raise_if_torn(body, size)
             raise self._corrupt("crc mismatch")
         self.crc = crc
         return record
 
-    def _refuse_unless_torn(self, body: bytes, size: int) -> None:
-        """Raise _Torn if a crash can have left this record so."""
+    def _raise_if_torn(self, body: bytes, size: int) -> None:
+        """Raise _Torn if a crash can explain the damage of this record."""
         torn = any(not any(piece) for piece in self._sectors(body))
         if self._is_last and torn and self._fits_size(body, size):
             raise _Torn

@@ -24,7 +24,7 @@ from trioetcd.wire.support.invariant import invariant
 
 
 class LogWriter:
-    """The end of a log. `append` gathers, `write` hands to the system, `sync` makes durable."""
+    """The end of a log. `append` buffers, `write` passes to the kernel, `sync` makes durable."""
 
     def __init__(
         self,
@@ -38,7 +38,7 @@ class LogWriter:
         state: HardState,
         segment_bytes: int = SEGMENT_BYTES,
     ) -> None:
-        """For `create` and `resume`, which callers use instead."""
+        """Use `create` or `resume` instead."""
         self._disk = disk
         self._directory = directory
         self._segments = segments
@@ -97,7 +97,7 @@ class LogWriter:
         """Continue a log after what was read, which is durable when this returns.
 
         The rest of the last segment is wiped. It may hold records that were never acknowledged and
-        could later be taken for new ones.
+        could later be mistaken for new ones.
 
         Raises:
             LogCorrupt: the last segment differs from what was read.
@@ -168,7 +168,7 @@ class LogWriter:
             self._pending.append(self._encoder.state(state))
 
     def write(self) -> None:
-        """Hand everything appended to the system, in one write."""
+        """Pass everything appended to the kernel, in one write."""
         data = b"".join(self._pending)
         self._pending.clear()
         self._file.write(data)
@@ -218,7 +218,7 @@ class LogWriter:
         in the member it belongs to; in that case the earlier segments are removed. Durable when
         this returns.
         """
-        invariant(state.commit >= self._state.commit, "nothing committed goes", state=state)
+        invariant(state.commit >= self._state.commit, "the commit index never falls", state=state)
         is_same = metadata == self._metadata
         self._metadata = metadata
         self._start_next_segment(snapshot.index, lambda: self.append(entries, state, snapshot))
@@ -291,7 +291,7 @@ def rewrite_tail(disk: Disk, directory: str, contents: LogContents) -> None:
 
     Raises:
         LogCorrupt: the segment differs from what was read, so pages have been lost since. The next
-            start reads what the disk has.
+            startup reads what the disk has.
     """
     path = f"{directory}/{contents.segments[-1].name}"
     _write_back(disk, path, contents.end)

@@ -120,7 +120,9 @@ async def test_the_old_state_is_served_while_a_leaders_is_read(autojump_clock):
             for revision in range(store.revision + 1, store.revision + SLICES * RESTORED_ROWS)
         ]
         store_rows(theirs, {KEY: newer})
-        store_rows(theirs, {META: [(CONSISTENT_INDEX, index.to_bytes(8, "big"))]}, behind_all=False)
+        store_rows(
+            theirs, {META: [(CONSISTENT_INDEX, index.to_bytes(8, "big"))]}, append_only=False
+        )
         parts.rows.engine.keep(theirs, index)
 
         seen = []

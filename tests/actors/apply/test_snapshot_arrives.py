@@ -25,7 +25,7 @@ async def install(node: Node, index: int) -> None:
     await parts.backend.flush()
     theirs, snapshot = MemoryEngine(), parts.rows.engine.snapshot()
     store_rows(theirs, {bucket: list(snapshot.rows(bucket)) for bucket in ALL})
-    store_rows(theirs, {META: [(CONSISTENT_INDEX, index.to_bytes(8, "big"))]}, behind_all=False)
+    store_rows(theirs, {META: [(CONSISTENT_INDEX, index.to_bytes(8, "big"))]}, append_only=False)
     parts.rows.engine.keep(theirs, index)
     metadata = SnapshotMetadata(index, TERM, ConfState((parts.member_id,)))
     parts.apply_actor.install(Snapshot(metadata))

@@ -141,7 +141,7 @@ def off_and_on(store: AuthStore) -> None:
 
 
 @pytest.mark.parametrize("change", [changed_password, made_anew, off_and_on])
-def test_tokens_end_however_a_member_hears_of_the_change(change: Callable[[AuthStore], None]):
+def test_tokens_are_invalidated_by_an_entry_and_by_a_snapshot(change: Callable[[AuthStore], None]):
     rows = Rows()
     leader = enabled(rows)
     behind = Rows()

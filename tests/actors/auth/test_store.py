@@ -29,14 +29,14 @@ from trioetcd.wire.pb import etcdserverpb
 # -- Users and roles
 
 
-def test_a_new_store_is_at_revision_one_and_says_so_in_its_rows():
+def test_a_new_store_is_at_revision_one_and_stores_it():
     rows = Rows()
     assert auth_store(rows).revision == 1
     assert rows.get("auth", b"authRevision") == bytes(7) + b"\1"
     assert auth_store(rows).revision == 1
 
 
-def test_every_change_takes_one_revision_but_enabling_none():
+def test_every_change_except_enabling_increments_the_revision():
     store = auth_store()
     add(store, ROOT)
     store.grant_role(ROOT, ROOT)
@@ -175,7 +175,7 @@ def test_of_several_permissions_on_a_key_only_the_first_is_replaced():
     assert len(store.permissions_of("r")) == 3
 
 
-def test_only_a_permission_that_is_there_can_be_revoked():
+def test_only_a_granted_permission_can_be_revoked():
     store = enabled()
     with pytest.raises(PermissionNotGranted):
         store.revoke_permission("r", b"a", b"")
@@ -209,7 +209,7 @@ def test_a_user_without_a_password_cannot_log_in():
         store.password_of("nobody")
 
 
-def test_passwords_count_only_while_authentication_is_on():
+def test_passwords_are_checked_only_while_authentication_is_on():
     store = auth_store()
     with pytest.raises(AuthNotEnabled):
         store.password_of("alice")

@@ -238,21 +238,21 @@ def test_a_token_signed_by_another_program_is_valid():
 
 
 @pytest.mark.parametrize("method", ["ES256", "ES512"])
-def test_a_key_of_another_curve_is_refused_at_the_start(method: str):
+def test_a_key_of_another_curve_is_rejected_at_startup(method: str):
     for key in ({"private_key": private("ES384")}, {"public_key": public("ES384")}):
         with pytest.raises(BadTokenOptions, match="auth: invalid key"):
             JWTTokens(JWTSettings(method, **key), UnixClock())
 
 
 @pytest.mark.filterwarnings("ignore:The RSA key is 1024 bits")
-def test_a_key_too_short_for_its_method_is_refused_at_the_start():
+def test_a_key_too_short_for_its_method_is_rejected_at_startup():
     short = rsa.generate_private_key(65537, 1024)
     pem = short.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     with pytest.raises(BadTokenOptions, match="auth: invalid key"):
         JWTTokens(JWTSettings("PS512", private_key=pem), UnixClock())
 
 
-def test_keys_must_fit():
+def test_keys_must_match_the_signing_method():
     clock = UnixClock()
     for settings, words in (
         (JWTSettings("RS256"), "missing key data"),
@@ -282,7 +282,7 @@ def test_without_tokens_every_login_is_refused():
 # -- What is asked for
 
 
-def test_the_option_names_the_kind(tmp_path: Path):
+def test_the_option_selects_the_kind_of_tokens(tmp_path: Path):
     key = tmp_path / "key"
     key.write_bytes(SECRET)
     assert token_settings("simple", 17.0) == SimpleTokenSettings(17.0)

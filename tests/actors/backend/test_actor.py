@@ -147,7 +147,7 @@ class BrokenDisk(MemoryEngine):
         raise OSError(5, "Input/output error")
 
 
-async def test_a_failed_commit_ends_the_actor_and_all_callers_get_an_error():
+async def test_a_failed_commit_stops_the_actor_and_fails_all_calls():
     backend = Backend(BrokenDisk())
     heard = []
     with pytest.RaisesGroup(OSError):
@@ -210,7 +210,7 @@ async def test_a_defragmentation_without_disk_space_is_refused_without_effect():
         nursery.cancel_scope.cancel()
 
 
-async def test_other_tasks_have_their_turn_while_a_large_batch_is_written():
+async def test_other_tasks_run_while_a_large_batch_is_written():
     backend = Backend(MemoryEngine())
     turns = 0
 
@@ -271,9 +271,7 @@ STAGES = ("begin", "write", "commit", "renew", "defragment", "swap", "next_copy"
 
 
 @pytest.mark.parametrize("stage", STAGES)
-async def test_a_change_is_committed_whatever_the_actor_does_when_it_comes(
-    stage: str, autojump_clock
-):
+async def test_a_change_is_committed_whenever_it_arrives(stage: str, autojump_clock):
     """Though nothing else happens afterwards."""
 
     def change() -> None:

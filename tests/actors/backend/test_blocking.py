@@ -41,7 +41,7 @@ def on_loop(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return found
 
 
-async def test_a_defragmentation_blocks_the_worker_alone(tmp_path: Path, on_loop: list[str]):
+async def test_a_defragmentation_blocks_only_the_worker(tmp_path: Path, on_loop: list[str]):
     backend = Backend(LMDBEngine(tmp_path))
     async with trio.open_nursery() as nursery:
         handle = await started(nursery, backend)
@@ -57,7 +57,7 @@ async def test_a_defragmentation_blocks_the_worker_alone(tmp_path: Path, on_loop
     assert LMDBEngine(tmp_path).get(KEY, b"r1") == b"v"
 
 
-async def test_another_members_state_blocks_the_worker_alone(tmp_path: Path, on_loop: list[str]):
+async def test_installing_a_snapshot_blocks_only_the_worker(tmp_path: Path, on_loop: list[str]):
     backend = Backend(LMDBEngine(tmp_path))
     received = backend.engine.receive(0)
     other = Backend(received)

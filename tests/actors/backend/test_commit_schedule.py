@@ -30,5 +30,5 @@ def test_a_longer_interval_makes_all_commits_rarer():
     assert CommitSchedule(60.0).due(0.0, 0.0, FEW_BYTES) == pytest.approx(6.0)
 
 
-def test_a_small_quota_hears_of_changes_as_soon_as_in_etcd():
+def test_with_a_small_quota_changes_are_committed_as_soon_as_in_etcd():
     assert CommitSchedule(1.0, quota_bytes=1 << 20).due(10.0, 10.5, 4096) == pytest.approx(10.1)

@@ -42,7 +42,7 @@ def waits() -> int:
     return resource.getrusage(RUSAGE_THREAD).ru_majflt
 
 
-def test_rows_that_are_on_disk_alone_are_read_many_pages_at_a_time(tmp_path: Path):
+def test_uncached_rows_are_read_many_pages_at_a_time(tmp_path: Path):
     filled(tmp_path).close()
     engine = LMDBEngine(tmp_path)
     forget(tmp_path / "db.lmdb")
@@ -82,7 +82,7 @@ async def test_a_snapshot_is_read_from_the_disk_by_the_worker(
     assert max(count for _, count in parts) <= READ_AHEAD_BYTES
 
 
-async def test_others_know_while_a_large_commit_is_written(
+async def test_a_large_commit_is_announced_while_it_is_written(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     backend = Backend(LMDBEngine(tmp_path))

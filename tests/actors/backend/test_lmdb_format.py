@@ -48,7 +48,7 @@ def refusal(data: bytes) -> str:
     return str(caught.value)
 
 
-def test_a_database_that_was_never_written_to_is_whole(tmp_path: Path):
+def test_a_database_that_was_never_written_to_is_valid(tmp_path: Path):
     LMDBEngine(tmp_path).close()
     check_database(memoryview((tmp_path / FILE_NAME).read_bytes()))
 

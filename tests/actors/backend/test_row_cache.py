@@ -113,7 +113,7 @@ def entries(*numbers: int) -> list[tuple[int, ...]]:
 
 
 @pytest.mark.parametrize("limit", ["MAX_ROWS", "MAX_BYTES"])
-def test_a_full_cache_begins_anew(limit: str, monkeypatch: pytest.MonkeyPatch):
+def test_a_full_cache_is_cleared(limit: str, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(row_cache, limit, 8)
     read: list[tuple[int, ...]] = []
 

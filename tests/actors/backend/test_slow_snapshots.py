@@ -169,7 +169,7 @@ async def test_without_disk_space_for_a_copy_a_snapshot_keeps_pages_until_half_o
         assert engine.readers() == 1
 
 
-async def test_a_copy_that_fails_ends_its_snapshot_alone(
+async def test_a_failed_copy_aborts_only_its_snapshot(
     tmp_path: Path, autojump_clock, monkeypatch: pytest.MonkeyPatch
 ):
     def broken(source: int, target: int, at: int, size: int) -> int:
@@ -228,7 +228,7 @@ async def test_snapshots_survive_the_growth_of_the_map(tmp_path: Path, autojump_
         assert engine.get("lease", b"0001") == b"%08d" % 4 * (VALUE_BYTES // 8)
 
 
-async def test_a_defragmentation_amid_a_copy_leaves_the_snapshot_whole(
+async def test_a_defragmentation_during_a_copy_leaves_the_snapshot_intact(
     tmp_path: Path, autojump_clock
 ):
     engine = LMDBEngine(tmp_path, fsync=False)

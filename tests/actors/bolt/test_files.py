@@ -49,7 +49,7 @@ def test_what_is_written_is_read(buckets: dict[bytes, Rows]):
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 60, 5000, 40_000])
-def test_buckets_of_all_sizes_are_whole(count: int):
+def test_buckets_of_all_sizes_are_read_back_intact(count: int):
     buckets = {b"key": many(count), b"meta": {b"a": b"b"}}
 
     assert read(write(buckets)) == buckets
@@ -104,7 +104,7 @@ def test_pages_may_have_another_size(page_bytes: int):
     assert read(bytes(page_bytes) + content[page_bytes:]) == {b"meta": {b"a": b"b"}}
 
 
-def test_the_newer_meta_counts():
+def test_the_newer_meta_page_is_used():
     content = bytearray(write({b"a": {b"1": b"1"}}))
     first = decode_meta(content[:META_BYTES])
     assert first is not None

@@ -91,7 +91,7 @@ def test_the_status_counts_keys_that_are_alive():
     assert status_of(Bytes(snapshot())) == status
 
 
-def test_a_new_cluster_takes_over_neither_members_nor_positions():
+def test_a_new_cluster_keeps_neither_members_nor_log_positions():
     found = list(rows_for_new_cluster(open_database(signed(snapshot()))))
 
     assert {bucket for bucket, rows in found if rows} == {"key", "lease"}

@@ -29,7 +29,7 @@ SMALL, LARGE = Put(key=b"a"), Put(key=b"b", value=b"v" * 50)
         (txn([txn([READ])]), (0, False, True)),  # a nested one is proposed, whatever it does
     ],
 )
-def test_what_a_transaction_costs_and_whether_it_only_reads(request_: Txn, facts):
+def test_the_check_returns_the_cost_and_whether_a_transaction_only_reads(request_: Txn, facts):
     assert check_txn(request_) == facts
     assert has_put(request_) == bool(facts[0])
 

@@ -40,7 +40,7 @@ def compare(target: str, result: str = "EQUAL", key: bytes = b"a", **fields: obj
         (etcdserverpb.Compare(key=b"a", target=etcdserverpb.Compare.MOD, result=9), True),
     ],
 )
-def test_comparisons(comparison: etcdserverpb.Compare, holds: bool):
+def test_comparisons_evaluate_as_in_etcd(comparison: etcdserverpb.Compare, holds: bool):
     store = new_store()
     put(store, b"a", b"0")
     put(store, b"a", b"1", lease=7)

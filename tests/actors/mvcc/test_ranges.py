@@ -65,7 +65,7 @@ SORTS = etcdserverpb.RangeRequest
         ({"max_create_revision": -1}, b""),
     ],
 )
-def test_sorting_and_filters(fields: dict[str, int], expected: bytes):
+def test_ranges_are_sorted_and_filtered(fields: dict[str, int], expected: bytes):
     store = new_store()
     for key, value in ((b"a", b"9"), (b"b", b"2"), (b"c", b"3"), (b"d", b"1")):
         put(store, key, value)

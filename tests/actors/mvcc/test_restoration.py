@@ -14,7 +14,7 @@ from trioetcd.wire.pb import etcdserverpb
 KEYS = 30_000
 
 
-def test_no_step_of_a_restoration_reads_or_sorts_many_keys(monkeypatch: pytest.MonkeyPatch):
+def test_no_step_of_a_restore_reads_or_sorts_many_keys(monkeypatch: pytest.MonkeyPatch):
     """A heartbeat that comes in between waits for one step."""
     store = new_store()
     for number in range(KEYS):

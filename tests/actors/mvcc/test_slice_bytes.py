@@ -89,7 +89,7 @@ ALL = {"key": b"k", "range_end": b"l"}
     "options",
     [{}, {"revision": KEYS}, {"limit": KEYS - 1}, {"sort_target": pb.RangeRequest.VALUE}],
 )
-def test_a_range(
+def test_a_step_of_a_range_reads_a_limited_number_of_bytes(
     filled: tuple[Store, CountingEngine], options: dict[str, int], immediate_keys: int
 ):
     store, engine = filled
@@ -105,7 +105,7 @@ def test_a_range(
 
 
 @pytest.mark.parametrize("large_every", [1, 7, 30])
-def test_a_list_with_large_values_all_over(large_every: int):
+def test_a_range_with_scattered_large_values_is_read_in_limited_steps(large_every: int):
     huge = b"v" * (1 << 20)
     small = b"v" * 100
     values = [small if number % large_every else huge for number in range(60)]
@@ -127,7 +127,7 @@ def test_a_list_with_large_values_all_over(large_every: int):
         assert [kv.value for kv in answer.kvs] == values
 
 
-def test_history(filled: tuple[Store, CountingEngine]):
+def test_history_is_read_a_limited_number_of_bytes_at_a_time(filled: tuple[Store, CountingEngine]):
     store, engine = filled
     revision, found = 2, []
 
@@ -142,7 +142,9 @@ def test_history(filled: tuple[Store, CountingEngine]):
     assert found == [b"k%04d" % number for number in range(KEYS)]
 
 
-def test_the_hash_and_a_restart(filled: tuple[Store, CountingEngine]):
+def test_hashing_and_startup_read_a_limited_number_of_bytes_per_step(
+    filled: tuple[Store, CountingEngine],
+):
     store, engine = filled
     hashing = KVHash(store)
     assert max(steps(engine, hashing.step)) <= MOST
@@ -155,7 +157,9 @@ def test_the_hash_and_a_restart(filled: tuple[Store, CountingEngine]):
     assert max(steps(engine, lambda: next(restoring, "end") is None)) <= MOST
 
 
-def test_a_deletion_that_answers_with_what_was_there(filled: tuple[Store, CountingEngine]):
+def test_a_deletion_with_prev_kv_reads_a_limited_number_of_bytes_per_step(
+    filled: tuple[Store, CountingEngine],
+):
     store, engine = filled
     engine.read = 0
     with pytest.raises(NeedsIncrementalRun) as long:

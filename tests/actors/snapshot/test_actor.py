@@ -56,7 +56,7 @@ async def start(nursery: trio.Nursery) -> tuple[Snapshotter, Storage]:
     return snapshotter, storage
 
 
-async def test_what_is_applied_while_a_snapshot_is_made_leads_to_the_next(autojump_clock):
+async def test_entries_applied_during_a_save_trigger_the_next_snapshot(autojump_clock):
     for pause in (0.1, 0.6, 1.1, 1.4):
         async with trio.open_nursery() as nursery:
             snapshotter, storage = await start(nursery)
@@ -69,7 +69,7 @@ async def test_what_is_applied_while_a_snapshot_is_made_leads_to_the_next(autoju
             nursery.cancel_scope.cancel()
 
 
-async def test_a_leaders_snapshot_that_comes_while_one_is_made_counts(autojump_clock):
+async def test_a_leaders_snapshot_during_a_save_postpones_the_next_one(autojump_clock):
     for pause in (0.1, 0.6, 1.1, 1.4):
         async with trio.open_nursery() as nursery:
             snapshotter, storage = await start(nursery)

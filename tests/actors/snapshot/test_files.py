@@ -30,7 +30,7 @@ def test_a_snapshot_survives_a_crash_under_etcds_name(disk: SimulatedDisk):
     assert read(disk, "snap/0000000000000002-0000000000001234.snap") == snapshot(0x1234)
 
 
-def test_the_newest_comes_first(disk: SimulatedDisk):
+def test_snapshots_are_listed_newest_first(disk: SimulatedDisk):
     save(disk, "snap", snapshot(16, term=1))
     for index in (5, 255, 10):
         save(disk, "snap", snapshot(index))
@@ -51,7 +51,7 @@ def test_a_broken_file_is_set_aside_and_an_older_one_used(disk: SimulatedDisk):
     assert f"{name_of(snapshot(10).metadata)}.broken" in disk.list("snap")
 
 
-def test_the_newest_are_kept(disk: SimulatedDisk):
+def test_purging_keeps_the_newest_snapshots(disk: SimulatedDisk):
     for index in (5, 10, 15, 20):
         save(disk, "snap", snapshot(index))
     assert purge(disk, "snap", 20, 0) == []
@@ -59,7 +59,7 @@ def test_the_newest_are_kept(disk: SimulatedDisk):
     assert len(disk.list("snap")) == 2
 
 
-def test_a_later_snapshot_that_may_not_count_pushes_nothing_out(disk: SimulatedDisk):
+def test_a_later_unconfirmed_snapshot_does_not_displace_a_valid_one(disk: SimulatedDisk):
     for index in (5, 10, 50):
         save(disk, "snap", snapshot(index))
     assert purge(disk, "snap", 10, 1) == [name_of(snapshot(5).metadata)]

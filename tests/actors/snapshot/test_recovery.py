@@ -45,7 +45,7 @@ def index_of(recovered: Recovered) -> int:
     return recovered.snapshot.metadata.index if recovered.snapshot else 0
 
 
-def test_without_snapshots_all_of_the_log_comes_back(disk: SimulatedDisk):
+def test_without_snapshots_the_whole_log_is_recovered(disk: SimulatedDisk):
     entries = fill(new_log(disk), 20)
     recovered = start(disk)
     assert recovered.snapshot is None
@@ -54,7 +54,7 @@ def test_without_snapshots_all_of_the_log_comes_back(disk: SimulatedDisk):
     assert recovered.hard_state == HardState(1, 1, 20)
 
 
-def test_the_newest_snapshot_and_what_follows_it_come_back(disk: SimulatedDisk):
+def test_the_newest_snapshot_and_later_entries_are_recovered(disk: SimulatedDisk):
     log = new_log(disk)
     entries = fill(log, 20)
     for index in (5, 10):
@@ -64,7 +64,7 @@ def test_the_newest_snapshot_and_what_follows_it_come_back(disk: SimulatedDisk):
     assert recovered.entries == entries[10:]
 
 
-def test_a_file_without_a_record_does_not_count(disk: SimulatedDisk):
+def test_a_snapshot_file_without_a_wal_record_is_ignored(disk: SimulatedDisk):
     log = new_log(disk)
     fill(log, 20)
     snapshot(disk, log, 5)
@@ -72,7 +72,7 @@ def test_a_file_without_a_record_does_not_count(disk: SimulatedDisk):
     assert index_of(start(disk)) == 5
 
 
-def test_a_record_without_a_file_does_not_count(disk: SimulatedDisk):
+def test_a_wal_record_without_a_snapshot_file_is_ignored(disk: SimulatedDisk):
     log = new_log(disk)
     fill(log, 20)
     snapshot(disk, log, 5)
@@ -81,7 +81,7 @@ def test_a_record_without_a_file_does_not_count(disk: SimulatedDisk):
     assert index_of(start(disk)) == 5
 
 
-def test_a_snapshot_beyond_the_commit_index_does_not_count(disk: SimulatedDisk):
+def test_a_snapshot_beyond_the_commit_index_is_ignored(disk: SimulatedDisk):
     """A leader's, whose installation was cut short."""
     log = new_log(disk)
     entries = [entry(1), entry(2), entry(3)]
@@ -92,7 +92,7 @@ def test_a_snapshot_beyond_the_commit_index_does_not_count(disk: SimulatedDisk):
     assert recovered.entries == entries
 
 
-def test_a_broken_file_is_set_aside_and_an_older_one_counts(disk: SimulatedDisk):
+def test_a_broken_file_is_renamed_and_recovery_uses_an_older_one(disk: SimulatedDisk):
     log = new_log(disk)
     entries = fill(log, 20)
     for index in (5, 10):

@@ -247,7 +247,7 @@ class Life:
 
 
 @pytest.mark.parametrize("thousand", range(2))
-def test_what_was_acknowledged_comes_back_and_nothing_that_was_not_written(thousand: int):
+def test_recovery_returns_all_acknowledged_and_only_written_entries(thousand: int):
     for seed in range(thousand * 1000, thousand * 1000 + 1000):
         try:
             Life(seed).run()

@@ -71,7 +71,7 @@ def test_a_file_cut_short_anywhere_in_the_last_record_is_repaired(disk: Simulate
         assert read(disk).entries[2].data == b"again"
 
 
-def test_zeros_from_anywhere_in_the_last_record_never_make_an_entry_up(disk: SimulatedDisk):
+def test_a_partly_zeroed_last_record_never_yields_a_wrong_entry(disk: SimulatedDisk):
     """No disk stops inside a sector; if one did, it is repaired or refused, never misread."""
     path, start, end = three_entries(disk)
     whole = disk.peek(path)
@@ -85,7 +85,7 @@ def test_zeros_from_anywhere_in_the_last_record_never_make_an_entry_up(disk: Sim
             assert contents.entries[2:] in ([], [entry(3, 1, b"last" * 300)])
 
 
-def test_what_lies_behind_a_torn_record_never_comes_back(disk: SimulatedDisk):
+def test_records_after_a_torn_one_are_never_recovered(disk: SimulatedDisk):
     log = new_log(disk)
     write(log, entry(1))
     end = read(disk).end
@@ -117,7 +117,7 @@ def test_a_segment_that_lost_whole_records_is_refused(disk: SimulatedDisk):
 
 
 @pytest.mark.parametrize("in_last_segment", [False, True])
-def test_every_flipped_bit_that_says_something_is_refused(
+def test_every_flipped_bit_that_changes_the_contents_is_rejected(
     disk: SimulatedDisk, in_last_segment: bool
 ):
     """All but those of the padding, and of the type of the very last record."""
@@ -225,7 +225,7 @@ def entry_record(index: int, term: int) -> tuple[int, bytes]:
         ([entry_record(1, 1)], "no metadata"),
     ],
 )
-def test_what_no_member_writes_is_refused(
+def test_records_that_violate_raft_are_rejected(
     disk: SimulatedDisk, records: list[tuple[int, bytes]], words: str
 ):
     raw_log(disk, *records)
@@ -241,7 +241,7 @@ def test_a_segment_that_begins_with_no_checksum_is_refused(disk: SimulatedDisk):
         read(disk)
 
 
-def test_random_bytes_are_no_log(disk: SimulatedDisk):
+def test_random_bytes_are_rejected(disk: SimulatedDisk):
     rng = random.Random(7)
     disk.mkdir(DIRECTORY)
     path = f"{DIRECTORY}/0000000000000000-0000000000000000.wal"

@@ -41,9 +41,7 @@ def test_a_disk_is_busy_when_much_was_written_or_is_waiting_or_was_deleted(
     load.close()
 
 
-def test_where_the_system_does_not_tell_no_disk_is_busy(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-):
+def test_a_disk_without_statistics_is_never_busy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(os, "major", lambda _: 999_999)
     load = DeviceLoad(str(tmp_path))
     assert not load.is_busy()

@@ -133,7 +133,7 @@ def test_zeros_written_ahead_touch_neither_data_nor_size(tmp_path: Path):
     assert disk.open(path).size == len(expected) + 30_000
 
 
-def test_blocks_have_contents_before_data_come(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_zeros_are_written_ahead_of_the_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     written = []
     pwrite = os.pwrite
 
@@ -149,7 +149,7 @@ def test_blocks_have_contents_before_data_come(tmp_path: Path, monkeypatch: pyte
     assert written[2:] == [(4096, 4096, True), (8192, 4096, True)]
 
 
-def test_a_full_real_disk_has_a_name():
+def test_the_error_of_a_full_disk_names_the_file():
     with pytest.raises(DiskFull, match=r"no space left on device: '/dev/full'"):
         RealDisk().append("/dev/full", 0).write(b"x")
 
@@ -199,7 +199,7 @@ def crashed(seed: int, write: Callable[[SimulatedDisk], None]) -> SimulatedDisk:
     return disk
 
 
-def test_what_is_synced_survives_and_of_the_rest_any_sectors():
+def test_a_crash_keeps_synced_data_and_any_unsynced_sectors():
     def write(disk: SimulatedDisk) -> None:
         file = disk.create("d/file", 8 * SECTOR_BYTES)
         disk.sync_directory("d")
@@ -215,7 +215,7 @@ def test_what_is_synced_survives_and_of_the_rest_any_sectors():
     assert len(seen) == 2**3
 
 
-def test_a_name_survives_if_its_directory_was_synced_and_else_perhaps():
+def test_a_name_is_sure_to_survive_only_after_a_directory_sync():
     def write(disk: SimulatedDisk) -> None:
         disk.create("d/sure", 0)
         disk.create("d/old", 0)
@@ -246,7 +246,7 @@ def test_a_crash_is_a_function_of_the_seed():
         ]
 
 
-def test_what_a_failed_sync_lost_no_later_one_brings_back():
+def test_a_later_sync_does_not_recover_what_a_failed_one_lost():
     disk = SimulatedDisk(random.Random(1))
     disk.mkdir("d")
     file = disk.create("d/file", SECTOR_BYTES)
@@ -291,7 +291,7 @@ def test_a_simulated_disk_fills_up_and_empties():
 
 
 @pytest.mark.parametrize("how", ["released", "killed"])
-def test_a_child_of_the_holder_holds_nothing(how: str, tmp_path: Path):
+def test_a_child_process_does_not_inherit_the_lock(how: str, tmp_path: Path):
     """Such as one of multiprocessing's, which may live longer than what its parent has open."""
     program = """
 import os, signal, sys, warnings
@@ -327,7 +327,7 @@ sys.stdin.read()
             os.kill(child, signal.SIGKILL)
 
 
-def test_a_child_that_ends_leaves_its_parents_lock_alone(tmp_path: Path):
+def test_a_child_that_exits_does_not_release_its_parents_lock(tmp_path: Path):
     lock = RealDisk().lock(f"{tmp_path}/lock")
     child = os.fork()
     if not child:

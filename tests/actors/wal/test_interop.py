@@ -78,7 +78,7 @@ def puts(entries: list[Entry]) -> Iterator[tuple[str, str]]:
             yield request.put.key.decode(), request.put.value.decode()
 
 
-def test_all_that_go_wrote_is_read_and_would_be_written_the_same(member: Member):
+def test_etcds_wal_is_read_and_encoded_identically(member: Member):
     contents = read_log(member.disk, member.wal, START)
     assert list(puts(contents.entries)) == [(key, f"value of {key}") for key in KEYS]
     assert contents.hard_state.commit >= contents.entries[-1].index - 1
@@ -95,7 +95,7 @@ def test_all_that_go_wrote_is_read_and_would_be_written_the_same(member: Member)
     assert not any(theirs.read(len(ours), theirs.size))
 
 
-def test_gos_snapshot_files_count_and_would_be_written_the_same(member: Member):
+def test_etcds_snapshot_files_are_valid_and_encoded_identically(member: Member):
     recovered = member.recover()
     assert recovered.snapshot is not None
     names = [name for name in member.disk.list(member.snap) if name.endswith(".snap")]
@@ -134,7 +134,7 @@ def test_etcd_continues_a_log_that_trioetcd_has_continued(member: Member):
     }
 
 
-def test_go_starts_on_a_log_that_is_ours_from_its_first_byte(member: Member):
+def test_etcd_starts_on_a_wal_that_trioetcd_created(member: Member):
     contents = read_log(member.disk, member.wal, START)
     snapshots = [one.metadata for one in files.newest_first(member.disk, member.snap)]
     records = {metadata.index: SnapshotRecord(*metadata) for metadata in snapshots}

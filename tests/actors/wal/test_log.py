@@ -28,7 +28,7 @@ from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
 
 
-def test_a_log_says_what_was_written(disk: SimulatedDisk):
+def test_a_log_returns_what_was_written(disk: SimulatedDisk):
     log = new_log(disk)
     write(log, entry(1), entry(2, 2, b""), state=HardState(2, 7, 1))
     contents = read(disk)
@@ -38,14 +38,14 @@ def test_a_log_says_what_was_written(disk: SimulatedDisk):
     assert not contents.torn
 
 
-def test_a_segment_has_all_its_room_from_the_start(disk: SimulatedDisk):
+def test_a_segment_is_preallocated(disk: SimulatedDisk):
     log = new_log(disk)
     assert len(disk.peek(f"{DIRECTORY}/{log.segments[0].name}")) == SEGMENT
     fill(log, 10)
     assert len(disk.peek(f"{DIRECTORY}/{log.segments[-1].name}")) == SEGMENT
 
 
-def test_all_writes_wait_for_few_syncs_of_a_new_segment(disk: SimulatedDisk):
+def test_cutting_a_segment_needs_few_syncs(disk: SimulatedDisk):
     log = new_log(disk)
     write(log, entry(1, data=bytes(SEGMENT)))
     before = disk.syncs
@@ -171,7 +171,7 @@ def test_no_fewer_segments_than_asked_for_are_kept(disk: SimulatedDisk):
     assert len(log.segments) == 3
 
 
-def test_of_removed_segments_any_may_come_back(disk: SimulatedDisk):
+def test_removed_segments_may_reappear_after_a_crash(disk: SimulatedDisk):
     """A crash may undo some removals and not others."""
     log = new_log(disk)
     entries = fill(log, 40)
@@ -187,7 +187,7 @@ def test_of_removed_segments_any_may_come_back(disk: SimulatedDisk):
     assert read(disk, record).entries == entries[35:]
 
 
-def test_writing_goes_on_where_reading_ended(disk: SimulatedDisk):
+def test_writing_continues_where_reading_ended(disk: SimulatedDisk):
     log = new_log(disk)
     fill(log, 10)
     again = resume(disk, read(disk))
@@ -251,7 +251,7 @@ def test_no_log_at_all_is_refused(disk: SimulatedDisk):
         read(disk)
 
 
-def test_other_files_are_no_segments():
+def test_other_files_are_not_segments():
     names = ["0.tmp", "0000000000000000-0000000000000000.wal", "x.wal", "1-2.wal"]
     assert segments(names) == [Segment(0, 0)]
 

@@ -64,7 +64,7 @@ def test_a_snapshot_record_has_the_configuration_from_etcd_3_5_on():
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_entries_are_what_protobuf_would_make_of_them(seed: int):
+def test_entries_are_encoded_as_by_protobuf(seed: int):
     rng = random.Random(seed)
     entries = [
         Entry(
@@ -104,6 +104,6 @@ def test_a_hard_state_is_written_with_its_zeros():
 
 
 @pytest.mark.parametrize("start", [b"", b"\x08", b"\x08\x02\x10\xff", b"\x0a\x02", b"\x08\x02\x1a"])
-def test_a_record_says_its_size_at_its_beginning_or_nowhere(start: bytes):
+def test_the_size_of_a_record_is_read_from_its_first_bytes(start: bytes):
     with pytest.raises(ValueError, match=r"."):
         stated_size(start)

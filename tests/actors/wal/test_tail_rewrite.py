@@ -44,7 +44,7 @@ def said(contents: LogContents) -> tuple[list[Entry], HardState]:
 
 
 @pytest.mark.parametrize("seed", range(CRASHES))
-def test_what_a_start_has_read_survives_a_power_cut_after_it(seed: int):
+def test_entries_read_at_startup_survive_a_later_power_cut(seed: int):
     disk = SimulatedDisk(random.Random(seed))
     log = new_log(disk)
     write(log, entry(1), state=HardState(1, 1, 1))
@@ -67,7 +67,7 @@ def test_a_hard_state_alone_survives_too(disk: SimulatedDisk):
 
 
 @pytest.mark.parametrize("seed", range(CRASHES))
-def test_what_memory_has_let_go_of_was_never_answered_for(seed: int):
+def test_evicted_unsynced_pages_were_never_acknowledged(seed: int):
     disk = SimulatedDisk(random.Random(seed))
     log = new_log(disk)
     write(log, entry(1))
@@ -79,7 +79,7 @@ def test_what_memory_has_let_go_of_was_never_answered_for(seed: int):
     assert read(disk).entries == [entry(1), entry(2, 1, b"another")]
 
 
-def test_pages_that_are_lost_during_the_start_are_noticed(disk: SimulatedDisk):
+def test_pages_that_are_lost_during_startup_are_detected(disk: SimulatedDisk):
     log = new_log(disk)
     write(log, entry(1))
     fail_to_write(disk, log, entry(2, 1, b"y" * 700), state=HardState(1, 1, 1))
@@ -92,7 +92,7 @@ def test_pages_that_are_lost_during_the_start_are_noticed(disk: SimulatedDisk):
     assert read(disk).entries == [entry(1), entry(2, 1, b"another")]
 
 
-def test_a_start_whose_own_fsync_fails_answers_nothing(disk: SimulatedDisk):
+def test_startup_fails_if_its_own_fsync_fails(disk: SimulatedDisk):
     log = new_log(disk)
     fail_to_write(disk, log, entry(1), state=HardState(1, 1, 0))
     disk.fail_next_sync = True
@@ -161,7 +161,7 @@ def test_a_cut_that_failed_anywhere_loses_nothing_later(seed: int, failing: int)
     assert read(disk).entries == [entry(1, 1, b"x" * SEGMENT), entry(2)]
 
 
-def test_a_start_writes_what_the_last_segment_holds_and_not_its_free_place(tmp_path: Path):
+def test_startup_rewrites_the_last_segment_without_its_free_space(tmp_path: Path):
     """Over more than one chunk, in place, on a real disk."""
     written = 0
 
@@ -190,7 +190,7 @@ def test_a_start_writes_what_the_last_segment_holds_and_not_its_free_place(tmp_p
     assert read_log(disk, directory, SnapshotRecord(0, 0)).entries == entries
 
 
-def test_what_is_written_again_is_not_cut_off_when_there_is_no_room(
+def test_a_full_disk_does_not_truncate_the_rewritten_records(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     """File systems that never write in place need room for it."""

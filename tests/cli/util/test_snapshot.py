@@ -109,7 +109,7 @@ async def test_what_a_restoration_has_left_that_did_not_end_is_named(
     left.mkdir(parents=True)
     words = ["util", "snapshot", "restore", str(snapshot), f"--data-dir={left.parent}"]
     assert main(words) == 1
-    told = f"Error: a restoration that did not end has left {left}; remove it\n"
+    told = f"Error: an interrupted restore has left {left}; remove it\n"
     assert capsys.readouterr().err == told
 
 

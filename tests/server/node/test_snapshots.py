@@ -40,7 +40,7 @@ def arriving(rows: Backend, index: int) -> IncomingBackend:
     return incoming
 
 
-def test_a_state_that_waits_to_be_put_in_outlives_the_arrival_of_the_next(engine: Engine):
+def test_a_snapshot_that_is_not_installed_yet_survives_the_next_one(engine: Engine):
     """The log may have its record already: without it the member could never start again."""
     rows = Backend(engine)
     arriving(rows, 50).finish()
@@ -51,7 +51,7 @@ def test_a_state_that_waits_to_be_put_in_outlives_the_arrival_of_the_next(engine
     assert engine.adopt(60)
 
 
-def test_what_was_overtaken_is_removed_when_the_next_arrives(engine: Engine, tmp_path: Path):
+def test_obsolete_snapshots_are_removed_when_the_next_arrives(engine: Engine, tmp_path: Path):
     rows = Backend(engine)
     arriving(rows, 50).finish()
     arriving(rows, 60).finish()
@@ -62,7 +62,7 @@ def test_what_was_overtaken_is_removed_when_the_next_arrives(engine: Engine, tmp
     assert not list(tmp_path.glob("*" + KEPT_SUFFIX))
 
 
-def test_half_a_database_has_no_place_on_the_disk_once_no_more_of_it_comes(tmp_path: Path):
+def test_an_aborted_transfer_frees_its_disk_space(tmp_path: Path):
     engine = LMDBEngine(tmp_path)
     before = set(tmp_path.iterdir())
     incoming = arriving(Backend(engine), 50)
@@ -72,7 +72,7 @@ def test_half_a_database_has_no_place_on_the_disk_once_no_more_of_it_comes(tmp_p
     engine.close()
 
 
-def test_half_a_database_of_the_last_run_is_removed_at_the_start(tmp_path: Path):
+def test_a_partly_received_database_is_removed_at_startup(tmp_path: Path):
     """If it has filled the disk, the member could not start with it."""
     engine = LMDBEngine(tmp_path)
     before = set(tmp_path.iterdir())
@@ -83,7 +83,7 @@ def test_half_a_database_of_the_last_run_is_removed_at_the_start(tmp_path: Path)
     assert set(tmp_path.iterdir()) == before
 
 
-def test_a_state_can_be_read_before_it_is_put_in(engine: Engine, tmp_path: Path):
+def test_a_snapshot_can_be_read_before_it_is_installed(engine: Engine, tmp_path: Path):
     rows = Backend(engine)
     arriving(rows, 50).finish()
     assert engine.open_kept(40) is None

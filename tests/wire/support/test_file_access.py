@@ -43,7 +43,7 @@ def _usual_umask():
     os.umask(before)
 
 
-def test_a_new_file_is_its_owners_alone_whatever_was_left_there(tmp_path):
+def test_a_new_file_is_private_even_if_it_replaces_a_leftover(tmp_path):
     (tmp_path / "left").write_bytes(b"old")
     (tmp_path / "left").chmod(0o666)
     with open(create_file(tmp_path / "left"), "wb") as file:
@@ -95,7 +95,7 @@ def test_a_defragmented_database_can_still_be_read(tmp_path):
     assert [access(path) for path in files] == [before, before]
 
 
-async def test_a_saved_snapshot_takes_the_place_of_the_last_one(tmp_path):
+async def test_a_saved_snapshot_keeps_the_access_of_the_last_one(tmp_path):
     path = tmp_path / "snapshot"
     path.touch()
     before = give_away(path)
@@ -105,7 +105,7 @@ async def test_a_saved_snapshot_takes_the_place_of_the_last_one(tmp_path):
     assert access(path) == before
 
 
-def test_what_the_disk_seam_renames_keeps_the_access_of_what_was_there(tmp_path):
+def test_a_renamed_file_gets_the_access_of_the_one_it_replaces(tmp_path):
     disk, path = RealDisk(), tmp_path / "file"
     path.touch()
     before = give_away(path)
@@ -115,7 +115,7 @@ def test_what_the_disk_seam_renames_keeps_the_access_of_what_was_there(tmp_path)
 
 
 @pytest.mark.parametrize("is_compressed", [False, True])
-def test_a_log_is_read_by_the_same_after_it_was_put_aside(tmp_path, is_compressed: bool):
+def test_a_log_is_readable_by_the_same_users_after_rotation(tmp_path, is_compressed: bool):
     path = tmp_path / "etcd.log"
     path.touch()
     before = give_away(path)

@@ -85,7 +85,7 @@ def has_log(settings: NodeSettings, disk: Disk) -> bool:
             )
         return any(name.endswith(".wal") for name in disk.list(_wal_directory(settings)))
     except OSError as error:
-        raise StartError(f"cannot access data directory: {_words(error)}") from error
+        raise StartError(f"cannot access data directory: {_describe(error)}") from error
 
 
 def _wal_directory(settings: NodeSettings) -> str:
@@ -116,7 +116,7 @@ def open_storage(
     except DataDirLocked as error:
         raise StartError(str(error)) from error
     except OSError as error:
-        raise StartError(f"cannot access data directory: {_words(error)}") from error
+        raise StartError(f"cannot access data directory: {_describe(error)}") from error
     try:
         _refuse_go_database(disk, snap)
         backend = Backend(open_engine(Path(snap)))
@@ -131,7 +131,7 @@ def open_storage(
         raise StartError(str(error)) from error
     except OSError as error:
         lock.release()
-        raise StartError(_words(error)) from error
+        raise StartError(_describe(error)) from error
     except StartError:
         lock.release()
         raise
@@ -139,7 +139,7 @@ def open_storage(
     return storage
 
 
-def _words(error: OSError) -> str:
+def _describe(error: OSError) -> str:
     """An error of the operating system as Go prints it, with the file's name."""
     return f"{error.filename}: {reason(error)}" if error.filename else reason(error)
 

@@ -69,7 +69,7 @@ class Restoration:
 
 
 Check = Callable[[], None]
-"""Raises what is wrong with a file."""
+"""Raises an error if a snapshot file is invalid."""
 
 
 def restore(
@@ -78,13 +78,14 @@ def restore(
     open_engine: Callable[[Path], Engine],
     remove_tree: Callable[[str], None],
     log: Log,
-    begun: Callable[[Check], AbstractContextManager[Check]],
+    run_concurrently: Callable[[Check], AbstractContextManager[Check]],
 ) -> None:
     """Create the data directory.
 
     Everything is written to the directory `UNFINISHED` and renamed at the end, so that no member
-    can start with a part of it.  If the file turns out to be broken, nothing is left.  `begun` runs
-    the check of the file's hash and keys meanwhile, and yields a function that waits for it.
+    can start with a part of it.  If the file turns out to be broken, nothing is left.
+    `run_concurrently` starts the check of the file's hash and keys, and yields a function that
+    waits for it.
 
     Raises:
         BadURL, BadInitialCluster: the initial cluster is wrong.
@@ -93,21 +94,21 @@ def restore(
         OSError: it cannot be read, or the directory cannot be written.
     """
     members = _members(task)
-    _check_places(task, disk)
+    _check_directories(task, disk)
     snap = f"{task.data_dir}/member/snap"
-    words = {
+    fields = {
         "path": task.snapshot,
         "wal_dir": task.wal_dir,
         "data_dir": task.data_dir,
         "snap_dir": snap,
     }
-    log.info("restoring snapshot", **words)
-    with begun(partial(_check, task, disk)) as check:
+    log.info("restoring snapshot", **fields)
+    with run_concurrently(partial(_check, task, disk)) as check:
         _make_directory(task, members, disk, open_engine, remove_tree, log, check)
     cluster = cluster_id(member.id for member in members)
     for member in members:
         log.info("added member", **member_fields("added", member, cluster))
-    log.info("restored snapshot", **words)
+    log.info("restored snapshot", **fields)
 
 
 def _check(task: Restoration, disk: Disk) -> None:
@@ -145,7 +146,7 @@ def _make_directory(
             _write_log(task, members, disk, f"{unfinished}/snap")
             disk.rename(unfinished, f"{task.data_dir}/member")
         except BaseException:
-            # `_check_places` has seen that a WAL directory elsewhere did not exist before.
+            # `_check_directories` has seen that a WAL directory elsewhere did not exist before.
             for path in (made, task.wal_dir.rstrip("/")):
                 if _exists(path, disk):
                     remove_tree(path)
@@ -166,14 +167,14 @@ def _members(task: Restoration) -> list[Member]:
     return sorted(members, key=lambda one: one.id)
 
 
-def _check_places(task: Restoration, disk: Disk) -> None:
+def _check_directories(task: Restoration, disk: Disk) -> None:
     try:
         held = disk.list(task.data_dir)
     except OSError:
         held = ["what cannot be read"]
     if held == [UNFINISHED]:  # left by a run that was killed
         path = f"{task.data_dir}/{UNFINISHED}"
-        raise SnapshotRefused(f"a restoration that did not end has left {path}; remove it")
+        raise SnapshotRefused(f"an interrupted restore has left {path}; remove it")
     if held:
         raise SnapshotRefused(f'data-dir "{task.data_dir}" not empty or could not be read')
     if _exists(task.wal_dir, disk):
@@ -205,15 +206,15 @@ def _fill(
         rows = rows_for_new_cluster(open_database(source), are_keys_checked=True)
         store_all(engine, with_newest(rows))
     except Exception:
-        check()  # a wrong hash says more than what follows from it
+        check()  # report a wrong hash instead of the errors that it causes
         raise
     check()
     compacted = engine.get(META, SCHEDULED_COMPACTION) or newest
     revision = max(parse_row_key(row)[0] for row in (newest, compacted))
     compaction = _bumped(revision, bump, log)
     auth_revision = int.from_bytes(engine.get(AUTH, AUTH_REVISION) or b"", "big")
-    begun = _begun(members, compaction, auth_revision + AUTH_BUMP)
-    store_rows(engine, begun, behind_all=False)
+    new_rows = _new_cluster_rows(members, compaction, auth_revision + AUTH_BUMP)
+    store_rows(engine, new_rows, append_only=False)
 
 
 def _bumped(revision: int, amount: int, log: Log) -> list[Row]:
@@ -236,7 +237,9 @@ def _bumped(revision: int, amount: int, log: Log) -> list[Row]:
     return [(SCHEDULED_COMPACTION, row_key(bumped, 0))]
 
 
-def _begun(members: list[Member], meta: list[Row], auth_revision: int) -> dict[str, list[Row]]:
+def _new_cluster_rows(
+    members: list[Member], meta: list[Row], auth_revision: int
+) -> dict[str, list[Row]]:
     """The rows of a cluster whose members have just been added.
 
     Its auth revision starts later than that of any token signed after the backup, so that these are

@@ -1,6 +1,6 @@
 """Sends the database to other members as a snapshot, and receives it from them.
 
-A received database is written beside the one in use; see `actors/snapshot/transfer.py`.
+A received database is written next to the one in use; see `actors/snapshot/transfer.py`.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class BackendSnapshot:
 
 
 class BackendTarget:
-    """A `SnapshotTarget` that writes beside the database in use."""
+    """A `SnapshotTarget` that writes next to the database in use."""
 
     def __init__(self, rows: Backend) -> None:
         self._rows = rows
@@ -75,12 +75,12 @@ class IncomingBackend:
 
     def finish(self) -> None:
         if self._received is None:
-            raise SnapshotBroken("nothing came")
+            raise SnapshotBroken("it is empty")
         snapshot = self._received.snapshot()
         try:
             held = metadata_of(snapshot)
         except (KeyError, ValueError) as error:
-            raise SnapshotBroken(f"it does not say what it holds: {error}") from error
+            raise SnapshotBroken(f"it has no valid log position: {error}") from error
         finally:
             snapshot.close()
         if held != self._metadata:

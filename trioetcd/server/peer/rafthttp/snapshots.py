@@ -170,7 +170,7 @@ def _filling(
     cluster = dict(reader.rows(CLUSTER.encode())) if CLUSTER.encode() in reader.buckets else {}
     rows = rows_of_member(reader, metadata, members, cluster.get(DOWNGRADE_KEY, b""))
     for bucket, some in batches(rows):
-        store_rows(engine, {bucket: some}, behind_all=bucket == KEY)
+        store_rows(engine, {bucket: some}, append_only=bucket == KEY)
         yield True
 
 
