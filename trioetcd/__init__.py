@@ -3,15 +3,22 @@
     async with trioetcd.open_client("http://127.0.0.1:2379") as client: ...
     async with trioetcd.open_node() as node, node.client() as client: ...
 
-What is named here is loaded when it is first used: a program that wants the client need not wait
-for the server.  `trioetcd.aio` is the client for asyncio programs, `trioetcd.blocking` that for
-scripts and threads.  `trioetcd.client` has the client's other names, `trioetcd.errors` those of
-every refusal, `trioetcd.testing` what helps tests.
+Names are imported on first use, so a program that only needs the client does not load the server.
+`trioetcd.aio` is the client for asyncio, and `trioetcd.blocking` the one for scripts and threads.
+`trioetcd.client` has the client's other classes, `trioetcd.errors` all errors, and
+`trioetcd.testing` servers and simulations for tests.
 """
 
 from __future__ import annotations
 
-TYPE_CHECKING = False  # but for type checkers: `typing` takes as long to load as Python itself
+import os
+
+# In the repository `wire` and `actors` are next to this package, which has symbolic links to them.
+# A checkout without links, as on Windows, has small text files in their place.
+if not os.path.isdir(os.path.join(__path__[0], "wire")):
+    __path__.append(os.path.dirname(__path__[0]))
+
+TYPE_CHECKING = False  # not from `typing`, whose import takes as long as Python's startup
 if TYPE_CHECKING:
     from trioetcd import aio, blocking, client, errors, op, testing
     from trioetcd.client import (
@@ -72,7 +79,7 @@ __all__ = [
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__, "__version__"} - {"TYPE_CHECKING", "annotations"})
+    return sorted({*globals(), *__all__, "__version__"} - {"TYPE_CHECKING", "annotations", "os"})
 
 
 def __getattr__(name: str) -> object:

@@ -12,7 +12,7 @@
 
     asyncio.run(main())
 
-Any loop will do: that of `asyncio.run`, of uvloop, of a web server, a notebook or pytest-asyncio,
+It works on any loop: `asyncio.run`, uvloop, a web server, a notebook or pytest-asyncio,
 and `trio_asyncio.open_loop()` in a Trio program.  A client is used in the thread that opened it.
 
 It has the methods of `trioetcd.Client`, as coroutines, async context managers and async iterators
@@ -47,6 +47,7 @@ from trioetcd.client.bridge.proxies import (
     target_of,
 )
 from trioetcd.client.recipes.lock import asking_task
+from trioetcd.client.recipes.stm import call_async
 from trioetcd.wire.support.tasks import is_in_trio
 
 if TYPE_CHECKING:
@@ -96,10 +97,10 @@ __all__ += [  # kept for programs that use `import *`
 ]
 
 
-def _in_asyncios_manner(
+def _asyncio_opener(
     opened: Callable[P, AbstractAsyncContextManager[T]],
 ) -> Callable[P, AbstractAsyncContextManager[T]]:
-    """Run-time stand-in for names whose types are those of the Trio client."""
+    """Wrap the Trio client's `open_client` for asyncio, keeping its signature and types."""
 
     def opens(*arguments: P.args, **named: P.kwargs) -> Any:
         return Block(opened(*arguments, **named), is_client=True)
@@ -182,7 +183,7 @@ class Proxy(proxies.Proxy):
     def __init__(self, target: Any) -> None:
         self._target = target
 
-    def _given(self, value: Any) -> Any:
+    def _wrap(self, value: Any) -> Any:
         return in_asyncio(value)
 
     def __repr__(self) -> str:
@@ -190,11 +191,11 @@ class Proxy(proxies.Proxy):
 
 
 class Collection(Mapped, Proxy):
-    """Also a mapping: a cache."""
+    """A proxy that supports `[]`, `in` and `len`: a cache."""
 
 
 class Iteration(Proxy):
-    """An async iterator.  After a cancelled `__anext__`, iteration goes on without a gap."""
+    """An async iterator.  After a cancelled `__anext__`, iteration continues without a gap."""
 
     def __init__(self, target: Any) -> None:
         super().__init__(target)
@@ -267,7 +268,7 @@ def _method(function: Callable[..., Any]) -> Callable[..., Any]:
 def _for_trio(value: Any) -> Any:
     """Wrap an argument that is a function, such as an STM's, so that it runs in asyncio."""
     if callable(value) and not isinstance(value, type):
-        return _in_trios_manner(value)
+        return _callable_from_trio(value)
     return target_of(value)
 
 
@@ -275,11 +276,12 @@ async def _call(function: Callable[..., Any], *arguments: Any, **named: Any) -> 
     return in_asyncio(await run(partial(function, *arguments, **named)))
 
 
-def _in_trios_manner(function: Callable[..., Any]) -> Callable[..., Any]:
+def _callable_from_trio(function: Callable[..., Any]) -> Callable[..., Any]:
     loop = asyncio.get_running_loop()
 
     async def called(*arguments: Any) -> Any:
-        return await in_loop(loop, partial(function, *map(in_asyncio, arguments)))
+        wrapped = [in_asyncio(argument) for argument in arguments]
+        return await in_loop(loop, lambda: call_async(function, *wrapped))
 
     return called
 
@@ -302,6 +304,6 @@ def run(
     return in_trio(function, on_loss)
 
 
-open_client = _in_asyncios_manner(trio_client.open_client)
+open_client = _asyncio_opener(trio_client.open_client)
 if not TYPE_CHECKING:
     Client = _proxy_of(trio_client.Client)

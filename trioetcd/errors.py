@@ -3,17 +3,18 @@
     try:
         await client.put("a", "1")
     except trioetcd.errors.PermissionDenied: ...
-    except trioetcd.errors.NoAnswer: ...  # no server could be asked, or none could say
+    except trioetcd.errors.NoAnswer: ...  # no server could be reached, or none responded
 
-Each of a server's words has a class; words that are new are a `Refused`.  All are an `EtcdError`,
-with a `status` and a `text`.  What became of a write that got no answer is told by `MaybeApplied`
-and `NotApplied`, which are a `NoAnswer` each.
+Each of etcd's error messages has a class; an unknown message is a `Refused`.  All derive from
+`EtcdError`, which has a `status` and a `text`.  A write without a response raises `MaybeApplied` or
+`NotApplied`, both subclasses of `NoAnswer`.
 """
 
 from __future__ import annotations
 
 from trioetcd.client.errors import BarrierFull as BarrierFull
 from trioetcd.client.errors import BarrierHeld as BarrierHeld
+from trioetcd.client.errors import CallTimeout as CallTimeout
 from trioetcd.client.errors import Conflict as Conflict
 from trioetcd.client.errors import LeaseLost as LeaseLost
 from trioetcd.client.errors import MaybeApplied as MaybeApplied
@@ -39,6 +40,7 @@ __all__ = [  # noqa: F405, RUF022
     "BarrierFull",
     "BarrierHeld",
     "CallReset",
+    "CallTimeout",
     "Canceled",
     "ChannelClosed",
     "ClientStalled",

@@ -1,28 +1,48 @@
-"""The only module that uses Trio's private names, for two things that have no public interface.
+"""The only module that uses Trio's private names, for three things that have no public interface.
 
 Trio shuffles ready tasks on purpose.  For its own tests and for Hypothesis it can sort them first,
 and its generator can be seeded.  Scopes with the same deadline, and tasks that one cancellation
 wakes, would still be ordered by memory address; `repeatable` orders them by creation.
 
 A forked child inherits the thread-local state of its parent's guest run; `forget_run` clears it.
+
+Under gevent Trio needs the original `select`, threads and locks; `bypass_gevent` gives them to it.
 Source: trio/_core/_run.py (unrolled_run, Deadlines, CancelStatus, _hypothesis_plugin_setup).
 """
 
 from __future__ import annotations
 
 import heapq
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import count
 from typing import Any
 
 import trio
-from trio._core import _run
+from trio._core import _run, _thread_cache
+
+from trioetcd.gevent_support import NativeThread, native, native_select
 
 
 def forget_run() -> None:
     """In a forked child: drop the parent's Trio run, so that this thread can start its own."""
     _run.GLOBAL_RUN_CONTEXT.__dict__.clear()
+
+
+def bypass_gevent() -> trio.abc.Instrument:
+    """Make Trio use what gevent has replaced; pass the returned instrument to `trio.run`."""
+    io_manager = vars(_run)["TheIOManager"]  # for epoll, kqueue or Windows
+    vars(sys.modules[io_manager.__module__]).update(select=native_select())
+    vars(_thread_cache).update(Thread=NativeThread, Lock=native("allocate_lock"))
+    return _NativeEntryLock()
+
+
+class _NativeEntryLock(trio.abc.Instrument):
+    """Replaces the lock of `TrioToken.run_sync_soon`, which native threads share."""
+
+    def before_run(self) -> None:
+        trio.lowlevel.current_trio_token()._reentry_queue.lock = native("RLock")()
 
 
 @contextmanager

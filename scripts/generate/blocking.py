@@ -21,9 +21,11 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
 import trioetcd.client  # noqa: E402
-from trioetcd.blocking.client import (  # noqa: E402  # noqa: E402  # noqa: E402
+from trioetcd.blocking.client import (  # noqa: E402
+    BlockingStream,
     Client,
     Leased,
+    Opened,
     Proxy,
     blocking_doc,
     blocking_signature,
@@ -56,6 +58,7 @@ ELSEWHERE = {  # names that no class tells the module of
     **dict.fromkeys(("AbstractContextManager",), "contextlib"),
     **dict.fromkeys(("Callable", "Iterator", "Sequence", "Mapping", "Iterable"), "collections.abc"),
     "PathLike": "os",
+    **dict.fromkeys(("CallbackWatch", "Lock"), "trioetcd.blocking.handles"),
     "etcdserverpb": "trioetcd.wire.pb",
     "ChannelOptions": "trioetcd.wire.grpc.client.channel",
     "EtcdError": "trioetcd.errors",
@@ -113,13 +116,17 @@ def text_of(kind: type) -> str:
         elif name.startswith("_"):
             continue
         elif isinstance(member, FunctionType):
-            lines += method_lines(name, member)
+            own = vars(Opened).get(name) if kind is trioetcd.client.Client else None
+            lines += method_lines(name, own or member)
         elif isinstance(member, property) or hasattr(member, "attrname"):
             read = member.fget if isinstance(member, property) else member.func
             lines += ["    @property", *method_lines(name, read)]
     if kind is trioetcd.client.Client:
         lines += ["    def __enter__(self) -> Self: ...", f"    def __exit__{EXIT}: ..."]
         lines += method_lines("close", Client.close)
+        lines += method_lines("watch_callback", Client.watch_callback)
+    if issubclass(proxy_of(kind), BlockingStream):  # type: ignore[arg-type]
+        lines += method_lines("close", BlockingStream.close)
     if issubclass(proxy_of(kind), Leased):  # type: ignore[arg-type]
         lines += ["    @property", *method_lines("is_lost", Leased.is_lost.fget)]  # type: ignore[arg-type]
     text = "\n".join(lines) + "\n"

@@ -297,7 +297,8 @@ def home_of(module_name: str, name: str) -> str:
     if inspect.ismodule(thing):
         return f"trioetcd.{name}"
     if module_name in ("trioetcd.aio", "trioetcd.blocking") and inspect.isclass(thing):
-        return "trioetcd.client"  # which they are made from
+        is_proxy = name in import_module("trioetcd.client").__all__
+        return "trioetcd.client" if is_proxy else module_name
     for home in ("trioetcd.errors", "trioetcd.op", "trioetcd.client"):
         if home == module_name or getattr(import_module(home), name, None) is thing:
             return home

@@ -13,6 +13,7 @@ from tests.architecture.source import ROOT, imports, sources, tree_of
 # A module that is a seam, or the outermost edge, and what for.
 ALLOWED: dict[str, dict[str, str]] = {
     "socket": {
+        "trioetcd/gevent_support.py": "gives Trio the `select` that gevent has replaced",
         "wire/net/network.py": "the network seam",
         "wire/port/listener.py": "the network seam: connections that wait to be accepted",
         "wire/net/dns.py": "the network seam: a host's address",
@@ -55,6 +56,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/log_output.py": "a log file is compressed beside the server",
         "trioetcd/cli/util/second_process.py": "a command that uses two cores",
         "trioetcd/client/bridge/thread.py": "Trio beside a program that blocks",
+        "trioetcd/blocking/handles.py": "runs the callback of a watch",
         "trioetcd/blocking/client.py": "threads may open one client at once",
         "trioetcd/client/bridge/limits.py": "each thread has limits of its own",
         "trioetcd/cli/ctl/commands/watch.py": "reads what is typed while watches go on",

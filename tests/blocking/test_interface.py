@@ -18,7 +18,11 @@ from trioetcd import aio, blocking
 from trioetcd.testing import serve
 
 LEASED = ("Hold", "Job", "Lease")
-OF_BLOCKING_ALONE = {"Client": {"close"}, **{name: {"is_lost"} for name in LEASED}}
+OF_BLOCKING_ALONE = {
+    "Client": {"close", "watch_callback"},
+    **{name: {"close"} for name in ("Leaders", "Pages", "Watch")},
+    **{name: {"is_lost"} for name in LEASED},
+}
 KINDS = genblocking.kinds_with_proxies()
 
 

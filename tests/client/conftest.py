@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.interop.etcd_process import etcd_process
+from tests.interop.etcd_process import VERSIONS, etcd_process
 from trioetcd import Client, NodeSettings, open_client, open_node
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
-SERVERS = ("trioetcd", "3.4", "3.5")
+SERVERS = ("trioetcd", *VERSIONS)
 
 
 @asynccontextmanager

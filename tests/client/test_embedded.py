@@ -183,3 +183,19 @@ async def _open(block, *, task_status):
     async with block as entered:
         task_status.started(entered)
         await trio.sleep_forever()
+
+
+async def test_a_node_logs_that_it_waits_for_its_peers(caplog, autojump_clock):
+    cluster = {name: (f"http://{name}:2380",) for name in ("a", "b")}
+    settings = NodeSettings(name="a", peer_urls=cluster["a"], initial_cluster=cluster)
+    with trio.move_on_after(60):
+        async with open_node(settings, network=MemoryNetwork()):
+            pass
+    waiting = next(one for one in caplog.records if "no leader yet" in one.getMessage())
+    assert (waiting.name, waiting.levelname) == ("trioetcd.node", "WARNING")
+
+
+async def test_a_healthy_node_logs_no_warning(caplog):
+    async with open_node() as node, node.client() as client:
+        await client.put("a", 1)
+    assert not caplog.records

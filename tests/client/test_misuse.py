@@ -93,7 +93,7 @@ async def test_an_isolation_that_does_not_exist_is_refused(client):
 
 
 async def test_a_password_needs_a_user():
-    with pytest.raises(ValueError, match="whose password"):
+    with pytest.raises(ValueError, match="needs a user"):
         async with open_client("http://127.0.0.1:1", password="secret"):
             pass
 

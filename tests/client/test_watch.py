@@ -115,8 +115,8 @@ async def test_a_long_history_is_taken_in_slices_and_told_by_revision(client):
         done = await client.txn(then=[put(f"w/{number}", value) for number in range(10)])
         revisions.append(done.revision)
     async with client.watch(prefix="w/", start_revision=revisions[0]) as watch:
-        sizes, take_in = [], watch._take
-        watch._take = lambda answer: sizes.append(answer.ByteSize()) or take_in(answer)
+        sizes, take_in = [], watch._handle
+        watch._handle = lambda answer: sizes.append(answer.ByteSize()) or take_in(answer)
         batches = await take(watch, 5)
     assert [batch.revision for batch in batches] == revisions
     for batch in batches:
@@ -132,7 +132,7 @@ async def test_a_revision_that_broke_off_in_the_middle_is_told_once(client):
         assert len(slice_.events) == 3
         del slice_.events[2]
         slice_.fragment = True
-        watch._take(slice_)
+        watch._handle(slice_)
         watch._drop()  # the connection is lost
         batches = await take(watch, 2)
     assert [len(batch.events) for batch in batches] == [1, 2]

@@ -9,11 +9,15 @@
 
 The client has the methods of `trioetcd.Client`, and any number of threads may share it.  It also
 works without `with`, as a global variable of a web application: a process that is forked later gets
-connections of its own, and leases are given back when the program ends.
+connections of its own, and leases are revoked when the program exits.
 
 Code that blocks cannot be cancelled.  When a lock or lease is lost, the next call that its thread
 makes in the block raises the block's error, such as `LeaseLost`, and so does a call that is under
 way.  Code that makes no calls can look at `lock.is_lost`.  `timeout` limits the time of calls.
+
+Only this client has `lock.acquire()` and `release()` (see `Lock`), `client.watch_callback` (see
+`CallbackWatch`), and `watch.close()`, with which any thread stops the loop over a watch.  Under
+gevent, greenlets take the place of threads.
 """
 
 from __future__ import annotations
@@ -23,6 +27,7 @@ from typing import TYPE_CHECKING
 from trioetcd.client.bridge.limits import timeout
 
 if TYPE_CHECKING:
+    from trioetcd.blocking.handles import CallbackWatch, Lock
     from trioetcd.blocking.interface import (
         STM,
         Auth,
@@ -51,6 +56,7 @@ __all__ = [
     "Auth",
     "Barrier",
     "Cache",
+    "CallbackWatch",
     "Client",
     "Cluster",
     "DoubleBarrier",
@@ -58,6 +64,7 @@ __all__ = [
     "Job",
     "Leaders",
     "Lease",
+    "Lock",
     "Maintenance",
     "Pages",
     "Presence",
@@ -76,7 +83,8 @@ def __getattr__(name: str) -> object:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from trioetcd.blocking import client
 
-    found = getattr(client, name, None) or client.proxy_named(name)
+    is_own = name in ("CallbackWatch", "Client", "Lock", "open_client")
+    found = getattr(client, name) if is_own else client.proxy_named(name)
     globals()[name] = found
     return found
 

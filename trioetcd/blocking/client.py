@@ -1,4 +1,10 @@
-"""The client for code that blocks, and how it opens."""
+"""Proxies of the Trio client for code that blocks: each method waits for its result.
+
+Coroutine functions become functions, async context managers and iterators become plain ones.
+
+A `with` block is held open by a Trio task.  When that task is cancelled from inside, as when a
+lease is lost, the current or next call of the thread in the block raises the block's error.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +15,15 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import cache, partial, update_wrapper
-from threading import Lock, Thread, current_thread
+from math import inf
+from threading import RLock
 from types import TracebackType
 from typing import Any, Self
 
 import trio
 
 import trioetcd.client
+from trioetcd.blocking.handles import CallbackWatch, Lock
 from trioetcd.client import client as trio_client
 from trioetcd.client.bridge import limits, proxies
 from trioetcd.client.bridge.interrupts import Undisturbed
@@ -30,8 +38,10 @@ from trioetcd.client.bridge.proxies import (
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal, current_call
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.cache import Cache
-from trioetcd.client.recipes.lock import asking_task
+from trioetcd.client.recipes.lock import DEFAULT_TTL, asking_task
 from trioetcd.client.transport.urls import User, addresses_and_user
+from trioetcd.client.values import Data, Value, to_bytes
+from trioetcd.client.watch import Batch
 
 READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
 
@@ -43,7 +53,7 @@ class Proxy(proxies.Proxy):
         self._portal = portal
         self._target = target
 
-    def _given(self, value: Any) -> Any:
+    def _wrap(self, value: Any) -> Any:
         return blocking(self._portal, value)
 
     def _property(self, name: str) -> Any:
@@ -59,13 +69,13 @@ class Leased(Proxy):
 
     @property
     def is_lost(self) -> bool:
-        """Whether the lease has ended or may end soon: stop the work that depends on it."""
+        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
         lease: Lease = getattr(self._target, "lease", self._target)
         return bool(lease.lost_because) or self._portal.loop.has_ended
 
 
 class Collection(Mapped, Proxy):
-    """Also a mapping: a cache."""
+    """A proxy that supports `[]`, `in` and `len`: a cache."""
 
     def __iter__(self) -> Iterator[Any]:
         items: tuple[Any, ...] = self._portal.run(_at_once(tuple, self._target))
@@ -73,7 +83,7 @@ class Collection(Mapped, Proxy):
 
 
 class Iteration(Proxy):
-    """An iterator.  After an interrupted call, iteration goes on without a gap."""
+    """An iterator.  After an interrupted call, iteration continues without a gap."""
 
     def __init__(self, portal: Portal, target: Any) -> None:
         super().__init__(portal, target)
@@ -86,7 +96,7 @@ class Iteration(Proxy):
         while not self._found:
             if not self._portal.run(self._find):
                 raise StopIteration
-        return self._given(self._found.popleft())
+        return self._wrap(self._found.popleft())
 
     async def _find(self) -> bool:
         """In Trio."""
@@ -104,11 +114,11 @@ class Block(limits.Limit):
         self._held = HeldBlock(manager)
         self._is_held = self._is_lost = False
         self._ended = trio.Event()
-        self._thread: Thread  # the one that entered the block
+        self._caller: object  # the thread or greenlet that entered the block
 
     def __enter__(self) -> Any:
         """Raises what the manager raises."""
-        self._thread = current_thread()
+        self._caller = limits.current_caller()
         try:
             with Undisturbed():
                 value = self._portal.run(partial(self._portal.loop.nursery.start, self._hold))
@@ -171,7 +181,7 @@ class Block(limits.Limit):
         def abandon() -> None:
             self._held.leave(GeneratorExit())
 
-        asking_task.set(self._thread)
+        asking_task.set(self._caller)
         self._portal.loop.open.add(abandon)
         try:
             await self._held.hold(entered, self._lose)
@@ -193,6 +203,40 @@ class BlockingStream(Iteration, Block):
     def __init__(self, portal: Portal, target: Any) -> None:
         Iteration.__init__(self, portal, target)
         Block.__init__(self, portal, target)
+        self._is_closed = False
+        self._reader: trio.CancelScope | None = None  # of the Trio task that waits for an item
+
+    def close(self) -> None:
+        """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
+        self._is_closed = True
+        if not self._portal.loop.is_foreign:
+            with suppress(trio.RunFinishedError):
+                self._portal.loop.token.run_sync_soon(self._close_in_trio)
+
+    def __next__(self) -> Any:
+        if self._is_closed:
+            raise StopIteration
+        return super().__next__()
+
+    # -- In Trio
+
+    def _close_in_trio(self) -> None:
+        if self._reader is not None:
+            self._reader.cancel()  # which closes the target
+            return
+        with suppress(RuntimeError):  # the client is closing, and its streams with it
+            self._portal.loop.nursery.start_soon(self._target.aclose)
+
+    async def _find(self) -> bool:
+        is_found = False
+        try:
+            with trio.CancelScope() as self._reader:
+                is_found = not self._is_closed and await super()._find()
+        finally:
+            self._reader = None
+            if self._is_closed:
+                await self._target.aclose()
+        return is_found and not self._is_closed
 
 
 def blocking(portal: Portal, value: Any) -> Any:
@@ -273,7 +317,7 @@ def _at_once(function: Callable[..., Any], *arguments: Any, **named: Any) -> Cal
     return run
 
 
-_WORDS = (
+_BLOCKING_TYPES = (
     (r"\bAbstractAsyncContextManager\b", "AbstractContextManager"),
     (r"\bAsync(Iterator|Iterable|Generator)\b", r"\1"),
     (r"\bAwaitable\[(\w+)\]", r"\1"),
@@ -281,21 +325,22 @@ _WORDS = (
 
 
 def blocking_signature(function: Callable[..., Any]) -> inspect.Signature:
-    """Annotations are text, as they stand in the source."""
+    """The signature without `async`; annotations are strings, as written in the source."""
     found = inspect.signature(function)
     returns = str(found.return_annotation)
     if inspect.isasyncgenfunction(inspect.unwrap(function)):  # made by `asynccontextmanager`
         returns = returns.replace("AsyncIterator", "AbstractContextManager")
     parameters = [
-        one.replace(annotation=_in_words(one.annotation)) for one in found.parameters.values()
+        one.replace(annotation=_blocking_annotation(one.annotation))
+        for one in found.parameters.values()
     ]
-    return found.replace(parameters=parameters, return_annotation=_in_words(returns))
+    return found.replace(parameters=parameters, return_annotation=_blocking_annotation(returns))
 
 
-def _in_words(annotation: Any) -> Any:
+def _blocking_annotation(annotation: Any) -> Any:
     if not isinstance(annotation, str):
         return annotation
-    for pattern, word in _WORDS:
+    for pattern, word in _BLOCKING_TYPES:
         annotation = re.sub(pattern, word, annotation)
     return annotation
 
@@ -308,8 +353,14 @@ class Opened(Proxy):
     """A client whose loop starts with the first call, and once more in a forked child."""
 
     def __init__(
-        self, begin: Callable[[], Portal], end: Callable[[Loop[Any]], None] = lambda _: None
+        self,
+        begin: Callable[[], Portal],
+        end: Callable[[Loop[Any]], None] = lambda _: None,
+        view: Callable[[], Any] | None = None,
     ) -> None:
+        """`view` derives the Trio client, for a namespace; by default it is the loop's own."""
+        self._view = view
+        self._client: Any = None
         self._begin = begin
         self._end = end
         self._begun: Portal | None = None
@@ -319,17 +370,65 @@ class Opened(Proxy):
     def _portal(self) -> Portal:  # type: ignore[override]
         begun = self._begun
         if begun is None or begun.loop.is_foreign or self._is_closed:
-            with _beginning:
+            with _start_lock:
                 if self._is_closed:
                     raise RuntimeError(ENDED)
                 if self._begun is None or self._begun.loop.is_foreign:
-                    self._begun = self._begin()
+                    portal = self._begin()
+                    self._client = portal.loop.value if self._view is None else self._view()
+                    self._begun = portal
                 begun = self._begun
         return begun
 
     @property
     def _target(self) -> Any:
-        return self._portal.loop.value
+        _ = self._portal
+        return self._client
+
+    def namespace(self, prefix: Data) -> Self:
+        """A client whose keys are all stored below `prefix`.  It shares this client's connections.
+
+        Closing it leaves this client open.
+        """
+        name = to_bytes(prefix)
+        return type(self)(lambda: self._portal, view=lambda: self._target.namespace(name))
+
+    def with_timeout(self, seconds: float | None) -> Self:
+        """A client with another `timeout`, or with none.  It shares this client's connections."""
+        trio_client.timeout_seconds(seconds)
+        return type(self)(lambda: self._portal, view=lambda: self._target.with_timeout(seconds))
+
+    def lock(self, name: Data, *, ttl: int = DEFAULT_TTL, wait: float = inf) -> Lock:
+        """A lock, for `with` or for `acquire` and `release`.  See `trioetcd.Client.lock`."""
+        return self.leadership(name, ttl=ttl, wait=wait)
+
+    def leadership(
+        self, name: Data, value: Value = b"", *, ttl: int = DEFAULT_TTL, wait: float = inf
+    ) -> Lock:
+        """A lock whose `value` others can see.  See `trioetcd.Client.leadership`."""
+
+        def block(wait: float) -> Block:
+            return Block(self._portal, self._target.leadership(name, value, ttl=ttl, wait=wait))
+
+        return Lock(block, wait)
+
+    def watch_callback(
+        self,
+        callback: Callable[[Batch], object],
+        key: Data | None = None,
+        *,
+        on_error: Callable[[Exception], object] | None = None,
+        **options: Any,
+    ) -> CallbackWatch:
+        """Call `callback(batch)` on another thread for each change; see `CallbackWatch`.
+
+        `key` and the `options`, such as `prefix`, are those of `watch`.
+        """
+        if not callable(callback) or inspect.iscoroutinefunction(callback):
+            raise TypeError("the first argument is a plain function: watch_callback(function, key)")
+        watch = self.watch(key, **options)
+        self._portal.run(watch._target.__aenter__)
+        return CallbackWatch(watch, callback, on_error)
 
     def __enter__(self) -> Self:
         """Raises BadURL, TLSError."""
@@ -345,8 +444,8 @@ class Opened(Proxy):
         self.close()
 
     def close(self) -> None:
-        """End all blocks and calls, give back the leases, and refuse later calls."""
-        with _beginning:  # another thread may be at its first call
+        """Cancel all blocks and calls, revoke their leases, and reject later calls."""
+        with _start_lock:  # another thread may be at its first call
             self._is_closed = True
             begun = self._begun
         if begun is not None:
@@ -360,18 +459,19 @@ Client: Any = proxy_class(trio_client.Client, Opened, method)
 
 
 def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
-    """A client of the cluster at these URLs.  Takes the arguments of `trioetcd.open_client`.
+    """A client of the cluster at these URLs.  Accepts the arguments of `trioetcd.open_client`.
 
     Any thread may use it, inside `with` or without it.  It connects with the first call; a process
     that is forked later gets connections of its own.
 
     Raises:
-        BadURL: one cannot be used, or is `http` in spite of `tls`, without `allow_plain`.
+        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`.
     """
     user = User(options.get("user", ""), options.get("password", ""))
     addresses_and_user(urls, user, has_tls=options.get("tls") is not None, allow_plain=allow_plain)
     opened = partial(trio_client.open_client, *urls, allow_plain=allow_plain, **options)
-    opened()  # a wrong argument is told at once
+    trio_client.timeout_seconds(options.get("timeout"))
+    opened()  # raises TypeError for a wrong argument
 
     def begin() -> Portal:
         loop = Loop(opened())
@@ -391,13 +491,13 @@ def proxy_named(name: str) -> Any:
     return proxy_of(getattr(trioetcd.client, name))
 
 
-_beginning = Lock()
+_start_lock = RLock()
 
 
 def _after_fork() -> None:
     """A thread of the parent may have held the lock; it does not exist in the child."""
-    global _beginning
-    _beginning = Lock()
+    global _start_lock
+    _start_lock = RLock()
 
 
 os.register_at_fork(after_in_child=_after_fork)

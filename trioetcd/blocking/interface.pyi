@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from google.protobuf.message import Message
 from os import PathLike
+from trioetcd.blocking.handles import CallbackWatch, Lock
 from trioetcd.client.auth import Access, AuthStatus, Permission
 from trioetcd.client.cluster import Member
 from trioetcd.client.errors import LeaseLost
@@ -14,7 +15,7 @@ from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, SavedSnap
 from trioetcd.client.recipes.cache import Change
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
-from trioetcd.client.txn import Condition, Deleted, Operation, Put, Txn
+from trioetcd.client.txn import AnyCondition, Deleted, Operation, Put, Txn
 from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, Value
 from trioetcd.client.watch import Batch, WatchRange
 from trioetcd.errors import EtcdError
@@ -23,7 +24,7 @@ from trioetcd.wire.net.network import Network
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import TLSSettings
 from types import TracebackType
-from typing import Self, TypeVar, overload
+from typing import Any, Self, TypeVar, overload
 
 T = TypeVar("T")
 A = TypeVar("A", bound=Message)
@@ -37,18 +38,18 @@ class Auth:
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """All responses of a streaming method, as a list.  Raises EtcdError."""
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Any method, by its path, such as "/etcdserverpb.KV/Range"; its answer's class is `kind`.
+        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
 
         A write is repeated only if no server can have seen it.  Raises EtcdError.
         """
     def change_password(self, name: str, password: str) -> None:
-        """Change a user's password, which ends all tokens of that user."""
+        """Change a user's password, which invalidates the user's tokens."""
     def delete_role(self, name: str) -> None:
-        """Delete a role, and take it from all users."""
+        """Delete a role, and revoke it from all users."""
     def delete_user(self, name: str) -> None:
         """Delete a user.  Raises UserNotFound."""
     def disable(self) -> None:
-        """Let every client do everything again.  Users and roles stay."""
+        """Turn authentication off.  Users and roles are kept."""
     def enable(self) -> None:
         """Require a user for every call.  There must be a user `root` with the role `root`."""
     def grant(
@@ -71,9 +72,9 @@ class Auth:
     def revoke(
         self, role: str, key: Data | None = None, *, prefix: Data | None = None, end: Data = b""
     ) -> None:
-        """Take back a grant.  The keys must be those of the grant, not some of them."""
+        """Revoke a permission.  The key range must be exactly the one that was granted."""
     def revoke_role(self, user: str, role: str) -> None:
-        """Take a role back from a user."""
+        """Revoke a role from a user."""
     def roles(self) -> list[str]:
         """The names of all roles."""
     def roles_of(self, user: str) -> list[str]:
@@ -84,7 +85,7 @@ class Auth:
         """The names of all users."""
 
 class Barrier:
-    """A barrier: programs that `wait` go on when it is released."""
+    """A barrier: programs that `wait` continue when it is released."""
     def held(self, *, ttl: int = 30) -> AbstractContextManager[Lease]:
         """`with`: hold the barrier in the block.  It is released however the block ends.
 
@@ -92,20 +93,23 @@ class Barrier:
             LeaseLost: the barrier is lost; the block was cancelled.
         """
     def hold(self, *, lease: AnyLease | None = None, lease_id: int = 0) -> int:
-        """Make others wait, until `release`, or until the lease ends if one is given.
+        """Make others wait, until `release`, or until the lease expires if one is given.
 
-        Returns the revision at which the barrier was made.
+        Returns the revision at which the barrier was created.
 
         Raises:
             BarrierHeld: another program holds it.
         """
     def release(self) -> None:
-        """Let all waiting programs go on."""
+        """Let all waiting programs continue."""
     def wait(self) -> None:
         """Wait until no program holds the barrier."""
 
 class Cache:
-    """A copy of all keys with a prefix: a mapping from keys to `KeyValue`, in order.
+    """A local copy of all keys with a prefix, in key order.
+
+    `cache[key]`, `key in cache` and `len(cache)` work as for a dict, but it is not a Mapping:
+    iteration yields each `KeyValue`, as for a `Listing`.  `keys()` and `items()` give the keys.
 
     Invariant: it equals the store at `revision`, as far as the prefix goes.
     """
@@ -128,7 +132,7 @@ class Cache:
     @overload
     def get(self, key: Data, default: T) -> KeyValue | T: ...
     def items(self) -> list[tuple[bytes, KeyValue]]:
-        """All keys with what they have, in order.
+        """All pairs of key and `KeyValue`, in order.
 
         with client.cache("config/") as config:
             settings = {key.decode(): kv.text for key, kv in config.items()}
@@ -136,9 +140,9 @@ class Cache:
     def keys(self) -> list[bytes]:
         """All keys, in order."""
     def take(self, batch: Batch) -> None:
-        """Apply a batch of the watch, unless it is older than what `_look_around` has read.
+        """Apply a batch of the watch, unless it is older than what `_poll_revision` has read.
 
-        A listing may be older all the same, after the store was restored from a backup.
+        A listing may still be older, after the store was restored from a backup.
         """
     def text(self, key: Data, default: str = "") -> str:
         """A value as UTF-8; `default` if there is none."""
@@ -152,7 +156,7 @@ class Cache:
         """
 
 class Client:
-    """All calls to one cluster.  `open_client` makes one, which any number of tasks may use."""
+    """All calls to one cluster.  Created by `open_client`; any number of tasks may share it."""
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """All responses of a streaming method, as a list.  Raises EtcdError."""
     @property
@@ -169,7 +173,7 @@ class Client:
         """`with`: a copy of all keys with this prefix, up to date while the block runs.
 
             with client.cache("config/") as config:
-                print(config.text("config/timeout", "30"))  # asks no server
+                print(config.text("config/timeout", "30"))  # no request is sent
                 for change in config.changes():
                     print(change.key, change.text)
 
@@ -177,7 +181,7 @@ class Client:
             EtcdError: the copy cannot be kept up to date; the block was cancelled.
         """
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Any method, by its path, such as "/etcdserverpb.KV/Range"; its answer's class is `kind`.
+        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
 
         A write is repeated only if no server can have seen it.  Raises EtcdError.
         """
@@ -185,40 +189,40 @@ class Client:
     def cluster(self) -> Cluster:
         """The members of the cluster."""
     def compact(self, revision: int, *, physical: bool = False) -> None:
-        """Forget what was overwritten before `revision`.  `physical`: wait until it is gone."""
+        """Discard the history before `revision`.  `physical`: wait until it is removed on disk."""
     def count(self, prefix: Data) -> int:
         """The same as `count_prefix`."""
     def count_prefix(self, prefix: Data) -> int:
         """How many keys begin with `prefix`."""
     def delete(self, key: Data, *, previous: bool = False) -> Deleted:
-        """Delete a key, if it is there.  `previous`: return what it had.
+        """Delete a key, if it exists.  `previous`: return its last value.
 
             if not (client.delete("color")).count:
                 print("there was none")
 
         Raises:
-            NotApplied, MaybeApplied: no server has answered; the second: it may be gone.
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
         """
     def delete_prefix(self, prefix: Data, *, previous: bool = False) -> Deleted:
         """Delete all keys that begin with `prefix`, in one revision."""
     def delete_range(self, start: Data, end: Data, *, previous: bool = False) -> Deleted:
-        """Delete the keys from `start` up to, without, `end`; only `start` if `end` is empty."""
+        """Delete the keys in [`start`, `end`); only `start` if `end` is empty."""
     def double_barrier(self, name: Data, count: int) -> DoubleBarrier:
-        """Let `count` programs begin together and end together, each in a block `inside()`.
+        """Let `count` programs start and finish together, each in a block `inside()`.
 
         with client.double_barrier("benchmark", 1).inside():
             print("all are there")
         """
     def get(self, key: Data, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
-        """A key as it is, or was at `revision`; None if there is none.
+        """Read a key, currently or at `revision`; None if it does not exist.
 
             found = client.get("color")
             if found is not None:
                 print(found.text, found.mod_revision)
 
         Raises:
-            NoAnswer: no server could be asked.
-            Compacted: what was there at `revision` is forgotten.
+            NoAnswer: no server responded.
+            Compacted: `revision` has been compacted.
         """
     def get_from(self, key: Data, *, limit: int = 0, revision: int = 0) -> Listing:
         """This key and all after it, in order."""
@@ -238,65 +242,46 @@ class Client:
             for kv in client.get_prefix("users/"):
                 print(kv.key, kv.text)
 
-        For very many keys there is `pages`.  Raises what `get` raises.
+        With `keys_only` the values are empty, and etcd 3.7 also omits `lease_id`.  For very many
+        keys use `pages`.  Raises what `get` raises.
         """
     def grant_lease(self, ttl: int, lease_id: int = 0) -> GrantedLease:
-        """A new lease that is not kept alive: its keys go after `ttl` seconds.
+        """A new lease that is not kept alive: its keys are deleted after `ttl` seconds.
 
             lease = client.grant_lease(3600)
             client.put("sessions/7", "anna", lease=lease)
 
         Raises:
-            LeaseExists: there is one of this id.
+            LeaseExists: a lease with this id exists.
         """
     def keep_alive_once(self, lease_id: AnyLease) -> int:
         """Renew a lease once; its TTL in seconds, or 0 if there is no such lease."""
     def keep_alive_response(self, lease_id: int) -> etcdserverpb.LeaseKeepAliveResponse:
-        """Renew a lease once; the server's whole answer."""
+        """Renew a lease once; the server's whole response."""
     def leader(self, name: Data) -> KeyValue | None:
-        """The key of the present leader, with its value; None if there is none."""
+        """The key of the current leader, with its value; None if there is none."""
     def leadership(
         self, name: Data, value: Value = b"", *, ttl: int = 60, wait: float = ...
-    ) -> AbstractContextManager[Hold]:
-        """`with`: wait to be elected, and lead in the block.  `value` tells others who leads.
-
-            with client.leadership("chief", "node-1") as term:
-                print((client.leader("chief")).text)
-                term.proclaim("node-1, port 8080")
-
-        It is a lock that others can see, with `leader` and `observe`.  Raises what `lock` raises.
-        """
+    ) -> Lock:
+        """A lock whose `value` others can see.  See `trioetcd.Client.leadership`."""
     def lease(self, ttl: int) -> AbstractContextManager[Lease]:
         """A lease of `ttl` seconds or more, for as long as the block runs; then revoked.
 
             with client.lease(ttl=10) as lease:
                 client.put("workers/1", "busy", lease=lease)
 
-        A key that is to outlive a lost lease is a `presence`.
+        For a key that must come back after a lost lease, use `presence`.
 
         Raises:
             LeaseLost: it was revoked, or could not be kept alive; the block was cancelled.
-            NoAnswer: no server could be asked for one.
+            NoAnswer: no server responded to the grant.
         """
     def leases(self) -> list[int]:
         """The ids of all leases."""
-    def lock(self, name: Data, *, ttl: int = 60, wait: float = ...) -> AbstractContextManager[Hold]:
-        """`with`: wait for the lock, and hold it in the block.
-
-            with client.lock("cron/nightly", wait=0) as lock: ...
-
-        The `token` of the lock grows from holder to holder.  If the program is lost, the lock is
-        free after `ttl` seconds.  `wait` limits how long others may keep it, in seconds; 0: take it
-        at once or not at all.  All keys below `name/` count as holders, so keep no others there.
-
-        Raises:
-            NotAcquired: others held it for `wait` seconds.
-            LeaseLost: the lock is lost, or may be soon; the block was cancelled.
-            NoAnswer: no server has answered.
-            RuntimeError: the task holds the lock already, and would wait for itself.
-        """
+    def lock(self, name: Data, *, ttl: int = 60, wait: float = ...) -> Lock:
+        """A lock, for `with` or for `acquire` and `release`.  See `trioetcd.Client.lock`."""
     def log_in(self) -> None:
-        """Log in at once, and not with the first call.
+        """Authenticate now instead of with the first call.
 
         Raises:
             AuthFailed: the password is wrong.
@@ -304,18 +289,23 @@ class Client:
     @property
     def maintenance(self) -> Maintenance:
         """Status, alarms, defragmentation and snapshots of members."""
+    def namespace(self, prefix: Data) -> Self:
+        """A client whose keys are all stored below `prefix`.  It shares this client's connections.
+
+        Closing it leaves this client open.
+        """
     def observe(self, name: Data) -> Leaders:
-        """Iterate over the leaders of an election: the present one, then each change.
+        """Iterate over the leaders of an election: the current one, then each change.
 
         for leader in client.observe("chief"): ...
         """
     def pages(self, prefix: Data, *, page_keys: int = 1000, revision: int = 0) -> Pages:
-        """All keys that begin with `prefix`, some at a time, as they are now or were at `revision`.
+        """All keys that begin with `prefix`, in pages, currently or at `revision`.
 
             for page in client.pages("users/"): ...
 
         Raises:
-            Compacted: the revision was compacted on the way.
+            Compacted: the revision was compacted during the iteration.
         """
     def presence(
         self, name: Data, value: Value = b"", *, ttl: int = 10
@@ -325,15 +315,14 @@ class Client:
             with client.presence("services/web/1", "10.0.0.7:8080") as presence:
                 presence.update("10.0.0.7:8081")
 
-        The key goes `ttl` seconds after a program that is lost.  It is put again after an outage of
-        any length, a lost lease, a deletion, and at a server that was restored from a backup; the
-        block goes on meanwhile, and `presence.is_there` tells the state.  What another program
-        writes to the key later is left alone until it is gone.  Each presence has a lease of its
-        own.
+        The key expires `ttl` seconds after the program crashes.  It is written again after an
+        outage of any length, a lost lease, a deletion or a restore from a backup; the block keeps
+        running meanwhile, and `presence.is_there` reports the state.  If another program overwrites
+        the key, it is left alone until it is deleted.  Each presence has its own lease.
 
         Raises:
-            NoAnswer: no server has answered at the beginning; or the client was closed.
-            EtcdError: the server refuses, at the beginning.
+            NoAnswer: no server responded on entry; or the client was closed.
+            EtcdError: the server rejected the first write.
         """
     def priority_queue(self, name: Data) -> PriorityQueue:
         """A queue whose values have a priority, the lowest number first.
@@ -348,21 +337,25 @@ class Client:
         *,
         lease: AnyLease | None = None,
         lease_id: int = 0,
+        ttl: float | None = None,
         previous: bool = False,
     ) -> Put:
-        """Write a key.  With a lease it goes when that ends.  `previous`: return what was there.
+        """Write a key.  Numbers are written as text.  `previous`: return the previous value.
 
+            client.put("sessions/7", "anna", ttl=30)
             with client.lease(ttl=10) as lease:
                 client.put("workers/1", "busy", lease=lease)
 
-        Numbers are written as text.
+        With `lease` the key is deleted when the lease expires.  With `ttl` it expires after that
+        many seconds, or up to 5 % later (at least 1 s, at most 60 s): keys that expire at about the
+        same time share a lease, so do not revoke or renew it.
 
         Raises:
-            NotApplied, MaybeApplied: no server has answered; the second: it may have been written.
-            LeaseNotFound: the lease has ended.
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+            LeaseNotFound: the lease has expired or was revoked.
         """
     def queue(self, name: Data) -> Queue:
-        """A queue, first in, first out: `put`, `get`, and `take()` for the time of a block.
+        """A queue, first in, first out: `put`, `get`, and `take()` for the duration of a block.
 
         jobs = client.queue("jobs")
         jobs.put("resize a.png")
@@ -385,12 +378,12 @@ class Client:
         min_create_revision: int = 0,
         max_create_revision: int = 0,
     ) -> Listing:
-        """The keys from `start` up to, without, `end`; only `start` if `end` is empty.
+        """The keys from `start` up to but excluding `end`; only `start` if `end` is empty.
 
         Keys outside the bounds on revisions are left out, but counted; 0: no bound.
         """
     def revoke_lease(self, lease_id: AnyLease) -> None:
-        """End a lease, and delete its keys.  Raises LeaseNotFound."""
+        """Revoke a lease, and delete its keys.  Raises LeaseNotFound."""
     def stm(
         self,
         function: Callable[[STM], T],
@@ -405,12 +398,12 @@ class Client:
 
             client.stm(count)
 
-        It runs again when other programs were faster, so it must do nothing but read and write
-        through its STM.  `isolation`: see `Isolation`.
+        The function runs again after a conflict, so it must have no effects other than through its
+        STM.  `isolation`: see `Isolation`.
 
         Raises:
-            Conflict: other programs were faster in all `attempts`.
-            MaybeApplied: it is not known whether the writes were done.
+            Conflict: all `attempts` conflicted with other writers.
+            MaybeApplied: it is not known whether the writes were applied.
         """
     def terms(self, name: Data, value: Value = b"", *, ttl: int = 60) -> Terms:
         """Iterate over leaderships without end, for long-running programs.
@@ -420,14 +413,14 @@ class Client:
                     print("we lead, with token", leader.token)
                     trio.sleep_forever()  # cancelled when we do not lead any more
 
-        A term ends with its block, with the leadership, whose loss cancels the block, or with
-        `NoAnswer`, inside the block or outside.  In each case the loop goes on, and waits to be
-        elected again as soon as a server answers; `break` ends it.  A block may begin where an
-        earlier one, here or elsewhere, was cut short in the middle of its writes, so look first.
+        A term ends when its block exits, when the leadership is lost (which cancels the block), or
+        with `NoAnswer`.  In each case the loop continues, and campaigns again as soon as a server
+        responds; `break` leaves it.  An earlier leader may have been cancelled in the middle of its
+        writes, so read the state before continuing its work.
 
         Raises:
-            NoAnswer: no server has answered at the beginning.
-            EtcdError: the server refuses.
+            NoAnswer: no server responded to the first campaign.
+            EtcdError: the server rejected a request.
         """
     def text(
         self, key: Data, default: str = "", *, revision: int = 0, serializable: bool = False
@@ -440,7 +433,7 @@ class Client:
         """How long a lease has left; with `keys` also which keys it has."""
     def txn(
         self,
-        when: Sequence[Condition] = (),
+        when: Sequence[AnyCondition] = (),
         then: Sequence[Operation] = (),
         otherwise: Sequence[Operation] = (),
     ) -> Txn:
@@ -454,10 +447,10 @@ class Client:
             if not done.succeeded:
                 print("there are", done.text("stock", "none"))
 
-        `trioetcd.op` has what it is made of.
+        Conditions and operations come from `trioetcd.op`.
 
         Raises:
-            NotApplied, MaybeApplied: no server has answered; the second: it may have been done.
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
         """
     def watch(
         self,
@@ -479,16 +472,18 @@ class Client:
                     for event in batch:
                         print(event.kind, event.key, event.text)
 
-        It begins at `start_revision`, or when the block begins.  With `relist` the first batch is a
-        listing of what is there, and so is a later one if events were lost to compaction; without
-        it the watch raises `WatchCompacted`.
+        It starts at `start_revision`, or when the block is entered.  With `relist` the first batch
+        is a listing of the current keys, and so is a later batch if events were lost to compaction;
+        without `relist` that loss raises `WatchCompacted`.
 
-        `previous`: events have the key as it was before.  `progress`: from time to time a batch
-        without events tells the revision of the store; `Watch.ask_progress` asks for one.
-        `puts=False` and `deletes=False` leave out such events.
+        `previous`: events include the previous value.  `progress`: periodic batches without events
+        report the store's revision; `Watch.ask_progress` requests one.  `puts=False` and
+        `deletes=False` filter out those events.
         """
     def watch_responses(self, wanted: WatchRange) -> WatchResponses:
         """The same as `watch`, but the items are the server's messages."""
+    def with_timeout(self, seconds: float | None) -> Self:
+        """A client with another `timeout`, or with none.  It shares this client's connections."""
     def __enter__(self) -> Self: ...
     def __exit__(
         self,
@@ -497,7 +492,19 @@ class Client:
         trace: TracebackType | None,
     ) -> None: ...
     def close(self) -> None:
-        """End all blocks and calls, give back the leases, and refuse later calls."""
+        """Cancel all blocks and calls, revoke their leases, and reject later calls."""
+    def watch_callback(
+        self,
+        callback: Callable[[Batch], object],
+        key: Data | None = None,
+        *,
+        on_error: Callable[[Exception], object] | None = None,
+        **options: Any,
+    ) -> CallbackWatch:
+        """Call `callback(batch)` on another thread for each change; see `CallbackWatch`.
+
+        `key` and the `options`, such as `prefix`, are those of `watch`.
+        """
 
 class Cluster:
     """The members of the cluster.  Every method raises EtcdError, such as UnhealthyCluster."""
@@ -506,23 +513,23 @@ class Cluster:
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """All responses of a streaming method, as a list.  Raises EtcdError."""
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Any method, by its path, such as "/etcdserverpb.KV/Range"; its answer's class is `kind`.
+        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
 
         A write is repeated only if no server can have seen it.  Raises EtcdError.
         """
     def members(self, *, linearizable: bool = True) -> list[Member]:
-        """All members; with `linearizable=False` as one of them knows it."""
+        """All members; with `linearizable=False` from one member's local state."""
     def promote(self, member_id: int) -> None:
-        """Make a voter of a learner that has caught up."""
+        """Promote a learner that has caught up to a voting member."""
     def remove(self, member_id: int) -> None:
-        """Remove a member for good.  It stops, and its data cannot be used again."""
+        """Remove a member permanently.  It exits, and its data cannot be used again."""
     def update(self, member_id: int, *peer_urls: str) -> None:
         """Change the URLs at which other members reach this one."""
 
 class DoubleBarrier:
     """A barrier that `count` programs enter together and leave together."""
     def inside(self, *, ttl: int = 30, wait: float = ...) -> AbstractContextManager[Lease]:
-        """`with`: the block begins when all programs are there, and ends when all have ended.
+        """`with`: enter when all programs have arrived, and exit when all have finished.
 
         Raises:
             BarrierFull: `count` programs are there already.
@@ -533,8 +540,8 @@ class DoubleBarrier:
 class Hold:
     """A lock that is held, or a leadership.
 
-    `token` grows from holder to holder.  Pass it on with whatever the lock guards, so that
-    something late, with an older token, can be refused.
+    `token` is a fencing token, which increases from holder to holder.  Send it with writes to the
+    guarded resource, so that a delayed write with an older token can be rejected.
     """
 
     key: bytes
@@ -548,7 +555,7 @@ class Hold:
         """
     @property
     def is_lost(self) -> bool:
-        """Whether the lease has ended or may end soon: stop the work that depends on it."""
+        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Job:
     """A value that was taken out of a queue, for as long as the block runs."""
@@ -562,7 +569,7 @@ class Job:
         """The value as UTF-8."""
     @property
     def is_lost(self) -> bool:
-        """Whether the lease has ended or may end soon: stop the work that depends on it."""
+        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Leaders:
     """Iterate over the leaders of an election, with `with` or without.
@@ -579,6 +586,8 @@ class Leaders:
     def __iter__(self) -> Self: ...
     def __next__(self) -> KeyValue: ...
     def aclose(self) -> None: ...
+    def close(self) -> None:
+        """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
 class Lease:
     """A lease that is kept alive while its block runs.  `scope` is the block's cancel scope."""
@@ -600,10 +609,10 @@ class Lease:
         """Cancel the block when `ends_at` is reached."""
     @property
     def is_lost(self) -> bool:
-        """Whether the lease has ended or may end soon: stop the work that depends on it."""
+        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Maintenance:
-    """Looking after members.  Every method raises EtcdError.
+    """Maintenance calls.  Every method raises EtcdError.
 
     `endpoint` is one of the URLs that the client was opened with; without it any member is asked.
     """
@@ -612,18 +621,18 @@ class Maintenance:
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """All responses of a streaming method, as a list.  Raises EtcdError."""
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Any method, by its path, such as "/etcdserverpb.KV/Range"; its answer's class is `kind`.
+        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
 
         A write is repeated only if no server can have seen it.  Raises EtcdError.
         """
     def defragment(self, endpoint: str | None = None) -> None:
-        """Give the space of what was compacted back to the file system, at one member."""
+        """Defragment one member's database, which returns free space to the file system."""
     def disarm(self, alarm: Alarm) -> None:
         """Clear an alarm.  It comes back if its cause persists."""
     def hash_keys(self, revision: int = 0, endpoint: str | None = None) -> KeysHash:
-        """A hash of all keys and their history up to `revision`; 0: up to the present."""
+        """A hash of all keys and their history up to `revision`; 0 means the current revision."""
     def move_leader(self, member_id: int, endpoint: str | None = None) -> None:
-        """Hand the leadership to another member.  `endpoint` must be the leader's."""
+        """Transfer the leadership to another member.  `endpoint` must be the leader's."""
     def save_snapshot(
         self,
         path: str | PathLike[str],
@@ -633,11 +642,11 @@ class Maintenance:
     ) -> SavedSnapshot:
         """Write the database of one member to a file, which etcdctl and etcdutl can restore.
 
-        Until it is whole, checked and on disk it is called `PATH.part`.  `progress` is told how
-        many bytes are written, and of how many.
+        The file is named `PATH.part` until it is complete, verified and synced.  `progress` is
+        called with the bytes received and the total.
 
         Raises:
-            SnapshotDamaged: what came is not what the server has.
+            SnapshotDamaged: the data is truncated or fails its checksum.
             OSError: the file cannot be written.
         """
     def snapshot(self, endpoint: str | None = None) -> AbstractContextManager[SnapshotChunks]:
@@ -647,7 +656,7 @@ class Maintenance:
             for chunk in chunks: ...
 
         Raises:
-            SnapshotDamaged: what has arrived is not what the server has; told at the end.
+            SnapshotDamaged: the data is truncated or fails its checksum; raised at the end.
         """
     def status(self, endpoint: str | None = None) -> MemberStatus:
         """The state of one member.  Raises ValueError: the client has no such endpoint."""
@@ -655,9 +664,13 @@ class Maintenance:
 class Pages:
     """Iterate over listings of one revision, from one task at a time, also after a cancellation.
 
+    If the server has RangeStream (etcd 3.7, trioetcd), all pages but the first come in one stream,
+    which the server pauses while the program does not read.  Otherwise, and after a broken stream,
+    each page is a separate range request.
+
     The `count` of a page is the number of keys from its first one on; `total` stays the same.
 
-    Invariant: all keys before `_next` were handed out or are in `_ready`.
+    Invariant: all keys before `_next` were returned or are in `_ready`.
     """
     def __enter__(self) -> Self: ...
     def __exit__(
@@ -673,6 +686,8 @@ class Pages:
     @property
     def total(self) -> int:
         """The number of keys on all pages; 0 until the first page is there."""
+    def close(self) -> None:
+        """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
 class Presence:
     """A key that a program keeps in the store, under a lease, or several in succession."""
@@ -682,7 +697,7 @@ class Presence:
     ttl: int
     error: EtcdError | None
     def close(self) -> None:
-        """Wake all waiting tasks, since the key is no longer written."""
+        """Wake all waiting tasks, since the key is not written any more."""
     @property
     def is_there(self) -> bool:
         """Whether the key has its value, as far as is known."""
@@ -695,8 +710,8 @@ class Presence:
     def update(self, value: Value) -> None:
         """Change the value, and wait until the key has it.
 
-        That takes as long as no server answers, or another program has the key.  A time limit
-        ends the waiting, and not the change.
+        It waits through outages, and while another program owns the key.  A timeout stops the
+        waiting; the new value is still written.
 
         Raises:
             trio.ClosedResourceError: the block has ended.
@@ -707,22 +722,24 @@ class Presence:
 class PriorityQueue:
     """The lowest number first; among equals first in, first out."""
     def get(self, *, wait: float = ...) -> bytes:
-        """Wait for the next value that no worker has, and take it out for good.
+        """Wait for the next value that no worker has claimed, and remove it.
 
         Raises:
             NotAcquired: there was none within `wait` seconds.
             MaybeApplied: a value may be gone, and no other program has it.
         """
+    def length(self) -> int:
+        """The number of values in the queue, including those that workers have claimed."""
     def put(self, value: Value, priority: int = 0) -> None:
         """Add a value; priorities go from 0, the first, to 65,535.
 
         Raises MaybeApplied: it may be in the queue.
         """
     def take(self, *, ttl: int = 30, wait: float = ...) -> AbstractContextManager[Job]:
-        """`with`: wait for the next value that no worker has, and work on it in the block.
+        """`with`: wait for the next unclaimed value, and claim it while the block runs.
 
-        It leaves the queue when the block ends well.  If the block raises, or its lease is lost,
-        another worker gets the value, so the work may be done again.
+        The value is removed when the block exits normally.  If the block raises, or its lease is
+        lost, another worker gets the value, so the work may be done again.
 
         Raises:
             NotAcquired: there was none within `wait` seconds.
@@ -732,19 +749,21 @@ class PriorityQueue:
 class Queue:
     """First in, first out."""
     def get(self, *, wait: float = ...) -> bytes:
-        """Wait for the next value that no worker has, and take it out for good.
+        """Wait for the next value that no worker has claimed, and remove it.
 
         Raises:
             NotAcquired: there was none within `wait` seconds.
             MaybeApplied: a value may be gone, and no other program has it.
         """
+    def length(self) -> int:
+        """The number of values in the queue, including those that workers have claimed."""
     def put(self, value: Value) -> None:
         """Add a value at the end.  Raises MaybeApplied: it may be in the queue."""
     def take(self, *, ttl: int = 30, wait: float = ...) -> AbstractContextManager[Job]:
-        """`with`: wait for the next value that no worker has, and work on it in the block.
+        """`with`: wait for the next unclaimed value, and claim it while the block runs.
 
-        It leaves the queue when the block ends well.  If the block raises, or its lease is lost,
-        another worker gets the value, so the work may be done again.
+        The value is removed when the block exits normally.  If the block raises, or its lease is
+        lost, another worker gets the value, so the work may be done again.
 
         Raises:
             NotAcquired: there was none within `wait` seconds.
@@ -752,14 +771,14 @@ class Queue:
         """
 
 class STM:
-    """What a function passed to `Client.stm` reads and writes with, in one attempt.
+    """One attempt of a transaction; the argument of the function passed to `Client.stm`.
 
-    `get` and `text` ask the server.  `put` and `delete` are done at the end, all together.
+    `get` and `text` read from the server.  `put` and `delete` are buffered until the commit.
     """
     def beaten_to(self, changed: dict[bytes, Listing]) -> bytes:
         """The key of a conflict: the first that changed since it was read, or one written."""
     def commit(self) -> dict[bytes, Listing] | None:
-        """Commit.  Returns None on success, else the present state of the keys that were read."""
+        """Commit.  Returns None on success, else the current state of the keys that were read."""
     def delete(self, key: Data) -> None:
         """Delete a key at the end of the attempt."""
     def get(self, key: Data) -> bytes | None:
@@ -772,7 +791,10 @@ class STM:
         """The value as UTF-8; `default` if there is none."""
 
 class SnapshotChunks:
-    """Iterate over the bytes, in order.  The digest is checked before the iteration ends."""
+    """Iterate over the bytes, in order.  The digest is checked before the iteration ends.
+
+    The last 32 bytes are the SHA-256 of all bytes before them, and are part of the file.
+    """
 
     received_bytes: int
     total_bytes: int
@@ -802,14 +824,16 @@ class Watch:
     def __next__(self) -> Batch: ...
     def aclose(self) -> None: ...
     def ask_progress(self) -> None:
-        """Ask for a batch that tells the revision of the store, also if nothing has changed.
+        """Request a batch with the store's current revision, even if nothing has changed.
 
-        It comes among the other batches.  Most servers drop the question while they read history
-        for the watch, so it is asked again.  Go's etcd before 3.4.31 and 3.5.13 may answer ahead of
-        events that are on their way (etcd #15220), which are delivered all the same.
+        It arrives among the other batches.  Most servers drop the request while the watch is
+        catching up, so it is repeated.  Go's etcd before 3.4.31 and 3.5.13 may respond ahead of
+        events in flight (etcd #15220); those events are still delivered.
         """
     def once(self) -> Batch:
-        """Wait for the first item, also through outages of any length, and end the watch."""
+        """Wait for the first item, also through outages of any length, and close the watch."""
+    def close(self) -> None:
+        """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
 class WatchResponses:
     """A watch that returns the server's messages as they are, without listings."""
@@ -827,14 +851,16 @@ class WatchResponses:
     def __next__(self) -> etcdserverpb.WatchResponse: ...
     def aclose(self) -> None: ...
     def ask_progress(self) -> None:
-        """Ask for a batch that tells the revision of the store, also if nothing has changed.
+        """Request a batch with the store's current revision, even if nothing has changed.
 
-        It comes among the other batches.  Most servers drop the question while they read history
-        for the watch, so it is asked again.  Go's etcd before 3.4.31 and 3.5.13 may answer ahead of
-        events that are on their way (etcd #15220), which are delivered all the same.
+        It arrives among the other batches.  Most servers drop the request while the watch is
+        catching up, so it is repeated.  Go's etcd before 3.4.31 and 3.5.13 may respond ahead of
+        events in flight (etcd #15220); those events are still delivered.
         """
     def once(self) -> etcdserverpb.WatchResponse:
-        """Wait for the first item, also through outages of any length, and end the watch."""
+        """Wait for the first item, also through outages of any length, and close the watch."""
+    def close(self) -> None:
+        """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
 def open_client(
     *urls: str,
@@ -843,16 +869,17 @@ def open_client(
     token: str = "",
     tls: TLSSettings | None = None,
     allow_plain: bool = False,
+    timeout: float | None = None,
     network: Network | None = None,
     retry: Retry | None = None,
     options: ChannelOptions | None = None,
     rng: random.Random | None = None,
 ) -> Client:
-    """A client of the cluster at these URLs.  Takes the arguments of `trioetcd.open_client`.
+    """A client of the cluster at these URLs.  Accepts the arguments of `trioetcd.open_client`.
 
     Any thread may use it, inside `with` or without it.  It connects with the first call; a process
     that is forked later gets connections of its own.
 
     Raises:
-        BadURL: one cannot be used, or is `http` in spite of `tls`, without `allow_plain`.
+        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`.
     """

@@ -1,13 +1,18 @@
 """The Trio client, for trioetcd and for Go's etcd.
 
 In signatures `Data` is `bytes | str`, `Value` may also be a number, which is written as text, and
-`AnyLease` is a lease or its id.  What few programs need, from users to queues, is loaded when it is
-first used.
+`AnyLease` is a lease or its id.  Less common parts, such as auth and queues, are imported on first
+use.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+
+from trioetcd.gevent_support import import_trio
+
+import_trio()
+# ruff: noqa: E402
 
 from trioetcd.client import op
 from trioetcd.client.client import Client, open_client
@@ -32,12 +37,15 @@ from trioetcd.client.txn import (
     Deleted,
     Put,
     Txn,
+    all_of,
+    any_of,
     delete,
     delete_prefix,
     get,
     get_prefix,
     key,
     keys,
+    not_,
     put,
     txn,
 )
@@ -127,6 +135,8 @@ __all__ = [
     "Txn",
     "Watch",
     "WatchCompacted",
+    "all_of",
+    "any_of",
     "delete",
     "delete_prefix",
     "get",
@@ -134,6 +144,7 @@ __all__ = [
     "key",
     "keys",
     "maybe_applied",
+    "not_",
     "op",
     "open_client",
     "put",

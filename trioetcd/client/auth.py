@@ -41,7 +41,7 @@ class Permission:
 
     access: Access
     key: bytes
-    range_end: bytes  # empty: of that key alone
+    range_end: bytes  # empty for a single key
 
 
 class Auth(Calls):
@@ -53,7 +53,7 @@ class Auth(Calls):
         await self.call(f"{_AUTH}/AuthEnable", etcdserverpb.AuthEnableRequest(), kind)
 
     async def disable(self) -> None:
-        """Let every client do everything again.  Users and roles stay."""
+        """Turn authentication off.  Users and roles are kept."""
         kind = etcdserverpb.AuthDisableResponse
         await self.call(f"{_AUTH}/AuthDisable", etcdserverpb.AuthDisableRequest(), kind)
 
@@ -79,7 +79,7 @@ class Auth(Calls):
         await self._change("UserDelete", request, etcdserverpb.AuthUserDeleteResponse)
 
     async def change_password(self, name: str, password: str) -> None:
-        """Change a user's password, which ends all tokens of that user."""
+        """Change a user's password, which invalidates the user's tokens."""
         request = etcdserverpb.AuthUserChangePasswordRequest(name=name, password=password)
         kind = etcdserverpb.AuthUserChangePasswordResponse
         await self._change("UserChangePassword", request, kind)
@@ -102,7 +102,7 @@ class Auth(Calls):
         await self._change("UserGrantRole", request, etcdserverpb.AuthUserGrantRoleResponse)
 
     async def revoke_role(self, user: str, role: str) -> None:
-        """Take a role back from a user."""
+        """Revoke a role from a user."""
         request = etcdserverpb.AuthUserRevokeRoleRequest(name=user, role=role)
         await self._change("UserRevokeRole", request, etcdserverpb.AuthUserRevokeRoleResponse)
 
@@ -114,7 +114,7 @@ class Auth(Calls):
         await self._change("RoleAdd", request, etcdserverpb.AuthRoleAddResponse)
 
     async def delete_role(self, name: str) -> None:
-        """Delete a role, and take it from all users."""
+        """Delete a role, and revoke it from all users."""
         request = etcdserverpb.AuthRoleDeleteRequest(role=name)
         await self._change("RoleDelete", request, etcdserverpb.AuthRoleDeleteResponse)
 
@@ -156,7 +156,7 @@ class Auth(Calls):
     async def revoke(
         self, role: str, key: Data | None = None, *, prefix: Data | None = None, end: Data = b""
     ) -> None:
-        """Take back a grant.  The keys must be those of the grant, not some of them."""
+        """Revoke a permission.  The key range must be exactly the one that was granted."""
         first, last = range_of(key, prefix, end)
         request = etcdserverpb.AuthRoleRevokePermissionRequest(role=role, key=first, range_end=last)
         kind = etcdserverpb.AuthRoleRevokePermissionResponse

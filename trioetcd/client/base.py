@@ -13,7 +13,7 @@ from trioetcd.client.watch import Watch, WatchRange, WatchResponses
 
 
 class BaseClient(KV, Leases, Calls):
-    """`nursery` holds the tasks that work for blocks of the program."""
+    """`nursery` holds the tasks that run in the background, such as keep-alives."""
 
     def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
         KV.__init__(self, endpoints)
@@ -39,13 +39,13 @@ class BaseClient(KV, Leases, Calls):
                     for event in batch:
                         print(event.kind, event.key, event.text)
 
-        It begins at `start_revision`, or when the block begins.  With `relist` the first batch is a
-        listing of what is there, and so is a later one if events were lost to compaction; without
-        it the watch raises `WatchCompacted`.
+        It starts at `start_revision`, or when the block is entered.  With `relist` the first batch
+        is a listing of the current keys, and so is a later batch if events were lost to compaction;
+        without `relist` that loss raises `WatchCompacted`.
 
-        `previous`: events have the key as it was before.  `progress`: from time to time a batch
-        without events tells the revision of the store; `Watch.ask_progress` asks for one.
-        `puts=False` and `deletes=False` leave out such events.
+        `previous`: events include the previous value.  `progress`: periodic batches without events
+        report the store's revision; `Watch.ask_progress` requests one.  `puts=False` and
+        `deletes=False` filter out those events.
         """
         first, last = range_of(key, prefix, end)
         wanted = WatchRange(first, last, start_revision, previous, progress, relist, puts, deletes)

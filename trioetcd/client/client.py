@@ -1,4 +1,4 @@
-"""The client: everything a program asks of etcd, or of trioetcd.
+"""The client class, and `open_client`.
 
 async with trioetcd.open_client("http://127.0.0.1:2379") as client:
     await client.put("greeting", "hello")
@@ -17,11 +17,11 @@ import trio
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
-from trioetcd.client.recipes.stm import MOST_ATTEMPTS, STM, Isolation, Turns, run_stm
+from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, Turns, run_stm
 from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.client.transport.urls import User, addresses_and_user
-from trioetcd.client.values import Data, KeyValue, Value
+from trioetcd.client.values import Data, KeyValue, Value, to_bytes
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.net.network import Network, RealNetwork
@@ -46,7 +46,7 @@ T = TypeVar("T")
 
 
 class Client(BaseClient):
-    """All calls to one cluster.  `open_client` makes one, which any number of tasks may use."""
+    """All calls to one cluster.  Created by `open_client`; any number of tasks may share it."""
 
     def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
         super().__init__(endpoints, nursery)
@@ -74,8 +74,32 @@ class Client(BaseClient):
 
         return Maintenance(self._endpoints)
 
+    def namespace(self, prefix: Data) -> Client:
+        """A client whose keys are all stored below `prefix`.  It shares this client's connections.
+
+            shop = client.namespace("shop/")
+            await shop.put("stock", 3)  # writes "shop/stock"
+
+        The prefix is added to the keys of reads, writes, transactions, watches, locks, queues and
+        caches, and removed from their results.  Revisions, leases, `compact`, `auth`, `cluster` and
+        `maintenance` concern the whole store.
+        """
+        return self._view(to_bytes(prefix), self._endpoints.timeout)
+
+    def with_timeout(self, seconds: float | None) -> Client:
+        """A client with another `timeout`, or with none.  It shares this client's connections.
+
+        await client.with_timeout(600).maintenance.defragment()
+        """
+        return self._view(b"", timeout_seconds(seconds))
+
+    def _view(self, prefix: bytes, timeout: float) -> Client:
+        view = Client(self._endpoints.view(prefix, timeout), self._nursery)
+        view._locks.held, view._lease_pool = self._locks.held, self._lease_pool
+        return view
+
     async def log_in(self) -> None:
-        """Log in at once, and not with the first call.
+        """Authenticate now instead of with the first call.
 
         Raises:
             AuthFailed: the password is wrong.
@@ -89,9 +113,9 @@ class Client(BaseClient):
 
             async with client.lock("cron/nightly", wait=0) as lock: ...
 
-        The `token` of the lock grows from holder to holder.  If the program is lost, the lock is
-        free after `ttl` seconds.  `wait` limits how long others may keep it, in seconds; 0: take it
-        at once or not at all.  All keys below `name/` count as holders, so keep no others there.
+        The lock's `token` increases from holder to holder.  If the program crashes, the lock is
+        released after `ttl` seconds.  `wait` limits the wait for other holders, in seconds; 0 tries
+        once.  All keys below `name/` count as holders, so store no other keys there.
 
         Raises:
             NotAcquired: others held it for `wait` seconds.
@@ -122,25 +146,25 @@ class Client(BaseClient):
                     print("we lead, with token", leader.token)
                     await trio.sleep_forever()  # cancelled when we do not lead any more
 
-        A term ends with its block, with the leadership, whose loss cancels the block, or with
-        `NoAnswer`, inside the block or outside.  In each case the loop goes on, and waits to be
-        elected again as soon as a server answers; `break` ends it.  A block may begin where an
-        earlier one, here or elsewhere, was cut short in the middle of its writes, so look first.
+        A term ends when its block exits, when the leadership is lost (which cancels the block), or
+        with `NoAnswer`.  In each case the loop continues, and campaigns again as soon as a server
+        responds; `break` leaves it.  An earlier leader may have been cancelled in the middle of its
+        writes, so read the state before continuing its work.
 
         Raises:
-            NoAnswer: no server has answered at the beginning.
-            EtcdError: the server refuses.
+            NoAnswer: no server responded to the first campaign.
+            EtcdError: the server rejected a request.
         """
         from trioetcd.client.recipes.lock import Terms
 
         return Terms(self._endpoints, self._locks, name, value, ttl)
 
     async def leader(self, name: Data) -> KeyValue | None:
-        """The key of the present leader, with its value; None if there is none."""
+        """The key of the current leader, with its value; None if there is none."""
         return await self._locks.leader(name)
 
     def observe(self, name: Data) -> Leaders:
-        """Iterate over the leaders of an election: the present one, then each change.
+        """Iterate over the leaders of an election: the current one, then each change.
 
         async for leader in client.observe("chief"): ...
         """
@@ -154,15 +178,14 @@ class Client(BaseClient):
             async with client.presence("services/web/1", "10.0.0.7:8080") as presence:
                 await presence.update("10.0.0.7:8081")
 
-        The key goes `ttl` seconds after a program that is lost.  It is put again after an outage of
-        any length, a lost lease, a deletion, and at a server that was restored from a backup; the
-        block goes on meanwhile, and `presence.is_there` tells the state.  What another program
-        writes to the key later is left alone until it is gone.  Each presence has a lease of its
-        own.
+        The key expires `ttl` seconds after the program crashes.  It is written again after an
+        outage of any length, a lost lease, a deletion or a restore from a backup; the block keeps
+        running meanwhile, and `presence.is_there` reports the state.  If another program overwrites
+        the key, it is left alone until it is deleted.  Each presence has its own lease.
 
         Raises:
-            NoAnswer: no server has answered at the beginning; or the client was closed.
-            EtcdError: the server refuses, at the beginning.
+            NoAnswer: no server responded on entry; or the client was closed.
+            EtcdError: the server rejected the first write.
         """
         from trioetcd.client.recipes.presence import open_presence
 
@@ -180,7 +203,7 @@ class Client(BaseClient):
         return Barrier(self, self._locks, name)
 
     def double_barrier(self, name: Data, count: int) -> DoubleBarrier:
-        """Let `count` programs begin together and end together, each in a block `inside()`.
+        """Let `count` programs start and finish together, each in a block `inside()`.
 
         async with client.double_barrier("benchmark", 1).inside():
             print("all are there")
@@ -190,7 +213,7 @@ class Client(BaseClient):
         return DoubleBarrier(self, self._locks, name, count)
 
     def queue(self, name: Data) -> Queue:
-        """A queue, first in, first out: `put`, `get`, and `take()` for the time of a block.
+        """A queue, first in, first out: `put`, `get`, and `take()` for the duration of a block.
 
         jobs = client.queue("jobs")
         await jobs.put("resize a.png")
@@ -215,7 +238,7 @@ class Client(BaseClient):
         """`async with`: a copy of all keys with this prefix, up to date while the block runs.
 
             async with client.cache("config/") as config:
-                print(config.text("config/timeout", "30"))  # asks no server
+                print(config.text("config/timeout", "30"))  # no request is sent
                 async for change in config.changes():
                     print(change.key, change.text)
 
@@ -231,7 +254,7 @@ class Client(BaseClient):
         function: Callable[[STM], Awaitable[T]],
         *,
         isolation: Isolation = "serializable-snapshot",
-        attempts: int = MOST_ATTEMPTS,
+        attempts: int = MAX_ATTEMPTS,
     ) -> T:
         """Run a function of reads and writes as one transaction, and return what it returns.
 
@@ -240,14 +263,23 @@ class Client(BaseClient):
 
             await client.stm(count)
 
-        It runs again when other programs were faster, so it must do nothing but read and write
-        through its STM.  `isolation`: see `Isolation`.
+        The function runs again after a conflict, so it must have no effects other than through its
+        STM.  `isolation`: see `Isolation`.
 
         Raises:
-            Conflict: other programs were faster in all `attempts`.
-            MaybeApplied: it is not known whether the writes were done.
+            Conflict: all `attempts` conflicted with other writers.
+            MaybeApplied: it is not known whether the writes were applied.
         """
         return await run_stm(self, function, isolation, attempts, self._endpoints.rng, self._turns)
+
+
+def timeout_seconds(timeout: float | None) -> float:
+    """Validate a client's timeout; `inf` for None.  Raises ValueError."""
+    if timeout is None:
+        return inf
+    if isinstance(timeout, bool) or not isinstance(timeout, int | float) or not timeout > 0:
+        raise ValueError(f"a timeout is a number of seconds above 0, or None, not {timeout!r}")
+    return timeout
 
 
 @asynccontextmanager
@@ -258,6 +290,7 @@ async def open_client(
     token: str = "",
     tls: TLSSettings | None = None,
     allow_plain: bool = False,
+    timeout: float | None = None,  # noqa: ASYNC109 - for each later call, not for this one
     network: Network | None = None,
     retry: Retry | None = None,
     options: ChannelOptions | None = None,
@@ -265,41 +298,45 @@ async def open_client(
 ) -> AsyncIterator[Client]:
     """A client of the cluster at these URLs (`http`, `https`, `unix`, `unixs`).
 
-    It connects with the first call.  `tls` names the authority to trust, and the certificate to
-    show, at `https` URLs; `HOST:PORT` alone is such a URL with `tls`, else an `http` URL.  With
-    `allow_plain` there may be `http` URLs beside `https` ones, as while a cluster moves to TLS.
+    It connects with the first call.  `tls` sets the trusted CA and the client certificate for
+    `https` URLs; a bare `HOST:PORT` means `https` with `tls` and `http` without.  `allow_plain`
+    permits `http` URLs next to `https` ones, for a cluster that is migrating to TLS.
 
-    User and password may also stand in a URL, percent-encoded: `http://web:secret@host:2379`.
+    User and password may also be given in a URL, percent-encoded: `http://web:secret@host:2379`.
     `password` may be a function, which is called for every log-in.  A `token`, such as a JWT,
     replaces both.
 
-    An exception of the block is raised as it is, in no group.
+    `timeout` limits each request with its retries, in seconds.  Then a read raises `CallTimeout`,
+    and a write `NotApplied` or `MaybeApplied`; all are a `NoAnswer`.  Waiting for a lock, a queue
+    or the events of a watch is not limited.
+
+    An exception in the block propagates unchanged, not wrapped in an ExceptionGroup.
 
     Raises:
-        BadURL: one cannot be used, or is `http` in spite of `tls`, without `allow_plain`.
+        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`.
         TLSError: the certificates cannot be used.
     """
     if not is_in_trio():
         raise RuntimeError("this client is Trio's; for asyncio there is trioetcd.aio")
-    chance = rng or random.Random()
+    rng = rng or random.Random()
     addresses, login = addresses_and_user(
         urls, User(user, password), has_tls=tls is not None, allow_plain=allow_plain
     )
     if login.password and not login.name:
-        raise ValueError("whose password is it?  `user` is missing")
+        raise ValueError("a password needs a user: `user` is missing")
     secure = (
         ClientTLS(tls or TLSSettings(), NullLog()) if any(a.secure for a in addresses) else None
     )
     options = options or ChannelOptions(keep_alive=KEEP_ALIVE, backoff=BACKOFF)
     channels = [
-        Channel(network or RealNetwork(), a, chance, secure if a.secure else None, options)
+        Channel(network or RealNetwork(), a, rng, secure if a.secure else None, options)
         for a in addresses
     ]
     credentials: Credentials | GivenToken | None = None
     if token or login.name:
         credentials = GivenToken(token) if token else Credentials(*login)
-    endpoints = Endpoints(channels, chance, retry or Retry(), credentials)
-    async with outer_nursery() as nursery:  # blocks keep their leases to their end, and revoke them
+    endpoints = Endpoints(channels, rng, retry or Retry(), credentials, timeout_seconds(timeout))
+    async with outer_nursery() as nursery:  # outlives the blocks, so they can revoke their leases
         for channel in channels:
             nursery.start_soon(channel.run)
         yield Client(endpoints, nursery)

@@ -28,7 +28,7 @@ class Cluster(Calls):
     """The members of the cluster.  Every method raises EtcdError, such as UnhealthyCluster."""
 
     async def members(self, *, linearizable: bool = True) -> list[Member]:
-        """All members; with `linearizable=False` as one of them knows it."""
+        """All members; with `linearizable=False` from one member's local state."""
         request = etcdserverpb.MemberListRequest(linearizable=linearizable)
         kind = etcdserverpb.MemberListResponse
         found = await self.call(f"{_CLUSTER}/MemberList", request, kind)
@@ -43,7 +43,7 @@ class Cluster(Calls):
         return _member(done.member)
 
     async def remove(self, member_id: int) -> None:
-        """Remove a member for good.  It stops, and its data cannot be used again."""
+        """Remove a member permanently.  It exits, and its data cannot be used again."""
         request = etcdserverpb.MemberRemoveRequest(ID=member_id)
         kind = etcdserverpb.MemberRemoveResponse
         await self.call(f"{_CLUSTER}/MemberRemove", request, kind, is_write=True)
@@ -56,7 +56,7 @@ class Cluster(Calls):
         await self.call(f"{_CLUSTER}/MemberUpdate", request, kind, is_write=True)
 
     async def promote(self, member_id: int) -> None:
-        """Make a voter of a learner that has caught up."""
+        """Promote a learner that has caught up to a voting member."""
         request = etcdserverpb.MemberPromoteRequest(ID=member_id)
         kind = etcdserverpb.MemberPromoteResponse
         await self.call(f"{_CLUSTER}/MemberPromote", request, kind, is_write=True)

@@ -1,14 +1,15 @@
-"""Errors that the client raises, beside those of the server.
+"""Errors that the client raises in addition to the server's, and hints for common errors.
 
     EtcdError            the server refused the request (`trioetcd.wire.errors`)
     ├─ NoAnswer          no server could be reached, or none answered
+    │  ├─ CallTimeout    a read has exceeded the client's `timeout`
     │  ├─ NotApplied     no server has seen the write
     │  └─ MaybeApplied   the write may be applied, also later: check before repeating it
     ├─ NotAcquired       a lock or leadership was not free within the given time
     ├─ WatchCompacted    a watch missed events that were compacted
     ├─ SnapshotDamaged   a snapshot was received with errors
-    ├─ LeaseLost         a lease, lock or leadership has ended, or is about to
-    ├─ Conflict          other programs were faster than an STM in all its attempts
+    ├─ LeaseLost         a lease, lock or leadership has expired, or is about to
+    ├─ Conflict          every attempt of an STM conflicted with other writers
     ├─ BarrierHeld       another program holds the barrier
     └─ BarrierFull       the barrier has all its programs already
 
@@ -61,8 +62,12 @@ class MaybeApplied(Refused, NoAnswer):
         return f"{self.text} (maybe applied)"
 
 
+class CallTimeout(client_errors.TimedOut):
+    """A read has exceeded the client's `timeout`; writes raise NotApplied or MaybeApplied."""
+
+
 class NotAcquired(Refused):
-    """A lock, leadership or queue item was not to be had within `wait=` seconds."""
+    """A lock, leadership or queue item did not become available within `wait=` seconds."""
 
     def __init__(self, name: bytes, why: str) -> None:
         super().__init__(Status.DEADLINE_EXCEEDED, f"{shown(name)!r} was not acquired: {why}")
@@ -78,7 +83,7 @@ class WatchCompacted(Compacted):
 
 
 class SnapshotDamaged(Refused):
-    """A snapshot that has arrived is not what the server has."""
+    """A received snapshot is truncated or fails its checksum."""
 
     def __init__(self, why: str) -> None:
         super().__init__(Status.DATA_LOSS, f"snapshot is damaged: {why}")
@@ -93,7 +98,7 @@ class LeaseLost(Refused):
             text += f", and {shown(key)!r} with it"
         super().__init__(Status.NOT_FOUND, f"{text}: {why}" if why else text)
         self.lease_id = lease_id
-        self.key = key  # that was held with it, as a lock's; empty: none that is known
+        self.key = key  # held by the lease, such as a lock's key; empty if unknown
 
 
 class Conflict(Refused):
@@ -169,7 +174,10 @@ _OF_CONNECTIONS = {
 
 
 def advise(error: EtcdError, user: str) -> None:
-    """Add a hint, if there is one; `user` is the user of the call, or empty."""
+    """Add a hint as a note, if there is one; `user` is the user of the call, or empty.
+
+    The message itself is unchanged, because programs compare it.
+    """
     found = _advice(error, user)
     if found and found not in getattr(error, "__notes__", ()):
         error.add_note(found)

@@ -1,4 +1,4 @@
-"""Reading and writing keys."""
+"""Reading and writing keys, and paged listings."""
 
 from __future__ import annotations
 
@@ -8,20 +8,21 @@ from typing import Literal, Self, get_args
 
 import trio
 
-from trioetcd.client.transport.calls import Streaming, may_go_on
+from trioetcd.client.lease import LeasePool
+from trioetcd.client.transport.calls import Streaming, is_resumable
 from trioetcd.client.transport.credentials import STALE
-from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints, decoded
+from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints
+from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.txn import (
-    Condition,
+    AnyCondition,
     Deleted,
     Operation,
     Put,
     Txn,
+    decision_of,
     deleted_of,
     listing_of,
     put_of,
-    request_of,
-    txn_of,
     writes,
 )
 from trioetcd.client.values import (
@@ -37,7 +38,7 @@ from trioetcd.client.values import (
     to_bytes,
     value_bytes,
 )
-from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.etcdserverpb import PutResponse
@@ -60,19 +61,20 @@ class KV:
 
     def __init__(self, endpoints: Endpoints) -> None:
         self._endpoints = endpoints
+        self._lease_pool = LeasePool()
 
     async def get(
         self, key: Data, *, revision: int = 0, serializable: bool = False
     ) -> KeyValue | None:
-        """A key as it is, or was at `revision`; None if there is none.
+        """Read a key, currently or at `revision`; None if it does not exist.
 
             found = await client.get("color")
             if found is not None:
                 print(found.text, found.mod_revision)
 
         Raises:
-            NoAnswer: no server could be asked.
-            Compacted: what was there at `revision` is forgotten.
+            NoAnswer: no server responded.
+            Compacted: `revision` has been compacted.
         """
         found = await self.range(key, b"", revision=revision, serializable=serializable)
         return found.items[0] if found.items else None
@@ -103,7 +105,8 @@ class KV:
             for kv in await client.get_prefix("users/"):
                 print(kv.key, kv.text)
 
-        For very many keys there is `pages`.  Raises what `get` raises.
+        With `keys_only` the values are empty, and etcd 3.7 also omits `lease_id`.  For very many
+        keys use `pages`.  Raises what `get` raises.
         """
         start, end = prefix_range(prefix)
         return await self.range(
@@ -137,7 +140,7 @@ class KV:
         min_create_revision: int = 0,
         max_create_revision: int = 0,
     ) -> Listing:
-        """The keys from `start` up to, without, `end`; only `start` if `end` is empty.
+        """The keys from `start` up to but excluding `end`; only `start` if `end` is empty.
 
         Keys outside the bounds on revisions are left out, but counted; 0: no bound.
         """
@@ -178,12 +181,12 @@ class KV:
         return (await self._range(request)).count
 
     def pages(self, prefix: Data, *, page_keys: int = PAGE_KEYS, revision: int = 0) -> Pages:
-        """All keys that begin with `prefix`, some at a time, as they are now or were at `revision`.
+        """All keys that begin with `prefix`, in pages, currently or at `revision`.
 
             async for page in client.pages("users/"): ...
 
         Raises:
-            Compacted: the revision was compacted on the way.
+            Compacted: the revision was compacted during the iteration.
         """
         return Pages(self._endpoints, prefix, page_keys, revision)
 
@@ -194,42 +197,60 @@ class KV:
         *,
         lease: AnyLease | None = None,
         lease_id: int = 0,
+        ttl: float | None = None,
         previous: bool = False,
     ) -> Put:
-        """Write a key.  With a lease it goes when that ends.  `previous`: return what was there.
+        """Write a key.  Numbers are written as text.  `previous`: return the previous value.
 
+            await client.put("sessions/7", "anna", ttl=30)
             async with client.lease(ttl=10) as lease:
                 await client.put("workers/1", "busy", lease=lease)
 
-        Numbers are written as text.
+        With `lease` the key is deleted when the lease expires.  With `ttl` it expires after that
+        many seconds, or up to 5 % later (at least 1 s, at most 60 s): keys that expire at about the
+        same time share a lease, so do not revoke or renew it.
 
         Raises:
-            NotApplied, MaybeApplied: no server has answered; the second: it may have been written.
-            LeaseNotFound: the lease has ended.
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
+            LeaseNotFound: the lease has expired or was revoked.
         """
         if type(key) is not bytes or type(value) is not bytes:
             key, value = to_bytes(key), value_bytes(value)
         if lease is not None:
             lease_id = chosen_lease(lease, lease_id)
+        if ttl is not None:
+            if lease_id:
+                raise ValueError("give either `ttl` or a lease")
+            return await self._put_with_ttl(key, value, ttl, previous)
         if lease_id or previous or len(key) > ONE_BYTE or len(value) > ONE_BYTE:
             message = etcdserverpb.PutRequest(
                 key=key, value=value, lease=lease_id, prev_kv=previous
             ).SerializeToString()
-        else:  # written by hand, in a quarter of the time
+        else:  # PutRequest.key (1) and .value (2), encoded by hand in a quarter of the time
             message = b"\x0a%c%b\x12%c%b" % (len(key), key, len(value), value)
         answer = await self._endpoints.call(_PUT, message, PutResponse, WRITE)
         if previous:
             return put_of(answer)
         return tuple.__new__(Put, (answer.header.revision, None))  # in half the time of `Put(...)`
 
+    async def _put_with_ttl(self, key: bytes, value: bytes, ttl: float, previous: bool) -> Put:
+        pool = self._lease_pool
+        lease_id = await pool.lease_for(self._endpoints, ttl)
+        try:
+            return await self.put(key, value, lease_id=lease_id, previous=previous)
+        except LeaseNotFound:  # revoked by another program, or lost in a restore, as others may be
+            pool.discard(lease_id)
+        lease_id = await pool.lease_for(self._endpoints, ttl)
+        return await self.put(key, value, lease_id=lease_id, previous=previous)
+
     async def delete(self, key: Data, *, previous: bool = False) -> Deleted:
-        """Delete a key, if it is there.  `previous`: return what it had.
+        """Delete a key, if it exists.  `previous`: return its last value.
 
             if not (await client.delete("color")).count:
                 print("there was none")
 
         Raises:
-            NotApplied, MaybeApplied: no server has answered; the second: it may be gone.
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
         """
         return await self.delete_range(key, b"", previous=previous)
 
@@ -238,7 +259,7 @@ class KV:
         return await self.delete_range(*prefix_range(prefix), previous=previous)
 
     async def delete_range(self, start: Data, end: Data, *, previous: bool = False) -> Deleted:
-        """Delete the keys from `start` up to, without, `end`; only `start` if `end` is empty."""
+        """Delete the keys in [`start`, `end`); only `start` if `end` is empty."""
         request = etcdserverpb.DeleteRangeRequest(
             key=to_bytes(start), range_end=to_bytes(end), prev_kv=previous
         )
@@ -249,7 +270,7 @@ class KV:
 
     async def txn(
         self,
-        when: Sequence[Condition] = (),
+        when: Sequence[AnyCondition] = (),
         then: Sequence[Operation] = (),
         otherwise: Sequence[Operation] = (),
     ) -> Txn:
@@ -263,20 +284,21 @@ class KV:
             if not done.succeeded:
                 print("there are", done.text("stock", "none"))
 
-        `trioetcd.op` has what it is made of.
+        Conditions and operations come from `trioetcd.op`.
 
         Raises:
-            NotApplied, MaybeApplied: no server has answered; the second: it may have been done.
+            NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
         """
-        request = request_of(when, then, otherwise)
+        decision = decision_of(when, then, otherwise)
+        request = decision.request()
         call_kind = WRITE if writes(request) else READ
         answer = await self._endpoints.call(
             _TXN, request.SerializeToString(), etcdserverpb.TxnResponse, call_kind
         )
-        return txn_of(answer)
+        return decision.result(answer)
 
     async def compact(self, revision: int, *, physical: bool = False) -> None:
-        """Forget what was overwritten before `revision`.  `physical`: wait until it is gone."""
+        """Discard the history before `revision`.  `physical`: wait until it is removed on disk."""
         request = etcdserverpb.CompactionRequest(revision=revision, physical=physical)
         await self._endpoints.call(
             _COMPACT, request.SerializeToString(), etcdserverpb.CompactionResponse, WRITE
@@ -286,9 +308,13 @@ class KV:
 class Pages(Streaming):
     """Iterate over listings of one revision, from one task at a time, also after a cancellation.
 
+    If the server has RangeStream (etcd 3.7, trioetcd), all pages but the first come in one stream,
+    which the server pauses while the program does not read.  Otherwise, and after a broken stream,
+    each page is a separate range request.
+
     The `count` of a page is the number of keys from its first one on; `total` stays the same.
 
-    Invariant: all keys before `_next` were handed out or are in `_ready`.
+    Invariant: all keys before `_next` were returned or are in `_ready`.
     """
 
     def __init__(self, endpoints: Endpoints, prefix: Data, page_keys: int, revision: int) -> None:
@@ -298,7 +324,7 @@ class Pages(Streaming):
         self._next, self._end = prefix_range(prefix)
         self._page_keys = page_keys
         self._revision = revision  # 0: set by the first page
-        self._left: int | None = None  # keys that were not handed out; None: not known yet
+        self._left: int | None = None  # keys that were not returned yet; None: not known yet
         self._ready: deque[KeyValue] = deque()
         self._total = 0
 
@@ -311,14 +337,14 @@ class Pages(Streaming):
         return self
 
     async def __anext__(self) -> Listing:
-        """Raises Compacted: the revision was compacted on the way."""
+        """Raises Compacted: the revision was compacted during the iteration."""
         await trio.lowlevel.checkpoint_if_cancelled()
         if self._left == 0:
             raise StopAsyncIteration
         while self._left is None or len(self._ready) < min(self._page_keys, self._left):
-            if self._left is None or not await self._take():
+            if self._left is None or not await self._receive():
                 here = len(self._ready)
-                self._left = here + await self._ask()
+                self._left = here + await self._read_page()
                 self._total = self._total or self._left
         items = tuple(self._ready.popleft() for _ in range(min(self._page_keys, self._left)))
         count, self._left = self._left, self._left - len(items)
@@ -331,7 +357,7 @@ class Pages(Streaming):
         if answer.kvs:
             self._next = answer.kvs[-1].key + b"\0"
 
-    async def _ask(self) -> int:
+    async def _read_page(self) -> int:
         """Read the rest of a page by a range.  Returns the number of keys from `_next` on."""
         request = self._request(self._page_keys - len(self._ready))
         answer = await self._endpoints.call(
@@ -348,22 +374,23 @@ class Pages(Streaming):
 
     # -- The stream
 
-    async def _take(self) -> bool:
-        """Take the next part of the stream; False if the stream is over or broken."""
+    async def _receive(self) -> bool:
+        """Receive the next part of the stream; False if the stream is over or broken."""
         if not self._endpoints.streams_ranges:
             return False
         answer: etcdserverpb.RangeStreamResponse | None = None
         try:
-            if self._stream is None:
-                self._stream = await self._begun()
-            message = await self._stream.receive()
+            with self._endpoints.time_limit():
+                if self._stream is None:
+                    self._stream = await self._open_stream()
+                message = await self._stream.receive()
             if message is not None:
-                answer = decoded(etcdserverpb.RangeStreamResponse, message)
+                answer = self._endpoints.decode(etcdserverpb.RangeStreamResponse, message)
         except EtcdError as error:
             if error.status is Status.UNIMPLEMENTED:
                 self._endpoints.streams_ranges = False
             elif not (
-                may_go_on(error)
+                is_resumable(error)
                 or isinstance(error, STALE)
                 or self._endpoints.passes_over(error, self._stream)
             ):
@@ -375,10 +402,11 @@ class Pages(Streaming):
         self._add(answer.range_response)
         return True
 
-    async def _begun(self) -> ClientStreamingCall:
+    async def _open_stream(self) -> ClientStreamingCall:
         stream = await self._endpoints.open_stream(_RANGE_STREAM, await self._endpoints.metadata())
         try:
-            stream.send_nowait(self._request(0).SerializeToString())
+            request = self._request(0).SerializeToString()
+            stream.send_nowait(with_prefix(self._endpoints.prefix, _RANGE_STREAM, request))
             stream.done_sending()
         except trio.BrokenResourceError:
             pass  # the stream has ended; `receive` raises the reason

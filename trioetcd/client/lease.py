@@ -1,16 +1,19 @@
-"""Leases that are kept alive while a block runs.  The block is cancelled before its lease ends.
+"""Leases that are kept alive while a block runs.  The block is cancelled before its lease expires.
 
-Each confirmed keep-alive postpones the time at which the block is cancelled, which is always a
-while before the lease can end at the server.  That time is not the deadline of the block's cancel
-scope: calls would send such a deadline to their servers, which would then end them at a time that
-has been postponed since.
+Each confirmed keep-alive postpones the cancellation, which always comes a margin before the lease
+can expire at the server.  That time is not set as the cancel scope's deadline: calls send their
+deadline to the server, which would abort them even though the lease has been renewed since.
 Source: etcd client/v3/lease.go; lease deadlines count from when a keep-alive was sent.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from math import inf
+from operator import attrgetter
 from typing import NamedTuple
 
 import trio
@@ -23,12 +26,15 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.pb import etcdserverpb
 
-MARGIN = 0.1  # part of the TTL by which the block is cancelled before the lease may end
+MARGIN = 0.1  # part of the TTL by which the block is cancelled before the lease can expire
 KEEP_ALIVES = 3  # within each TTL
 TRY_AGAIN = (EtcdError, trio.BrokenResourceError)  # errors after which the next endpoint is tried
 REVOKE_SECONDS = 2.0  # to revoke the lease at the end of the block; otherwise it expires
 REVOKE_TRY_SECONDS = 0.5  # for one server's answer, before the next is asked
 LATE_SECONDS = 0.5  # in which a grant that was sent may still be applied
+POOL_SLACK = 0.05  # part of a key's TTL by which its shared lease may expire later
+POOL_SLACK_SECONDS = 1, 60  # the bounds of that time
+POOL_KEYS = 1000  # puts per shared lease, which bounds the work of its expiry
 _KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 _GRANT, _REVOKE = "/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseRevoke"
 _TIME_TO_LIVE, _LEASES = "/etcdserverpb.Lease/LeaseTimeToLive", "/etcdserverpb.Lease/LeaseLeases"
@@ -39,14 +45,14 @@ class TimeToLive(NamedTuple):
 
     remaining: int  # seconds; -1: there is no such lease
     granted: int
-    keys: tuple[bytes, ...]  # only if they were asked for
+    keys: tuple[bytes, ...]  # only if requested
 
 
 class GrantedLease(NamedTuple):
     """A lease that was granted, and that is not kept alive."""
 
     id: int
-    ttl: int  # seconds; the server may give more than was asked for
+    ttl: int  # seconds; the server may grant more than was requested
 
 
 class Lease:
@@ -54,7 +60,7 @@ class Lease:
 
     def __init__(self, lease_id: int, ttl: float, granted_at: float) -> None:
         self.id = lease_id
-        self.ttl = ttl  # seconds, as the server gave it
+        self.ttl = ttl  # seconds, as granted by the server
         self.scope = trio.CancelScope()
         self.renewed_at = granted_at  # when the last keep-alive was sent that has succeeded
         self.ends_at = 0.0  # when the block is cancelled, if no keep-alive succeeds; Trio time
@@ -67,7 +73,7 @@ class Lease:
         self.ttl, self.renewed_at = ttl, sent_at
         self.ends_at = sent_at + ttl * (1 - MARGIN)
         if ttl <= 0:
-            self.lose("the server does not know it: it was revoked, or has run out")
+            self.lose("the server does not know it: it was revoked, or has expired")
 
     def lose(self, why: str) -> None:
         """Cancel the block."""
@@ -106,11 +112,11 @@ class Leases:
             async with client.lease(ttl=10) as lease:
                 await client.put("workers/1", "busy", lease=lease)
 
-        A key that is to outlive a lost lease is a `presence`.
+        For a key that must come back after a lost lease, use `presence`.
 
         Raises:
             LeaseLost: it was revoked, or could not be kept alive; the block was cancelled.
-            NoAnswer: no server could be asked for one.
+            NoAnswer: no server responded to the grant.
         """
         if not isinstance(ttl, int) or ttl < 1:
             raise ValueError(f"a TTL is a whole number of seconds, 1 or more, not {ttl!r}")
@@ -124,7 +130,7 @@ class Leases:
         finally:
             stop.cancel()
             with trio.move_on_after(REVOKE_SECONDS, shield=True):
-                await self._give_back(lease.id)
+                await self._revoke_with_retries(lease.id)
         if was_lost:
             raise lease.loss()
 
@@ -132,16 +138,16 @@ class Leases:
         """Grant a lease under an id chosen here, so that the request can be repeated or undone."""
         lease_id = self._endpoints.rng.randrange(1, 1 << 63)
         try:
-            return await self._asked_for(ttl, lease_id)
+            return await self._grant_with_retries(ttl, lease_id)
         except (trio.Cancelled, MaybeApplied):
-            with suppress(RuntimeError):  # the client has ended: it runs out by itself
-                self._nursery.start_soon(self._disown, lease_id)
+            with suppress(RuntimeError):  # the client is closed: the lease will expire
+                self._nursery.start_soon(self._revoke_cancelled_grant, lease_id)
             raise
 
-    async def _asked_for(self, ttl: int, lease_id: int) -> Lease:
-        """Repeat the grant until a server has answered it; after `Retry.seconds` no more."""
+    async def _grant_with_retries(self, ttl: int, lease_id: int) -> Lease:
+        """Repeat the grant until a server has answered it, for at most `Retry.seconds`."""
         rng, retry = self._endpoints.rng, self._endpoints.retry
-        until = trio.current_time() + retry.seconds
+        until = trio.current_time() + min(retry.seconds, self._endpoints.timeout)
         for tries in range(retry.rounds):
             sent_at = trio.current_time()
             try:
@@ -163,13 +169,13 @@ class Leases:
         except LeaseExists:
             return await self.keep_alive_once(lease_id)
 
-    async def _disown(self, lease_id: int) -> None:
+    async def _revoke_cancelled_grant(self, lease_id: int) -> None:
         """Revoke a lease whose grant was cancelled, and may be applied later than the revoke."""
-        if not await self._give_back(lease_id):
+        if not await self._revoke_with_retries(lease_id):
             await trio.sleep(LATE_SECONDS)
-            await self._give_back(lease_id)
+            await self._revoke_with_retries(lease_id)
 
-    async def _give_back(self, lease_id: int) -> bool:
+    async def _revoke_with_retries(self, lease_id: int) -> bool:
         """Revoke the lease at the first endpoint that answers soon; False if it does not exist."""
         while True:
             with trio.move_on_after(REVOKE_TRY_SECONDS):
@@ -178,13 +184,13 @@ class Leases:
                     return True
                 except (NotApplied, MaybeApplied) as error:
                     if isinstance(error.__cause__, ChannelClosed):
-                        return True  # the client has ended: it runs out by itself
+                        return True  # the client is closed: the lease will expire
                     await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
                 except EtcdError:
                     return False
 
     async def _keep(self, lease: Lease, stop: trio.CancelScope) -> None:
-        """Keep the lease alive until the block ends.  If the client ends first, end the block."""
+        """Keep the lease alive until the block exits.  If the client closes first, cancel it."""
         try:
             with stop:
                 async with trio.open_nursery() as nursery:
@@ -214,13 +220,13 @@ class Leases:
         is_over.set()
 
     async def grant_lease(self, ttl: int, lease_id: int = 0) -> GrantedLease:
-        """A new lease that is not kept alive: its keys go after `ttl` seconds.
+        """A new lease that is not kept alive: its keys are deleted after `ttl` seconds.
 
             lease = await client.grant_lease(3600)
             await client.put("sessions/7", "anna", lease=lease)
 
         Raises:
-            LeaseExists: there is one of this id.
+            LeaseExists: a lease with this id exists.
         """
         request = etcdserverpb.LeaseGrantRequest(TTL=ttl, ID=lease_id)
         granted = await self._endpoints.call(
@@ -229,7 +235,7 @@ class Leases:
         return GrantedLease(granted.ID, granted.TTL)
 
     async def revoke_lease(self, lease_id: AnyLease) -> None:
-        """End a lease, and delete its keys.  Raises LeaseNotFound."""
+        """Revoke a lease, and delete its keys.  Raises LeaseNotFound."""
         request = etcdserverpb.LeaseRevokeRequest(ID=lease_id_of(lease_id))
         await self._endpoints.call(
             _REVOKE, request.SerializeToString(), etcdserverpb.LeaseRevokeResponse, WRITE
@@ -240,7 +246,7 @@ class Leases:
         return (await self.keep_alive_response(lease_id_of(lease_id))).TTL
 
     async def keep_alive_response(self, lease_id: int) -> etcdserverpb.LeaseKeepAliveResponse:
-        """Renew a lease once; the server's whole answer."""
+        """Renew a lease once; the server's whole response."""
 
         async def ask(stream: ClientStreamingCall) -> etcdserverpb.LeaseKeepAliveResponse:
             request = etcdserverpb.LeaseKeepAliveRequest(ID=lease_id)
@@ -252,9 +258,10 @@ class Leases:
                 raise Unanswered(Status.UNAVAILABLE, "the server has ended the stream")
             return decoded(etcdserverpb.LeaseKeepAliveResponse, answer)
 
-        return await self._endpoints.logged_in(
-            lambda metadata: self._endpoints.converse(_KEEP_ALIVE, metadata, ask)
-        )
+        with self._endpoints.time_limit():
+            return await self._endpoints.logged_in(
+                lambda metadata: self._endpoints.converse(_KEEP_ALIVE, metadata, ask)
+            )
 
     async def time_to_live(self, lease_id: AnyLease, *, keys: bool = False) -> TimeToLive:
         """How long a lease has left; with `keys` also which keys it has."""
@@ -268,3 +275,73 @@ class Leases:
         """The ids of all leases."""
         answer = await self._endpoints.call(_LEASES, b"", etcdserverpb.LeaseLeasesResponse, LOCAL)
         return [lease.ID for lease in answer.leases]
+
+
+@dataclass(eq=False)
+class _SharedLease:
+    expires_at: float  # Trio time; the lease does not expire earlier
+    puts: int = 0
+    id: int = 0  # 0 until it is granted
+    error: EtcdError | None = None  # of the grant
+    settled: trio.Event = field(default_factory=trio.Event)  # granted, failed or cancelled
+
+
+_EXPIRY = attrgetter("expires_at")
+
+
+class LeasePool:
+    """The leases of `put(…, ttl=…)`, shared by keys that expire at about the same time."""
+
+    def __init__(self) -> None:
+        self._leases: list[_SharedLease] = []  # ordered by expiry
+
+    async def lease_for(self, endpoints: Endpoints, ttl: float) -> int:
+        """The id of a lease that expires in `ttl` seconds or a little later.
+
+        Raises:
+            NotApplied: no server responded to the grant.
+            ValueError: `ttl` is not a positive number.
+        """
+        if isinstance(ttl, bool) or not isinstance(ttl, int | float) or not 0 < ttl < inf:
+            raise ValueError(f"a TTL is a number of seconds above 0, not {ttl!r}")
+        least, most = POOL_SLACK_SECONDS
+        seconds = int(ttl + min(max(ttl * POOL_SLACK, least), most))
+        while True:
+            now = trio.current_time()
+            del self._leases[: bisect_left(self._leases, now, key=_EXPIRY)]
+            at = bisect_left(self._leases, now + ttl, key=_EXPIRY)
+            if at == len(self._leases) or self._leases[at].expires_at > now + seconds:
+                return await self._grant(endpoints, seconds)
+            lease = self._leases[at]
+            lease.puts += 1
+            if lease.puts == POOL_KEYS:
+                del self._leases[at]
+            await lease.settled.wait()
+            if lease.error is not None:
+                raise lease.error
+            if lease.id:  # otherwise the task that requested it was cancelled
+                return lease.id
+
+    async def _grant(self, endpoints: Endpoints, seconds: int) -> int:
+        request = etcdserverpb.LeaseGrantRequest(TTL=seconds).SerializeToString()
+        lease = _SharedLease(trio.current_time() + seconds, puts=1)
+        insort(self._leases, lease, key=_EXPIRY)
+        try:
+            granted = await endpoints.call(_GRANT, request, etcdserverpb.LeaseGrantResponse, WRITE)
+            lease.id = granted.ID
+            return lease.id
+        except MaybeApplied as error:  # true of the grant; the put has not been sent
+            lease.error = NotApplied(error.status, error.text)
+            raise lease.error from error
+        except EtcdError as error:
+            lease.error = error
+            raise
+        finally:
+            lease.settled.set()
+            if not lease.id and lease in self._leases:
+                self._leases.remove(lease)
+
+    def discard(self, lease_id: int) -> None:
+        """Stop using a lease that the server does not know, and the others, which may be gone."""
+        if any(lease.id == lease_id for lease in self._leases):
+            self._leases = [lease for lease in self._leases if not lease.id]

@@ -2,7 +2,8 @@
 
 Calls about one member go to `endpoint`, one of the URLs that the client was opened with; without
 it, to any of them.
-Source: etcd api/etcdserverpb/rpc.proto (Maintenance), client/v3/maintenance.go.
+Source: etcd api/etcdserverpb/rpc.proto (Maintenance), client/v3/maintenance.go,
+client/v3/snapshot/v3_snapshot.go (Save).
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ class MemberStatus:
 
     member_id: int
     version: str
-    leader_id: int  # 0: it knows of none
+    leader_id: int  # 0 if the member knows no leader
     term: int
     raft_index: int
     applied_index: int
@@ -62,7 +63,7 @@ class Alarm:
 
 @dataclass(frozen=True, slots=True)
 class KeysHash:
-    """A hash of all keys.  Members with the same data have the same, at the same revisions."""
+    """A hash of all keys.  It is equal on members with the same data and revisions."""
 
     hash: int
     revision: int
@@ -70,7 +71,7 @@ class KeysHash:
 
 
 class Maintenance(Calls):
-    """Looking after members.  Every method raises EtcdError.
+    """Maintenance calls.  Every method raises EtcdError.
 
     `endpoint` is one of the URLs that the client was opened with; without it any member is asked.
     """
@@ -124,7 +125,7 @@ class Maintenance(Calls):
         return [Alarm(one.memberID, word_of(kinds, one.alarm)) for one in answer.alarms]
 
     async def defragment(self, endpoint: str | None = None) -> None:
-        """Give the space of what was compacted back to the file system, at one member."""
+        """Defragment one member's database, which returns free space to the file system."""
         await call(
             self._at(endpoint),
             f"{_MAINTENANCE}/Defragment",
@@ -133,7 +134,7 @@ class Maintenance(Calls):
         )
 
     async def hash_keys(self, revision: int = 0, endpoint: str | None = None) -> KeysHash:
-        """A hash of all keys and their history up to `revision`; 0: up to the present."""
+        """A hash of all keys and their history up to `revision`; 0 means the current revision."""
         found = await call(
             self._at(endpoint),
             f"{_MAINTENANCE}/HashKV",
@@ -143,7 +144,7 @@ class Maintenance(Calls):
         return KeysHash(found.hash, found.hash_revision, found.compact_revision)
 
     async def move_leader(self, member_id: int, endpoint: str | None = None) -> None:
-        """Hand the leadership to another member.  `endpoint` must be the leader's."""
+        """Transfer the leadership to another member.  `endpoint` must be the leader's."""
         await call(
             self._at(endpoint),
             f"{_MAINTENANCE}/MoveLeader",
@@ -161,7 +162,7 @@ class Maintenance(Calls):
             async for chunk in chunks: ...
 
         Raises:
-            SnapshotDamaged: what has arrived is not what the server has; told at the end.
+            SnapshotDamaged: the data is truncated or fails its checksum; raised at the end.
         """
         endpoints = self._at(endpoint)
 
@@ -192,11 +193,11 @@ class Maintenance(Calls):
     ) -> SavedSnapshot:
         """Write the database of one member to a file, which etcdctl and etcdutl can restore.
 
-        Until it is whole, checked and on disk it is called `PATH.part`.  `progress` is told how
-        many bytes are written, and of how many.
+        The file is named `PATH.part` until it is complete, verified and synced.  `progress` is
+        called with the bytes received and the total.
 
         Raises:
-            SnapshotDamaged: what came is not what the server has.
+            SnapshotDamaged: the data is truncated or fails its checksum.
             OSError: the file cannot be written.
         """
         async with self.snapshot(endpoint) as chunks:
@@ -204,7 +205,9 @@ class Maintenance(Calls):
 
 
 DIGEST_BYTES = hashlib.sha256().digest_size
-WRITE_BYTES = 1 << 20  # written at a time: the way to a thread and back costs more than 32 KiB
+WRITE_BYTES = (
+    1 << 20
+)  # written at a time: a thread round trip costs more than writing a 32 KiB chunk
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,7 +219,10 @@ class SavedSnapshot:
 
 
 class SnapshotChunks:
-    """Iterate over the bytes, in order.  The digest is checked before the iteration ends."""
+    """Iterate over the bytes, in order.  The digest is checked before the iteration ends.
+
+    The last 32 bytes are the SHA-256 of all bytes before them, and are part of the file.
+    """
 
     def __init__(self, stream: ClientStreamingCall) -> None:
         self.received_bytes = 0

@@ -2,6 +2,30 @@
 
 from __future__ import annotations
 
-from trioetcd.client.txn import delete, delete_prefix, get, get_prefix, key, keys, put, txn
+from trioetcd.client.txn import (
+    all_of,
+    any_of,
+    delete,
+    delete_prefix,
+    get,
+    get_prefix,
+    key,
+    keys,
+    not_,
+    put,
+    txn,
+)
 
-__all__ = ["delete", "delete_prefix", "get", "get_prefix", "key", "keys", "put", "txn"]
+__all__ = [
+    "all_of",
+    "any_of",
+    "delete",
+    "delete_prefix",
+    "get",
+    "get_prefix",
+    "key",
+    "keys",
+    "not_",
+    "put",
+    "txn",
+]

@@ -6,15 +6,19 @@
         otherwise=[get("a")],
     )
 
+etcd only has conjunctions of comparisons.  `any_of` and `not_` become a decision tree of nested
+transactions, with a copy of `then` or `otherwise` at each leaf.  The server evaluates all of the
+comparisons before any operation, so the tree is as atomic as a flat transaction.
 Source: etcd api/etcdserverpb/rpc.proto (Compare, RequestOp).
 """
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import NamedTuple, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias
 
 from trioetcd.client.values import (
     AnyLease,
@@ -30,35 +34,42 @@ from trioetcd.client.values import (
 )
 from trioetcd.wire.pb import etcdserverpb
 
-Operation: TypeAlias = "etcdserverpb.RequestOp"
+Operation: TypeAlias = "etcdserverpb.RequestOp | Decision"
+AnyCondition: TypeAlias = "Condition | Combination"
+MAX_BRANCHES = 1024  # leaves of a decision tree; their number multiplies with each `any_of`
 
 
 class Put(NamedTuple):
-    """The answer to a put."""
+    """The result of a put."""
 
     revision: int
-    previous: KeyValue | None  # only if it was asked for
+    previous: KeyValue | None  # only if requested
 
 
 @dataclass(frozen=True, slots=True)
 class Deleted:
-    """The answer to a delete."""
+    """The result of a delete."""
 
     count: int
     revision: int
-    previous: tuple[KeyValue, ...]  # only if they were asked for
+    previous: tuple[KeyValue, ...]  # only if requested
 
 
 class Txn(NamedTuple):
-    """What a transaction did: the answers of the branch that was taken, in order.
+    """What a transaction did: the results of the branch that ran, in order.
+
+    Its truth value is `succeeded`.
 
     `get` and `text` look a key up in what it has read; `listings`, `puts`, `deletes` and `txns` are
-    its answers of one kind each, in order.
+    its results of one kind each, in order.
     """
 
     succeeded: bool
     revision: int
     results: tuple[Put | Deleted | Listing | Txn, ...]
+
+    def __bool__(self) -> bool:
+        return self.succeeded
 
     def get(self, key: Data) -> KeyValue | None:
         """A key as the transaction has read it; None if it found none, or did not read it.
@@ -91,7 +102,7 @@ class Txn(NamedTuple):
 
     @property
     def txns(self) -> tuple[Txn, ...]:
-        """Those inside of it."""
+        """The results of nested transactions."""
         return tuple(one for one in self.results if isinstance(one, Txn))
 
 
@@ -101,7 +112,20 @@ class Condition(NamedTuple):
     message: etcdserverpb.Compare
 
     def __bool__(self) -> bool:
-        raise TypeError("list conditions one by one: `and`, `or` and a < b < c lose some")
+        raise TypeError(
+            "list conditions one by one, or use op.any_of and op.not_: `and`, `or`, `not` and "
+            "a < b < c lose some"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Combination:
+    """Conditions combined by `all_of`, `any_of` or `not_`."""
+
+    kind: Literal["all", "any", "not"]
+    parts: tuple[AnyCondition, ...]
+
+    __bool__ = Condition.__bool__
 
 
 class Subject:
@@ -132,10 +156,21 @@ class Subject:
         return self._condition("NOT_EQUAL", operand)
 
     def __lt__(self, operand: Value) -> Condition:
+        self._warn_of_number(operand)
         return self._condition("LESS", operand)
 
     def __gt__(self, operand: Value) -> Condition:
+        self._warn_of_number(operand)
         return self._condition("GREATER", operand)
+
+    def _warn_of_number(self, operand: Value) -> None:
+        if self._field == "value" and isinstance(operand, int | float):
+            warnings.warn(
+                'etcd compares values as bytes, not as numbers, so "10" < "9": use `client.stm`, '
+                'or store and compare text of a fixed width, such as f"{number:010d}"',
+                RuntimeWarning,
+                stacklevel=3,
+            )
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -167,6 +202,32 @@ def key(name: Data) -> Key:
 def keys(prefix: Data) -> Key:
     """All keys with a prefix, to set conditions on that each of them must fulfil."""
     return Key(*prefix_range(prefix))
+
+
+def all_of(*conditions: AnyCondition) -> Combination:
+    """A condition that holds if all of these hold; for use inside `any_of` and `not_`."""
+    return Combination("all", _conditions(conditions))
+
+
+def any_of(*conditions: AnyCondition) -> Combination:
+    """A condition that holds if at least one of these holds.
+
+        free = op.any_of(op.key("owner").is_absent, op.key("owner").value == "me")
+        await client.txn(when=[free], then=[op.put("owner", "me")])
+
+    The request contains the operations once for each alternative, which counts towards the server's
+    limit on the size of a request.
+    """
+    return Combination("any", _conditions(conditions))
+
+
+def not_(condition: AnyCondition) -> Combination:
+    """A condition that holds if this one does not.
+
+    Any comparison of a missing key's value is false, also with `!=`.  So for a missing key
+    `not_(key.value == "a")` holds, and `key.value != "a"` does not.
+    """
+    return Combination("not", _conditions([condition]))
 
 
 def put(
@@ -212,30 +273,126 @@ def delete_prefix(prefix: Data, *, previous: bool = False) -> Operation:
 
 
 def txn(
-    when: Sequence[Condition] = (),
+    when: Sequence[AnyCondition] = (),
     then: Sequence[Operation] = (),
     otherwise: Sequence[Operation] = (),
 ) -> Operation:
     """A transaction inside another."""
-    return etcdserverpb.RequestOp(request_txn=request_of(when, then, otherwise))
+    decision = decision_of(when, then, otherwise)
+    return etcdserverpb.RequestOp(request_txn=decision.request()) if decision.is_flat else decision
 
 
-def request_of(
-    when: Sequence[Condition], then: Sequence[Operation], otherwise: Sequence[Operation]
-) -> etcdserverpb.TxnRequest:
-    if isinstance(when, Condition):
+# -- Requests
+
+
+class Branch(NamedTuple):
+    """A leaf of a decision tree: `then` or `otherwise`."""
+
+    succeeded: bool
+    operations: list[Operation]
+
+
+class Decision:
+    """A node of a decision tree: one transaction, which continues at `yes` or at `no`."""
+
+    def __init__(
+        self, compare: list[etcdserverpb.Compare], yes: Decision | Branch, no: Decision | Branch
+    ) -> None:
+        self._compare, self._yes, self._no = compare, yes, no
+        self._leaves: int = sum(
+            one._leaves if isinstance(one, Decision) else 1 for one in (yes, no)
+        )
+        if self._leaves > MAX_BRANCHES:
+            raise ValueError(
+                f"these conditions need more than {MAX_BRANCHES} branches: use fewer `any_of`, or "
+                "`client.stm`"
+            )
+
+    @property
+    def is_flat(self) -> bool:
+        """Whether the server's response is the result as it is."""
+        return all(
+            isinstance(one, Branch)
+            and one.succeeded is succeeded
+            and not any(isinstance(operation, Decision) for operation in one.operations)
+            for one, succeeded in ((self._yes, True), (self._no, False))
+        )
+
+    def request(self) -> etcdserverpb.TxnRequest:
+        success, failure = _requests(self._yes), _requests(self._no)
+        return etcdserverpb.TxnRequest(compare=self._compare, success=success, failure=failure)
+
+    def result(self, answer: etcdserverpb.TxnResponse) -> Txn:
+        """The result of the leaf that the server has reached."""
+        revision = answer.header.revision
+        reached = self._yes if answer.succeeded else self._no
+        while isinstance(reached, Decision):
+            answer = answer.responses[0].response_txn
+            reached = reached._yes if answer.succeeded else reached._no
+        results = (
+            operation.result(one.response_txn) if isinstance(operation, Decision) else _result(one)
+            for operation, one in zip(reached.operations, answer.responses, strict=False)
+        )
+        return Txn(reached.succeeded, revision, tuple(results))
+
+
+def _requests(node: Decision | Branch) -> list[etcdserverpb.RequestOp]:
+    return [
+        etcdserverpb.RequestOp(request_txn=one.request()) if isinstance(one, Decision) else one
+        for one in (node.operations if isinstance(node, Branch) else [node])
+    ]
+
+
+def decision_of(
+    when: Sequence[AnyCondition], then: Sequence[Operation], otherwise: Sequence[Operation]
+) -> Decision:
+    """The decision tree of a transaction.  Raises TypeError, ValueError."""
+    if isinstance(when, Condition | Combination):
         raise TypeError("conditions come in a list: when=[key(…).value == …]")
-    compare = [_message(condition) for condition in when]
-    success, failure = _operations(then), _operations(otherwise)
-    return etcdserverpb.TxnRequest(compare=compare, success=success, failure=failure)
+    conditions = _conditions(when)
+    yes, no = Branch(True, _operations(then)), Branch(False, _operations(otherwise))
+    root = _decide_all(conditions, yes, no)
+    return root if isinstance(root, Decision) else Decision([], root, no)
+
+
+def _decide_all(
+    conditions: Sequence[AnyCondition], yes: Decision | Branch, no: Decision | Branch
+) -> Decision | Branch:
+    for condition in reversed(conditions):
+        if isinstance(condition, Combination):
+            yes = _decide(condition, yes, no)
+    compare = [one.message for one in conditions if isinstance(one, Condition)]
+    return Decision(compare, yes, no) if compare else yes
+
+
+def _decide(
+    combination: Combination, yes: Decision | Branch, no: Decision | Branch
+) -> Decision | Branch:
+    match combination.kind:
+        case "all":
+            return _decide_all(combination.parts, yes, no)
+        case "not":
+            return _decide_all(combination.parts, no, yes)
+        case "any":
+            for alternative in reversed(combination.parts):
+                no = _decide_all([alternative], yes, no)
+            return no
+
+
+def _conditions(given: Iterable[AnyCondition]) -> tuple[AnyCondition, ...]:
+    conditions = tuple(given)
+    for one in conditions:
+        if not isinstance(one, Condition | Combination):
+            raise TypeError(f"a condition is made as key(…).value == …, not {one!r}")
+    return conditions
 
 
 def _operations(given: Iterable[Operation]) -> list[Operation]:
-    if isinstance(given, etcdserverpb.RequestOp):
+    if isinstance(given, etcdserverpb.RequestOp | Decision):
         raise TypeError("operations come in a list: then=[put(…), get(…)]")
     operations = list(given)
     for one in operations:
-        if not isinstance(one, etcdserverpb.RequestOp):
+        if not isinstance(one, etcdserverpb.RequestOp | Decision):
             raise TypeError(f"an operation is made by trioetcd.client.put, …, not {one!r}")
     return operations
 
@@ -249,12 +406,6 @@ def writes(request: etcdserverpb.TxnRequest) -> bool:
         for branch in (request.success, request.failure)
         for operation in branch
     )
-
-
-def _message(condition: Condition) -> etcdserverpb.Compare:
-    if not isinstance(condition, Condition):
-        raise TypeError(f"a condition is made as key(…).value == …, not {condition!r}")
-    return condition.message
 
 
 # -- Responses

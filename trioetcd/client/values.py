@@ -14,13 +14,13 @@ ALL = b"\0"  # as a range's end: no end
 
 
 class HasLeaseID(Protocol):
-    """A lease, however it was come by: from `Client.lease`, or from `Client.grant_lease`."""
+    """A lease from `Client.lease` or `Client.grant_lease`."""
 
     @property
     def id(self) -> int: ...
 
 
-AnyLease: TypeAlias = int | HasLeaseID  # its id will do
+AnyLease: TypeAlias = int | HasLeaseID  # a lease or its id
 
 
 class KeyValue(NamedTuple):
@@ -30,7 +30,7 @@ class KeyValue(NamedTuple):
     value: bytes
     create_revision: int
     mod_revision: int
-    version: int  # 1 after the key was made, and 1 more with each put
+    version: int  # 1 when the key is created, incremented by each put
     lease_id: int  # 0: none
 
     @property
@@ -41,7 +41,7 @@ class KeyValue(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The answer to a range: a sequence of what was found, which is also in `items`."""
+    """The result of a range request: a sequence of `KeyValue`, also available as `items`."""
 
     items: tuple[KeyValue, ...]
     count: int  # of all keys in the range, with those left out by a limit
@@ -80,7 +80,7 @@ def value_bytes(value: Value) -> bytes:
     if isinstance(value, str):
         return value.encode()
     if isinstance(value, float):
-        return float.__repr__(value).encode()  # subclasses show themselves in other ways
+        return float.__repr__(value).encode()  # subclasses may override repr
     if isinstance(value, int) and not isinstance(value, bool):
         return int.__repr__(value).encode()
     return to_bytes(value)  # type: ignore[arg-type]  # which refuses True

@@ -14,7 +14,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import groupby
@@ -25,9 +25,10 @@ import trio
 
 from trioetcd.client.errors import WatchCompacted
 from trioetcd.client.kv import KV
-from trioetcd.client.transport.calls import Streaming, may_go_on, retry_forever
+from trioetcd.client.transport.calls import Streaming, is_resumable, retry_forever
 from trioetcd.client.transport.credentials import STALE
-from trioetcd.client.transport.endpoints import HAS_LEADER, Endpoints, decoded
+from trioetcd.client.transport.endpoints import HAS_LEADER, Endpoints
+from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.values import KeyValue, Listing, key_value
 from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
@@ -43,7 +44,7 @@ class Event(NamedTuple):
     value: bytes  # empty for a delete
     revision: int
     kv: KeyValue
-    previous: KeyValue | None  # only if it was asked for, and there was one
+    previous: KeyValue | None  # only if requested, and if the key existed
 
     @property
     def is_delete(self) -> bool:
@@ -66,7 +67,7 @@ class Batch:
     revision: int
     events: tuple[Event, ...] = ()
     listing: Listing | None = None  # only of watches that `relist`
-    # With neither: all of the store's changes up to `revision` have been handed out.
+    # With neither: all of the store's changes up to `revision` have been delivered.
 
     def __iter__(self) -> Iterator[Event]:
         return iter(self.events)
@@ -119,7 +120,7 @@ def _event(event: mvccpb.Event) -> Event:
 SILENT_SECONDS = 5.0  # for a silent server to confirm a watch, before another one is asked
 BUSY_SECONDS = 60.0  # the same for a server that sends messages: it may have thousands to confirm
 ASK_AGAIN_SECONDS = 0.25  # between progress requests without an answer; doubled each time
-MOST_SECONDS = 5.0  # limit of that time
+MAX_ASK_AGAIN_SECONDS = 5.0  # limit of that time
 NEEDS_TOKEN = (*STALE, PermissionDenied)  # servers also answer PermissionDenied to an expired token
 T = TypeVar("T")
 _WATCH = "/etcdserverpb.Watch/Watch"
@@ -137,11 +138,11 @@ class Watching(Streaming, Generic[T]):
     def __init__(
         self, endpoints: Endpoints, wanted: WatchRange, *, is_patient: bool = False
     ) -> None:
-        """`is_patient`: wait for servers without a limit of time, also for the first connection."""
+        """`is_patient`: wait for a server without a time limit, also on the first connect."""
         super().__init__(endpoints)
         self.next_revision = wanted.start_revision  # 0: unknown yet
         self._wanted = wanted
-        self._is_patient = is_patient  # as every watch is after its first confirmation
+        self._is_patient = is_patient  # true for every watch once it is confirmed
         self._is_confirmed = False  # the server has confirmed the watch of `_stream`
         self._store_revision = 0  # at the confirmation
         self._ready: deque[T] = deque()  # items of the last message, which bounds their size
@@ -150,14 +151,15 @@ class Watching(Streaming, Generic[T]):
         self._waiting = trio.CancelScope()  # of `_message`, cancelled to ask for progress again
 
     async def __aenter__(self) -> Self:
-        """Returns when the server watches: no later event is missed.
+        """Returns once the server has confirmed the watch, so no later event is missed.
 
         Raises:
-            WatchCompacted: the first revision is gone.
+            WatchCompacted: the start revision has been compacted.
             EtcdError: the watch is not allowed, or no server can be reached.
         """
         try:
-            await self._connect()
+            with nullcontext() if self._is_patient else self._endpoints.time_limit():
+                await self._connect()
         except BaseException:
             self._drop()
             raise
@@ -168,7 +170,7 @@ class Watching(Streaming, Generic[T]):
         await super().aclose()
 
     async def once(self) -> T:
-        """Wait for the first item, also through outages of any length, and end the watch."""
+        """Wait for the first item, also through outages of any length, and close the watch."""
         self._is_patient = True
         async with self:
             return await anext(self)
@@ -189,11 +191,11 @@ class Watching(Streaming, Generic[T]):
         return self._ready.popleft()
 
     def ask_progress(self) -> None:
-        """Ask for a batch that tells the revision of the store, also if nothing has changed.
+        """Request a batch with the store's current revision, even if nothing has changed.
 
-        It comes among the other batches.  Most servers drop the question while they read history
-        for the watch, so it is asked again.  Go's etcd before 3.4.31 and 3.5.13 may answer ahead of
-        events that are on their way (etcd #15220), which are delivered all the same.
+        It arrives among the other batches.  Most servers drop the request while the watch is
+        catching up, so it is repeated.  Go's etcd before 3.4.31 and 3.5.13 may respond ahead of
+        events in flight (etcd #15220); those events are still delivered.
         """
         self._asked += 1
         if self._stream is not None and self._is_confirmed:
@@ -203,16 +205,16 @@ class Watching(Streaming, Generic[T]):
 
     def _send_for_progress(self, stream: ClientStreamingCall) -> None:
         request = etcdserverpb.WatchRequest(progress_request=etcdserverpb.WatchProgressRequest())
-        with suppress(trio.BrokenResourceError):  # it has ended already; `receive` tells
+        with suppress(trio.BrokenResourceError):  # the stream is closed; `receive` raises why
             stream.send_nowait(request.SerializeToString())
 
     async def _receive(self, stream: ClientStreamingCall) -> None:
         try:
             message = await self._message(stream)
-            answer = None if message is None else decoded(etcdserverpb.WatchResponse, message)
+            answer = None if message is None else self._decode(message)
         except EtcdError as error:
             self._drop()
-            if not may_go_on(error):
+            if not is_resumable(error):
                 raise
             return
         if answer is None:  # the server is stopping
@@ -222,7 +224,10 @@ class Watching(Streaming, Generic[T]):
             self._drop()
             await self._canceled(answer)
         else:
-            self._take(answer)
+            self._handle(answer)
+
+    def _decode(self, message: bytes) -> etcdserverpb.WatchResponse:
+        return self._endpoints.decode(etcdserverpb.WatchResponse, message)
 
     async def _message(self, stream: ClientStreamingCall) -> bytes | None:
         """The next message.  While none comes, progress requests are repeated.
@@ -236,26 +241,26 @@ class Watching(Streaming, Generic[T]):
             with trio.CancelScope(deadline=until) as self._waiting:
                 return await stream.receive()
             self._send_for_progress(stream)
-            pause = min(2 * pause, MOST_SECONDS)
+            pause = min(2 * pause, MAX_ASK_AGAIN_SECONDS)
 
-    def _take(self, answer: etcdserverpb.WatchResponse) -> None:
+    def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
         if answer.watch_id == _ALL_WATCHES and not answer.events:
             if self._asked:  # other such messages say nothing about this watch
                 self._asked -= 1
-                self._ready.extend(self._handed_out(answer))
+                self._ready.extend(self._items_of(answer))
         elif answer.events:
             if revision_of(answer.events[0]) < self.next_revision:
                 _forget_before(self.next_revision, answer)
             if answer.events:
                 self.next_revision = revision_of(answer.events[-1]) + 1
-                self._ready.extend(self._handed_out(answer))
+                self._ready.extend(self._items_of(answer))
         elif answer.header.revision >= self.next_revision:
             self.next_revision = answer.header.revision + 1
             if self._wanted.progress:
-                self._ready.extend(self._handed_out(answer))
+                self._ready.extend(self._items_of(answer))
 
     @abstractmethod
-    def _handed_out(self, answer: etcdserverpb.WatchResponse) -> Iterable[T]:
+    def _items_of(self, answer: etcdserverpb.WatchResponse) -> Iterable[T]:
         """The items that a message adds: new events, or a report of progress."""
 
     async def _canceled(self, answer: etcdserverpb.WatchResponse) -> None:
@@ -289,7 +294,7 @@ class Watching(Streaming, Generic[T]):
                 self._drop()
                 if self._endpoints.passes_over(error, asked):
                     continue
-                if not may_go_on(error):
+                if not is_resumable(error):
                     raise
                 await trio.sleep(retry.pause(min(round_, 10), self._endpoints.rng))
                 round_ += 1
@@ -302,8 +307,9 @@ class Watching(Streaming, Generic[T]):
         if renew:
             metadata = await self._endpoints.renew(metadata)
         stream = await self._endpoints.open_stream(_WATCH, HAS_LEADER + metadata)
-        with suppress(trio.BrokenResourceError):  # it has ended already; `receive` tells
-            stream.send_nowait(self._wanted.request(self.next_revision))
+        with suppress(trio.BrokenResourceError):  # the stream is closed; `receive` raises why
+            request = self._wanted.request(self.next_revision)
+            stream.send_nowait(with_prefix(self._endpoints.prefix, _WATCH, request))
         return stream
 
     async def _confirm(self, stream: ClientStreamingCall) -> None:
@@ -311,7 +317,7 @@ class Watching(Streaming, Generic[T]):
         answer = await first_answer(stream)
         if answer is None:
             raise Unanswered(Status.UNAVAILABLE, "the server does not confirm the watch")
-        created = decoded(etcdserverpb.WatchResponse, answer)
+        created = self._decode(answer)
         if created.canceled:
             self._drop()
             await self._canceled(created)
@@ -319,7 +325,7 @@ class Watching(Streaming, Generic[T]):
         self.next_revision = self.next_revision or created.header.revision + 1
         self._store_revision = created.header.revision
         self._is_confirmed = self._is_patient = True
-        if self._asked:  # of a server that is gone, or was not there yet
+        if self._asked:  # requested on an earlier stream, or before the first
             self._asked = 1
             self._send_for_progress(stream)
 
@@ -344,14 +350,14 @@ class Watch(Watching[Batch]):
         stream.slice_messages(_SLICING)
         return stream
 
-    def _take(self, answer: etcdserverpb.WatchResponse) -> None:
+    def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
         if answer.fragment or self._begun:
             whole = self._whole_revisions(list(answer.events), is_last=not answer.fragment)
             if not whole:
                 return
             del answer.events[:]
             answer.events.extend(whole)
-        super()._take(answer)
+        super()._handle(answer)
 
     def _whole_revisions(self, slice_: list[mvccpb.Event], *, is_last: bool) -> list[mvccpb.Event]:
         """The events of complete revisions, including this slice; the others stay in `_begun`."""
@@ -375,13 +381,13 @@ class Watch(Watching[Batch]):
             if self._wanted.relist and not self.next_revision:
                 await self._list()
             await super()._connect()
-            if not self._has_watched or not await self._has_gone_back():
+            if not self._has_watched or not await self._was_restored():
                 self._has_watched = True
                 return
             self._drop()
             self.next_revision = 0
 
-    async def _has_gone_back(self) -> bool:
+    async def _was_restored(self) -> bool:
         """Whether the store was restored from a backup, so that `next_revision` is in its future.
 
         A watch would be silent until that revision.  A member that is behind the others looks the
@@ -393,10 +399,10 @@ class Watch(Watching[Batch]):
             read = partial(KV(self._endpoints).range, self._wanted.key, b"", keys_only=True)
             return (await retry_forever(self._endpoints, read)).revision + 1 < self.next_revision
         except BaseException:
-            self._drop()  # and ask again
+            self._drop()  # so that the next call checks again
             raise
 
-    def _handed_out(self, answer: etcdserverpb.WatchResponse) -> Iterable[Batch]:
+    def _items_of(self, answer: etcdserverpb.WatchResponse) -> Iterable[Batch]:
         return by_revision(answer.events) if answer.events else (Batch(answer.header.revision),)
 
     async def _compacted(self, compact_revision: int) -> None:
@@ -418,15 +424,13 @@ class WatchResponses(Watching["etcdserverpb.WatchResponse"]):
 
     def __init__(self, endpoints: Endpoints, wanted: WatchRange) -> None:
         super().__init__(endpoints, wanted)
-        self.farewell: etcdserverpb.WatchResponse | None = None  # with which the server ended it
+        self.farewell: etcdserverpb.WatchResponse | None = None  # the server's cancel response
 
     async def _canceled(self, answer: etcdserverpb.WatchResponse) -> None:
         self.farewell = answer
         await super()._canceled(answer)
 
-    def _handed_out(
-        self, answer: etcdserverpb.WatchResponse
-    ) -> Iterable[etcdserverpb.WatchResponse]:
+    def _items_of(self, answer: etcdserverpb.WatchResponse) -> Iterable[etcdserverpb.WatchResponse]:
         return (answer,)
 
 

@@ -81,7 +81,7 @@ class History:
     async def record(
         self, request: object, async_fn: Callable[..., Awaitable[T]], *args: object
     ) -> T:
-        """Await `async_fn(*args)`, note what it returns as the result of `request`, and return it.
+        """Await `async_fn(*args)`, record its result for `request`, and return that result.
 
         If it raises or is cancelled, its outcome counts as unknown: it may have taken effect, may
         do so later, or never.

@@ -23,7 +23,7 @@ from trioetcd.trio_internals import repeatable
 from trioetcd.wire.support.tasks import background_tasks, is_in_trio
 
 LEADER_SECONDS = 60.0  # within which a majority that can talk elects a leader
-LOOK_SECONDS = 0.05  # between two looks for a leader
+POLL_SECONDS = 0.05  # between two checks for a leader
 
 T = TypeVar("T")
 Hosts = str | Collection[str]
@@ -73,7 +73,7 @@ class SimulatedCluster:
             while True:
                 if (leader := find_leader(list(self._members.values()))) is not None:
                     return leader.name
-                await trio.sleep(LOOK_SECONDS)
+                await trio.sleep(POLL_SECONDS)
 
     # -- Faults of members
 
@@ -103,7 +103,7 @@ class SimulatedCluster:
         return [member for member in members if member.is_up]
 
     async def _boot(self, member: Member) -> None:
-        await member.ended()  # it may still be at its end
+        await member.ended()  # it may still be shutting down
         if member.name not in self._down and not member.is_up:
             member.boot()
 
@@ -113,8 +113,8 @@ class SimulatedCluster:
         """Let nothing pass between these hosts and the others; without `others`, all other hosts.
 
         So `cut("member0")` isolates a member, `cut(["member0", "client"])` leaves it a client, and
-        `cut("client", "member0")` parts these two only.  Connections stay open, and what is sent
-        arrives after `heal`.  With `one_way` only what the first hosts send is kept back.  Clients
+        `cut("client", "member0")` separates these two.  Connections stay open, and what is sent
+        arrives after `heal`.  With `one_way` only what the first hosts send is held back.  Clients
         that are opened later are not affected.
         """
         here, there = self._sides(hosts, others)
@@ -161,7 +161,7 @@ class SimulatedCluster:
         Each lasts `pause` seconds on average, and so does the time between two.  At the end all
         members are started and the network is healed.
         """
-        faults = (self.kill, self.lose_power, self.cut, self._part, self.slow)
+        faults = (self.kill, self.lose_power, self.cut, self._cut_from_peers, self.slow)
         try:
             while True:
                 await trio.sleep(self.rng.expovariate(1 / pause))
@@ -171,7 +171,7 @@ class SimulatedCluster:
         finally:
             self._repair()
 
-    def _part(self, name: str) -> None:
+    def _cut_from_peers(self, name: str) -> None:
         """Cut a member from the others, and not from clients."""
         self.cut(name, [other for other in self.names if other != name])
 
@@ -180,7 +180,7 @@ class SimulatedCluster:
         self.start()
 
     def _check(self) -> None:
-        """Raise what a member has failed of without a fault that explains it."""
+        """Raise the error of a member that crashed without an injected fault."""
         for member in self._members.values():
             if member.failure is not None:
                 raise member.failure

@@ -11,7 +11,7 @@ HASH_BYTES = 8
 
 
 class Trace:
-    """Takes notes.  Every line has Trio's time and the name of a host or part."""
+    """Records events.  Every line has Trio's time and the name of a host or part."""
 
     def __init__(self, listener: Callable[[str], None] | None = None) -> None:
         self._listener = listener

@@ -380,3 +380,47 @@ async def test_a_lease_is_given_where_one_is_taken(program):
             return (await client.time_to_live(lease, keys=True)).keys
 
     assert sorted(await program(main)) == [b"l1", b"l2"]  # etcd has them in any order
+
+
+class Unusual(BaseException):
+    pass
+
+
+def raising(error):
+    def plain(_):
+        raise error
+
+    return plain
+
+
+@pytest.mark.parametrize(
+    ("function", "error"),
+    [
+        (lambda stm: stm.put("a", 1), TypeError),
+        (lambda: None, TypeError),
+        (None, TypeError),
+        (raising(KeyError()), KeyError),
+        (raising(StopIteration()), RuntimeError),
+        (raising(Unusual()), Unusual),
+    ],
+)
+def test_whatever_an_stms_function_raises_reaches_the_caller(function, error, etcd):
+    async def main():
+        async with trioetcd.aio.open_client(etcd.url) as client:
+            with pytest.raises(error):
+                await client.stm(function)
+            assert await client.namespace("n/").get("a") is None
+
+    asyncio.run(main())
+
+
+def test_a_failure_of_the_loops_task_factory_reaches_the_caller(etcd):
+    async def main():
+        loop = asyncio.get_running_loop()
+        async with trioetcd.aio.open_client(etcd.url) as client:
+            loop.set_task_factory(lambda _, coroutine, **__: coroutine.close() or 1 / 0)
+            with pytest.raises(ZeroDivisionError):
+                await client.stm(asyncio.sleep)
+            loop.set_task_factory(None)
+
+    asyncio.run(main())

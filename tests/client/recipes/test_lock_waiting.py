@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import warnings
+from dataclasses import replace
 
 import pytest
 import trio
@@ -140,6 +141,24 @@ async def test_a_key_that_keeps_a_lock_from_everybody_is_named_once(kind, tmp_pa
             with pytest.warns(RuntimeWarning, match="'cron/nightly/held'") as warned:
                 await look(client)
         assert [one.filename for one in warned] == [__file__]
+
+
+@pytest.mark.filterwarnings("error::RuntimeWarning")
+async def test_a_holder_is_recognized_where_keys_only_omits_the_lease(client, monkeypatch):
+    """As etcd 3.7 does."""
+    read = client.range
+
+    async def as_in_3_7(*arguments, **options):
+        found = await read(*arguments, **options)
+        if not options.get("keys_only"):
+            return found
+        return replace(found, items=tuple(kv._replace(lease_id=0) for kv in found))
+
+    monkeypatch.setattr(client, "range", as_in_3_7)
+    async with client.lock("l"):
+        with pytest.raises(errors.NotAcquired):
+            async with client.lock("l", wait=0):
+                pass
 
 
 async def test_it_goes_on_waiting_after_the_warning(client, autojump_clock):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 import trio
 
-from tests.client.conftest import SERVERS
 from tests.interop.processes import GO, Server, running
 from trioetcd import NodeSettings, open_client, open_node
 from trioetcd.actors.kernel import InlineWorker
@@ -44,7 +43,7 @@ async def test_watches_go_on_once_authentication_is_on(url):
                 await nobody.watch("a").once()
 
 
-@pytest.fixture(params=SERVERS)
+@pytest.fixture(params=KINDS)
 def process(request, tmp_path):
     """A server that can be started again."""
     with running(KINDS[request.param], tmp_path, ["--bcrypt-cost=4"]) as server:

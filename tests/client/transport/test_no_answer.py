@@ -129,4 +129,5 @@ def test_a_traceback_names_an_error_as_programs_import_it(kind):
 
 def test_a_star_import_gives_every_error():
     found = {name for name, value in vars(errors).items() if isinstance(value, type)}
+    found = {name for name in found if issubclass(getattr(errors, name), Exception)}
     assert found <= set(errors.__all__)

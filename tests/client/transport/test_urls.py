@@ -116,7 +116,7 @@ async def test_a_client_logs_in_as_the_url_says():
         async with open_client(url.replace("//", "//root:wrong@")) as client:
             with pytest.raises(errors.AuthFailed):
                 await client.put("a", "1")
-        with pytest.raises(ValueError, match="whose password"):
+        with pytest.raises(ValueError, match="needs a user"):
             async with open_client(url.replace("//", "//:r@")):
                 pass
 

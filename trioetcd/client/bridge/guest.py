@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import copy_context
 from typing import Any, TypeVar
@@ -41,15 +41,20 @@ def in_trio(function: Callable[[], Awaitable[T]], on_loss: Callable[[], object])
     return answer
 
 
-async def in_loop(
-    loop: asyncio.AbstractEventLoop, function: Callable[[], Coroutine[Any, Any, T]]
-) -> T:
+async def in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], Awaitable[T]]) -> T:
     """Run an async function in an asyncio task, called from Trio."""
     ended = trio.Event()
-    tasks: list[asyncio.Task[T]] = []
+    tasks: list[asyncio.Future[T]] = []
+
+    async def run() -> T:
+        return await function()  # in the task, which also catches what the call itself raises
 
     def begin() -> None:
-        tasks.append(loop.create_task(function()))
+        try:
+            tasks.append(loop.create_task(run()))
+        except Exception as error:  # of the loop's task factory
+            tasks.append(loop.create_future())
+            tasks[0].set_exception(error)
         tasks[0].add_done_callback(lambda _: ended.set())
 
     loop.call_soon(begin)
@@ -74,12 +79,12 @@ class Answer(asyncio.Future[T]):
         super().__init__(loop=loop)
         self.on_loss = on_loss
         self._scope = trio.CancelScope()
-        self._is_unwanted = False
+        self._cancel_requested = False
 
     def cancel(self, msg: Any | None = None) -> bool:
         if self.done():
             return False
-        self._is_unwanted = True
+        self._cancel_requested = True
         with Undisturbed():
             self._scope.cancel()
         return True
@@ -101,7 +106,7 @@ class Answer(asyncio.Future[T]):
         """Set the outcome, unless there is one, or the loop is closed."""
         if self.done() or self.get_loop().is_closed():
             return
-        if self._is_unwanted:
+        if self._cancel_requested:
             super().cancel()
         else:
             how(*arguments)
@@ -114,29 +119,29 @@ class Guest:
         self._answers = set[Answer[Any]]()  # of running tasks
         self._is_unneeded = trio.Event()
         self._step: Callable[[], object] | None = None  # Trio's next step
-        # Loops that were asked to take that step.
-        self._is_asked: dict[asyncio.AbstractEventLoop, bool] = {}
+        # Loops that have that step scheduled.
+        self._is_scheduled: dict[asyncio.AbstractEventLoop, bool] = {}
 
     def begin(self) -> None:
         """Start Trio.  Call it in an `Undisturbed` block, so that Trio does not handle Ctrl-C."""
         trio.lowlevel.start_guest_run(
             self._is_unneeded.wait,
             run_sync_soon_threadsafe=self._wake,
-            run_sync_soon_not_threadsafe=self._go_on,
+            run_sync_soon_not_threadsafe=self._set_next_step,
             done_callback=self._ended,
             host_uses_signal_set_wakeup_fd=True,
         )
         _guest.set(self)
-        _going.add(self)
+        _running_guests.add(self)
 
     def run(self, answer: Answer[T], function: Callable[[], Awaitable[T]]) -> None:
         """Start the task of `answer`."""
         self._answers.add(answer)
         trio.lowlevel.spawn_system_task(self._run, answer, function, context=copy_context())
-        if answer.get_loop() not in self._is_asked:
-            self._give_up_closed_loops()
-            self._is_asked[answer.get_loop()] = False
-            self._ask()
+        if answer.get_loop() not in self._is_scheduled:
+            self._abandon_closed_loops()
+            self._is_scheduled[answer.get_loop()] = False
+            self._schedule_step()
 
     async def _run(self, answer: Answer[T], function: Callable[[], Awaitable[T]]) -> None:
         try:
@@ -146,16 +151,16 @@ class Guest:
             if not self._answers:
                 self._is_unneeded.set()
 
-    def _give_up_closed_loops(self) -> None:
-        for loop in [loop for loop in self._is_asked if loop.is_closed()]:
-            del self._is_asked[loop]
+    def _abandon_closed_loops(self) -> None:
+        for loop in [loop for loop in self._is_scheduled if loop.is_closed()]:
+            del self._is_scheduled[loop]
         for answer in self._answers:
             if answer.get_loop().is_closed():
                 answer.on_loss()
                 answer.cancel()
 
     def _ended(self, how: Any) -> None:
-        _going.discard(self)
+        _running_guests.discard(self)
         try:
             how.unwrap()
         except BaseException as error:  # Trio has crashed: fail all waiting tasks
@@ -164,42 +169,44 @@ class Guest:
 
     # -- Steps
 
-    def _go_on(self, step: Callable[[], object]) -> None:
-        """Trio has ended a step, and passes the next one."""
+    def _set_next_step(self, step: Callable[[], object]) -> None:
+        """Called by Trio after a step, with the next one."""
         self._step = step
 
     def _wake(self, step: Callable[[], object]) -> None:
         """Trio has something to do again.  Called on the thread in which it waits for events."""
         self._step = step
-        self._ask(from_thread=True)
+        self._schedule_step(from_thread=True)
 
-    def _ask(self, *, from_thread: bool = False) -> None:
-        """Ask all loops to take the next step, because any of them may run next, or never again."""
-        for loop, is_asked in list(self._is_asked.items()):
-            if self._step is not None and not is_asked:
-                self._is_asked[loop] = True
+    def _schedule_step(self, *, from_thread: bool = False) -> None:
+        """Schedule the next step on all loops: any of them may run next, or never again."""
+        for loop, is_scheduled in list(self._is_scheduled.items()):
+            if self._step is not None and not is_scheduled:
+                self._is_scheduled[loop] = True
                 call_soon = loop.call_soon_threadsafe if from_thread else loop.call_soon
                 with suppress(RuntimeError):  # the loop is closed
-                    call_soon(self._take_step, loop)
+                    call_soon(self._run_step, loop)
 
-    def _take_step(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _run_step(self, loop: asyncio.AbstractEventLoop) -> None:
         with Undisturbed():
-            self._is_asked[loop] = False
+            self._is_scheduled[loop] = False
             while self._step is not None:
                 step, self._step = self._step, None
                 step()
                 if self._answers:
                     break  # Trio's last steps run at once, since the loop may be closed next
-            self._ask()
+            self._schedule_step()
 
 
 _guest = trio.lowlevel.RunVar[Guest | None]("guest", None)
-_going = set[Guest]()  # referenced here, or Python would finalize a run whose thread has ended
+_running_guests = set[
+    Guest
+]()  # referenced here, or Python would finalize a run whose thread has ended
 
 
 def _after_fork() -> None:
     """A forked child must not use its parent's Trio, and may start its own."""
-    if _going:
+    if _running_guests:
         forget_run()
 
 

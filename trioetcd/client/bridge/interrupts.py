@@ -30,20 +30,20 @@ class Undisturbed:
 
     def __enter__(self) -> Self:
         if self._is_needed:
-            self._handler: Any = signal(SIGINT, self._wait)
+            self._handler: Any = signal(SIGINT, self._defer)
         return self
 
-    def _wait(self, _: int, frame: FrameType | None) -> None:
+    def _defer(self, _: int, frame: FrameType | None) -> None:
         self._interrupted = [frame]
         if self._is_interruptible:
-            self._tell()
+            self._deliver()
 
     def __exit__(self, *_: object) -> None:
         if self._is_needed:
             signal(SIGINT, self._handler)
-        self._tell()
+        self._deliver()
 
-    def _tell(self) -> None:
+    def _deliver(self) -> None:
         if not self._interrupted:
             return
         frame = self._interrupted.pop()
@@ -58,7 +58,7 @@ class Undisturbed:
         """Allow KeyboardInterrupt here, also for a Ctrl-C that came earlier in the block."""
         self._is_interruptible = True
         try:
-            self._tell()
+            self._deliver()
             yield
         finally:
             self._is_interruptible = False

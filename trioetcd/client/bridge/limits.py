@@ -11,8 +11,11 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
 from math import inf, isnan
-from threading import local
+from threading import current_thread
 from typing import Protocol
+from weakref import WeakKeyDictionary
+
+from trioetcd import gevent_support
 
 
 class Cancellable(Protocol):
@@ -20,7 +23,7 @@ class Cancellable(Protocol):
 
 
 class Limit(ABC):
-    """A block around calls, which may end them.
+    """A block around calls, which may cancel them.
 
     A watch is a limit, too, and its public names are the client's: so the names here are private.
     """
@@ -36,16 +39,18 @@ class Limit(ABC):
         """Raise the error that calls in this block get, if there is one."""
 
 
-class _Limits(local):
-    def __init__(self) -> None:
-        self.entered: tuple[Limit, ...] = ()
+def current_caller() -> object:
+    """The current thread, or under gevent the current greenlet."""
+    return gevent_support.current_greenlet() if gevent_support.is_patched() else current_thread()
 
 
-_limits = _Limits()  # those of the current thread, the outermost first
+# By caller, the outermost first.  Not a `threading.local`: one that was created before gevent's
+# patch is shared by all greenlets.
+_entered = WeakKeyDictionary[object, tuple[Limit, ...]]()
 
 
 def enter(limit: Limit) -> None:
-    _limits.entered = (*entered(), limit)
+    _entered[current_caller()] = (*entered(), limit)
 
 
 def leave(limit: Limit) -> None:
@@ -56,9 +61,11 @@ def leave(limit: Limit) -> None:
 
 def entered() -> tuple[Limit, ...]:
     """The limits of the current thread, without those that another thread has left."""
-    if any(limit._has_ended for limit in _limits.entered):
-        _limits.entered = tuple(limit for limit in _limits.entered if not limit._has_ended)
-    return _limits.entered
+    caller = current_caller()
+    limits = _entered.get(caller, ())
+    if any(limit._has_ended for limit in limits):
+        limits = _entered[caller] = tuple(limit for limit in limits if not limit._has_ended)
+    return limits
 
 
 def check(limits: tuple[Limit, ...]) -> None:
@@ -104,7 +111,7 @@ def timeout(seconds: float) -> Iterator[None]:
     is cut short may have been applied.
 
     Raises:
-        ValueError: that is no time.
+        ValueError: `seconds` is not a number.
     """
     if not isinstance(seconds, int | float) or isnan(seconds):
         raise ValueError(f"a timeout is a number of seconds, not {seconds!r}")

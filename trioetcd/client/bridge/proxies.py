@@ -28,7 +28,7 @@ class Proxy:
 
     _target: Any
 
-    def _given(self, value: Any) -> Any:
+    def _wrap(self, value: Any) -> Any:
         """The value itself if it is a plain one, else a proxy for it."""
         raise NotImplementedError
 
@@ -41,9 +41,9 @@ class Proxy:
 
     def __getattr__(self, name: str) -> Any:
         """Attributes that only the object has, such as a dataclass's fields."""
-        if name == "_target":  # `__init__` has not run
-            raise AttributeError(name)
-        return self._given(self._attribute(name))
+        if name in ("_target", "_portal"):  # `__init__` has not run, or their property has failed
+            return object.__getattribute__(self, name)
+        return self._wrap(self._attribute(name))
 
     def __reduce__(self) -> str:
         raise TypeError("a client cannot be copied to another process: open one there")
@@ -74,7 +74,7 @@ def proxy_class(
 
 def _reader(name: str, how: str) -> Callable[[Proxy], Any]:
     """`how` names the proxy's method that reads the attribute."""
-    return lambda proxy: proxy._given(getattr(proxy, how)(name))
+    return lambda proxy: proxy._wrap(getattr(proxy, how)(name))
 
 
 def takes_functions(function: Callable[..., Any]) -> bool:
@@ -140,7 +140,7 @@ class HeldBlock:
         """The Trio task: enter the manager, wait for `leave`, exit.
 
         Calls `cancelled` when the block is cancelled from inside, as when a lease is lost.  The
-        manager exits only after `leave`, so that nothing is given back while the body still runs.
+        manager exits only after `leave`, so that no lock is released while the body still runs.
         """
         try:
             with self._scope:
@@ -168,7 +168,7 @@ class HeldBlock:
 async def cancelled_in(scope: trio.CancelScope) -> None:
     """End a block as cancelled: its body was cancelled elsewhere, or has ended the program.
 
-    Otherwise a queue, for example, would take a job for done that was cut short.
+    Otherwise a queue, for example, would treat an interrupted job as finished.
     """
     scope.cancel()
     await trio.lowlevel.checkpoint()

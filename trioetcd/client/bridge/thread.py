@@ -18,8 +18,10 @@ from typing import Any, Generic, TypeVar
 import outcome
 import trio
 
+from trioetcd import gevent_support, trio_internals
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.interrupts import Undisturbed
+from trioetcd.gevent_support import GreenletQueue
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import is_in_trio
 
@@ -40,10 +42,14 @@ class Loop(Generic[T]):
         self.is_foreign = False  # this is a forked child, and the thread is its parent's
         self.ended = ended  # the message for calls after the end
         self._manager = manager
-        self._is_ready = threading.Event()
+        self._starting = gevent_support.native("allocate_lock")()  # held until Trio is ready
+        self._is_ready = False
         self._scope = trio.CancelScope()
         self._failure: BaseException | None = None
-        self._thread = threading.Thread(target=self._run, name="trioetcd", daemon=True)
+        under_gevent = gevent_support.is_patched()
+        self._instruments = [trio_internals.bypass_gevent()] if under_gevent else []
+        thread = gevent_support.NativeThread if under_gevent else threading.Thread
+        self._thread = thread(target=self._run, name="trioetcd", daemon=True)
 
     @property
     def has_ended(self) -> bool:
@@ -54,8 +60,9 @@ class Loop(Generic[T]):
         """Raises what the manager raises."""
         with Undisturbed():
             _running.add(self)
+            self._starting.acquire()
             self._thread.start()
-            self._is_ready.wait()
+            self._starting.acquire()
         if self._failure is not None:
             raise self._failure
 
@@ -80,19 +87,24 @@ class Loop(Generic[T]):
 
     def _run(self) -> None:
         try:
-            trio.run(self._hold)
+            trio.run(self._hold, instruments=self._instruments)
         except BaseException as error:
             self._failure = error
         finally:
             _running.discard(self)
-            self._is_ready.set()
+            self._report_ready()
 
     async def _hold(self) -> None:
         self.token = trio.lowlevel.current_trio_token()
         with self._scope:
             async with self._manager as self.value, trio.open_nursery() as self.nursery:
-                self._is_ready.set()
+                self._report_ready()
                 await trio.sleep_forever()
+
+    def _report_ready(self) -> None:
+        if not self._is_ready:
+            self._is_ready = True
+            self._starting.release()
 
     def _end(self) -> None:
         for end in tuple(self.open):
@@ -149,7 +161,7 @@ _running = set[Loop[Any]]()
 
 @atexit.register
 def _stop_all() -> None:
-    """Give back the leases of clients that the program has not closed."""
+    """Revoke the leases of clients that the program has not closed."""
     is_exiting.set()
     for loop in tuple(_running):
         with suppress(Exception):
@@ -208,7 +220,9 @@ class Call:
         self._function = function
         self._seconds = seconds  # time limit
         self._scope = trio.CancelScope()
-        self._callbacks = SimpleQueue[Callback | None]()  # None: the call has ended
+        self._callbacks: SimpleQueue[Callback | None] | GreenletQueue[Callback | None] = (
+            GreenletQueue() if gevent_support.is_patched() else SimpleQueue()
+        )  # None: the call has ended
         self._outcome: outcome.Outcome[Any] | None = None
 
     # -- In the calling thread
@@ -236,7 +250,7 @@ class Call:
     def begin(self, nursery: trio.Nursery) -> None:
         try:
             nursery.start_soon(self._run)
-        except RuntimeError:  # it takes no more tasks
+        except RuntimeError:  # the nursery is closed
             self._end_with_trio()
 
     async def _run(self) -> None:
@@ -247,7 +261,7 @@ class Call:
         try:
             with self._scope:
                 how = outcome.Value(await self._function())
-        except EtcdError as error:  # the traceback of this thread would tell users nothing
+        except EtcdError as error:  # the traceback of this thread is of no use to the caller
             how = outcome.Error(error.with_traceback(None))
         except BaseException as error:
             if _is_cancelled(error):

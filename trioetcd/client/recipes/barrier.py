@@ -19,11 +19,11 @@ from trioetcd.client.recipes.lock import Locks, until
 from trioetcd.client.txn import delete, key, put
 from trioetcd.client.values import AnyLease, Data, KeyValue, to_bytes
 
-DEFAULT_TTL = 30  # seconds after which the barrier forgets a program that is lost
+DEFAULT_TTL = 30  # seconds after which the key of a crashed program expires
 
 
 class Barrier:
-    """A barrier: programs that `wait` go on when it is released."""
+    """A barrier: programs that `wait` continue when it is released."""
 
     def __init__(self, client: BaseClient, locks: Locks, name: Data) -> None:
         self._client = client
@@ -31,9 +31,9 @@ class Barrier:
         self._key = to_bytes(name)
 
     async def hold(self, *, lease: AnyLease | None = None, lease_id: int = 0) -> int:
-        """Make others wait, until `release`, or until the lease ends if one is given.
+        """Make others wait, until `release`, or until the lease expires if one is given.
 
-        Returns the revision at which the barrier was made.
+        Returns the revision at which the barrier was created.
 
         Raises:
             BarrierHeld: another program holds it.
@@ -47,7 +47,7 @@ class Barrier:
         return done.revision
 
     async def release(self) -> None:
-        """Let all waiting programs go on."""
+        """Let all waiting programs continue."""
         await self._client.delete(self._key)
 
     async def wait(self) -> None:
@@ -85,7 +85,7 @@ class DoubleBarrier:
 
     @asynccontextmanager
     async def inside(self, *, ttl: int = DEFAULT_TTL, wait: float = inf) -> AsyncIterator[Lease]:
-        """`async with`: the block begins when all programs are there, and ends when all have ended.
+        """`async with`: enter when all programs have arrived, and exit when all have finished.
 
         Raises:
             BarrierFull: `count` programs are there already.
@@ -120,7 +120,7 @@ class DoubleBarrier:
             self._ready, start_revision=revision, deletes=False, relist=True
         ) as batches:
             async for batch in batches:
-                # An older key was left by a group whose programs have all been lost.
+                # An older key was left by a group whose programs have all crashed.
                 if batch.listing is None or any(
                     ready.mod_revision > revision for ready in batch.listing
                 ):

@@ -27,24 +27,24 @@ from trioetcd.client.watch import Batch
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import background_tasks
 
-# Seconds without events, before the store's revision is read, and again.
-FIRST_LOOK, MOST_PAUSE = (0.1, 10.0)
+# Seconds without events before `wait_revision` polls the store's revision; doubled each time.
+FIRST_POLL, MAX_POLL = 0.1, 10.0
 T = TypeVar("T")
 # Reads the keys that changed since a revision, and their count.
-Look = Callable[[int], Awaitable[Listing]]
+ReadChanged = Callable[[int], Awaitable[Listing]]
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """What became of a key since the reader last heard of it."""
+    """The net change of a key since the reader's last item for that key."""
 
     key: bytes
-    before: KeyValue | None  # None: it was not there
-    after: KeyValue | None  # None: it is gone
+    before: KeyValue | None  # None if the key did not exist
+    after: KeyValue | None  # None if the key was deleted
 
     @property
     def is_delete(self) -> bool:
-        """Whether the key is gone."""
+        """Whether the key was deleted."""
         return self.after is None
 
     @property
@@ -54,14 +54,17 @@ class Change:
 
 
 class Cache:
-    """A copy of all keys with a prefix: a mapping from keys to `KeyValue`, in order.
+    """A local copy of all keys with a prefix, in key order.
+
+    `cache[key]`, `key in cache` and `len(cache)` work as for a dict, but it is not a Mapping:
+    iteration yields each `KeyValue`, as for a `Listing`.  `keys()` and `items()` give the keys.
 
     Invariant: it equals the store at `revision`, as far as the prefix goes.
     """
 
-    def __init__(self, prefix: bytes, look: Look) -> None:
+    def __init__(self, prefix: bytes, look: ReadChanged) -> None:
         self.prefix = prefix
-        self._look = look
+        self._read_changed = look
         self.revision = 0
         self._items: dict[bytes, KeyValue] = {}
         self._readers: weakref.WeakSet[_Reader] = weakref.WeakSet()
@@ -75,7 +78,7 @@ class Cache:
     @overload
     def get(self, key: Data, default: T) -> KeyValue | T: ...
     def get(self, key: Data, default: object = None) -> object:
-        """A key as it is in the copy; `default` if there is none.  Asks no server."""
+        """A key as it is in the copy; `default` if there is none.  Sends no request."""
         return self._items.get(to_bytes(key), default)
 
     def text(self, key: Data, default: str = "") -> str:
@@ -94,7 +97,7 @@ class Cache:
         return len(self._items)
 
     def __iter__(self) -> Iterator[KeyValue]:
-        """Iterate over the present keys, in order; later changes do not affect the iteration."""
+        """Iterate over a copy of the values, like a `Listing`; not over keys like a dict."""
         return iter(self.values())
 
     def keys(self) -> list[bytes]:
@@ -106,7 +109,7 @@ class Cache:
         return [self._items[key] for key in sorted(self._items)]
 
     def items(self) -> list[tuple[bytes, KeyValue]]:
-        """All keys with what they have, in order.
+        """All pairs of key and `KeyValue`, in order.
 
         async with client.cache("config/") as config:
             settings = {key.decode(): kv.text for key, kv in config.items()}
@@ -121,26 +124,26 @@ class Cache:
         Raises:
             trio.ClosedResourceError: the block of the cache has ended.
         """
-        pause = FIRST_LOOK
+        pause = FIRST_POLL
         while self.revision < revision:
             if self._is_closed:
                 raise trio.ClosedResourceError("the cache's block has ended")
             with trio.move_on_after(pause):
                 await self._moved.park()
                 continue
-            await self._look_around()
-            pause = min(2 * pause, MOST_PAUSE)
+            await self._poll_revision()
+            pause = min(2 * pause, MAX_POLL)
 
-    async def _look_around(self) -> None:
+    async def _poll_revision(self) -> None:
         """Advance to the store's revision if only other keys have changed, which the watch omits.
 
         Returns early if the watch brings events, because the server that was asked may be gone.
         """
         revision, count = self.revision, len(self._items)
         async with background_tasks() as nursery:
-            nursery.start_soon(self._until_news, revision, nursery.cancel_scope)
+            nursery.start_soon(self._cancel_on_change, revision, nursery.cancel_scope)
             try:
-                there = await self._look(revision + 1)
+                there = await self._read_changed(revision + 1)
             except EtcdError:
                 if self._is_closed:
                     return
@@ -149,7 +152,7 @@ class Cache:
                 self.revision = there.revision
                 self._moved.unpark_all()
 
-    async def _until_news(self, revision: int, look: trio.CancelScope) -> None:
+    async def _cancel_on_change(self, revision: int, look: trio.CancelScope) -> None:
         while self.revision == revision and not self._is_closed:
             await self._moved.park()
         look.cancel()
@@ -173,9 +176,9 @@ class Cache:
             reader.end()
 
     def take(self, batch: Batch) -> None:
-        """Apply a batch of the watch, unless it is older than what `_look_around` has read.
+        """Apply a batch of the watch, unless it is older than what `_poll_revision` has read.
 
-        A listing may be older all the same, after the store was restored from a backup.
+        A listing may still be older, after the store was restored from a backup.
         """
         if batch.revision <= self.revision and batch.listing is None:
             return
@@ -199,7 +202,7 @@ class Cache:
         else:
             self._items[key] = after
         for reader in self._readers:
-            reader.tell(Change(key, before, after))
+            reader.notify(Change(key, before, after))
 
 
 class _Reader:
@@ -207,21 +210,21 @@ class _Reader:
 
     def __init__(self) -> None:
         self._waiting: dict[bytes, Change] = {}
-        self._told = trio.Event()
+        self._notified = trio.Event()
         self._has_ended = False
 
     def end(self) -> None:
         self._has_ended = True
-        self._told.set()
+        self._notified.set()
 
-    def tell(self, change: Change) -> None:
+    def notify(self, change: Change) -> None:
         earlier = self._waiting.get(change.key)
         before = change.before if earlier is None else earlier.before
         if before == change.after:  # the key is as the reader knew it
             self._waiting.pop(change.key, None)
             return
         self._waiting[change.key] = Change(change.key, before, change.after)
-        self._told.set()
+        self._notified.set()
 
     def __aiter__(self) -> Self:
         return self
@@ -231,8 +234,8 @@ class _Reader:
         while not self._waiting:
             if self._has_ended:
                 raise StopAsyncIteration
-            self._told = trio.Event()
-            await self._told.wait()
+            self._notified = trio.Event()
+            await self._notified.wait()
         key = next(iter(self._waiting))
         return self._waiting.pop(key)
 

@@ -1,7 +1,7 @@
 """Locks and leaderships, made of keys under a common prefix.
 
 The program with the oldest key holds the lock; each of the others waits for the key before its own
-to be deleted.  Each key ends with its program's lease.  Names and order are those of etcd's
+to be deleted.  Each key is attached to its program's lease.  Names and order are those of etcd's
 concurrency package, so programs in other languages can share the locks.
 Source: etcd client/v3/concurrency/mutex.go, election.go, key.go (waitDeletes).
 """
@@ -32,7 +32,7 @@ from trioetcd.wire.grpc.client.errors import Unavailable
 DEFAULT_TTL = 60  # seconds, etcd's for a session
 ANSWER_SECONDS = 5.0  # for the server's answer, after the time in `wait`
 KEY_IS_GONE = "its key was deleted, or the lease revoked"
-# The asyncio task or thread for which a Trio task asks.
+# The asyncio task or thread on whose behalf a Trio task runs.
 asking_task = ContextVar[object]("asking_task")
 
 
@@ -40,8 +40,8 @@ asking_task = ContextVar[object]("asking_task")
 class Hold:
     """A lock that is held, or a leadership.
 
-    `token` grows from holder to holder.  Pass it on with whatever the lock guards, so that
-    something late, with an older token, can be refused.
+    `token` is a fencing token, which increases from holder to holder.  Send it with writes to the
+    guarded resource, so that a delayed write with an older token can be rejected.
     """
 
     key: bytes
@@ -71,12 +71,15 @@ def until(wait: float) -> float:
 
 
 class Locks:
+    """The locks and leaderships of one client."""
+
     def __init__(self, endpoints: Endpoints, kv: KV, leases: Leases, nursery: trio.Nursery) -> None:
         self._endpoints = endpoints
         self._kv = kv
         self._leases = leases
         self._nursery = nursery
-        self._held: dict[tuple[object, bytes], Lease] = {}
+        # By holding task and full key prefix; shared with the client's namespaces.
+        self.held: dict[tuple[object, bytes], Lease] = {}
         self._warned: set[bytes] = set()  # prefixes with a warning
 
     @asynccontextmanager
@@ -92,22 +95,22 @@ class Locks:
             RuntimeError: the calling task already holds the lock, and would wait for itself.
         """
         prefix, deadline = to_bytes(name) + b"/", until(wait)
-        holder = asking_task.get(trio.lowlevel.current_task()), prefix
-        self._refuse_to_wait_for(self._held.get(holder), prefix, deadline)
+        holder = asking_task.get(trio.lowlevel.current_task()), self._endpoints.prefix + prefix
+        self._refuse_to_wait_for(self.held.get(holder), prefix, deadline)
         with trio.CancelScope(deadline=deadline + ANSWER_SECONDS) as asking:
             async with self._leases.lease(ttl) as lease:
                 key = prefix + b"%x" % lease.id
-                token = await self._stand_in_line(key, value, lease, deadline)
+                token = await self._create_key(key, value, lease, deadline)
                 await self._wait_for_turn(prefix, token, deadline)
                 if await retry_forever(self._endpoints, lambda: self._kv.get(key)) is None:
                     raise LeaseLost(lease.id, KEY_IS_GONE, key)
                 asking.deadline = inf
                 async with self.guard(key, token, lease):
-                    self._held[holder] = lease
+                    self.held[holder] = lease
                     try:
                         yield Hold(key, token, lease, self._kv)
                     finally:
-                        self._held.pop(holder, None)
+                        self.held.pop(holder, None)
         if asking.cancelled_caught:
             raise Unavailable(f"no server has answered for {ANSWER_SECONDS:g} s", maybe_sent=False)
 
@@ -129,7 +132,7 @@ class Locks:
         finally:
             stop.cancel()
 
-    async def _stand_in_line(self, key: bytes, value: Value, lease: Lease, deadline: float) -> int:
+    async def _create_key(self, key: bytes, value: Value, lease: Lease, deadline: float) -> int:
         """Create the key and return its revision.  Can be repeated: the lease names the key."""
         while True:
             try:
@@ -158,9 +161,9 @@ class Locks:
                 continue
             raise NotAcquired(prefix[:-1], f"{shown(before.key)} comes before us")
 
-    def _warn_of(self, before: _Place, prefix: bytes) -> None:
+    def _warn_of(self, before: _Predecessor, prefix: bytes) -> None:
         """Warn once if the older key is not a lock's, since nothing may ever delete it."""
-        if before.is_a_locks or prefix in self._warned:
+        if before.is_lock_key or prefix in self._warned:
             return
         self._warned.add(prefix)
         name, key = shown(prefix[:-1]), shown(before.key)
@@ -171,10 +174,10 @@ class Locks:
             stacklevel=5,  # where the program enters the block
         )
 
-    async def _last_before(self, prefix: bytes, token: int) -> _Place | None:
+    async def _last_before(self, prefix: bytes, token: int) -> _Predecessor | None:
         start, end = prefix_range(prefix)
 
-        async def read() -> Listing:
+        async def read() -> Listing:  # not `keys_only`, with which etcd 3.7 omits the lease
             return await self._kv.range(
                 start,
                 end,
@@ -182,13 +185,12 @@ class Locks:
                 order_by="create",
                 descending=True,
                 max_create_revision=token - 1,
-                keys_only=True,
             )
 
         found = await retry_forever(self._endpoints, read)
         if not found.items:
             return None
-        return _Place(found[0].key, found[0].lease_id, found.revision)
+        return _Predecessor(found[0].key, found[0].lease_id, found.revision)
 
     async def _watch_own(
         self, key: bytes, token: int, lease: Lease, stop: trio.CancelScope
@@ -253,19 +255,19 @@ class Leaders(trio.abc.AsyncResource):
                 return found
 
 
-class _Place(NamedTuple):
+class _Predecessor(NamedTuple):
     key: bytes
     lease_id: int
-    revision: int  # of the store, when the leader was read
+    revision: int  # of the store, when the key was read
 
     @property
-    def is_a_locks(self) -> bool:
+    def is_lock_key(self) -> bool:
         """Whether a key is a lock's: these end with the id of their lease, here and in Go."""
         return self.lease_id > 0 and self.key.endswith(b"/%x" % self.lease_id)
 
 
 # Errors that end a term, after which the next one is awaited.
-TROUBLE = (LeaseLost, NoAnswer, ElectionNotLeader, LeaseNotFound)
+TERM_ENDING_ERRORS = (LeaseLost, NoAnswer, ElectionNotLeader, LeaseNotFound)
 
 
 class Terms:
@@ -280,7 +282,7 @@ class Terms:
         self._value = value
         self._ttl = ttl
         self._has_begun = False  # a server has answered once; later outages are waited out
-        self._troubles = 0  # consecutive failures
+        self._failures = 0  # consecutive failures
 
     def __aiter__(self) -> Self:
         return self
@@ -298,18 +300,18 @@ class Terms:
                 begun_at = trio.current_time()
                 yield hold
         except Exception as error:
-            if begun_at is None or not is_trouble(error):
+            if begun_at is None or not ends_term(error):
                 raise
             lasted = trio.current_time() - begun_at
-            self._troubles = 1 if lasted > self._ttl else self._troubles + 1
+            self._failures = 1 if lasted > self._ttl else self._failures + 1
         else:
-            self._troubles = 0
+            self._failures = 0
 
     async def _elected(self, stack: AsyncExitStack) -> Hold:
         """Wait to be elected.  Raises EtcdError if refused, or if no server has ever answered."""
         while True:
-            if self._troubles:
-                pause = self._endpoints.retry.pause(self._troubles - 1, self._endpoints.rng)
+            if self._failures:
+                pause = self._endpoints.retry.pause(self._failures - 1, self._endpoints.rng)
                 await trio.sleep(pause)
                 await retry_forever(self._endpoints, lambda: self._locks.leader(self._name))
             try:
@@ -319,14 +321,14 @@ class Terms:
                 self._has_begun |= isinstance(error, LeaseLost)
                 if not self._has_begun:
                     raise
-                self._troubles += 1
+                self._failures += 1
             else:
                 self._has_begun = True
                 return hold
 
 
-def is_trouble(error: BaseException) -> bool:
-    """Whether an exception, or each one in a group, is one of TROUBLE."""
+def ends_term(error: BaseException) -> bool:
+    """Whether an exception, or each one in a group, is one of TERM_ENDING_ERRORS."""
     if isinstance(error, BaseExceptionGroup):
-        return all(map(is_trouble, error.exceptions))
-    return isinstance(error, TROUBLE)
+        return all(map(ends_term, error.exceptions))
+    return isinstance(error, TERM_ENDING_ERRORS)

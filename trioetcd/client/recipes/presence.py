@@ -28,7 +28,7 @@ from trioetcd.wire.errors import EtcdError, LeaseNotFound, NoAnswer
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.support.tasks import background_tasks
 
-TROUBLE = (LeaseLost, LeaseNotFound, NoAnswer)  # errors that pass by themselves
+TRANSIENT_ERRORS = (LeaseLost, LeaseNotFound, NoAnswer)
 
 
 class Presence:
@@ -38,15 +38,15 @@ class Presence:
         self.key = to_bytes(name)
         self.value = value_bytes(value)  # the intended value
         self.ttl = ttl
-        self.error: EtcdError | None = None  # the present problem; None: no problem
+        self.error: EtcdError | None = None  # why the key cannot be written; None if it can
         self._client = client
         self._seen: KeyValue | None = None  # the key as it was last read
         self._revision = 0  # the store's revision at that time
         self._leases: set[int] = set()  # all leases of this presence, also lost ones
-        self._lease_id = 0  # the present lease; 0: none
+        self._lease_id = 0  # the current lease; 0 if there is none
         self._has_begun = False
         self._is_closed = False
-        self._news = trio.CancelScope()  # of the task that waits for news
+        self._wakeup = trio.CancelScope()  # cancelled to wake the task that keeps the key
         self._changed = trio.lowlevel.ParkingLot()  # tasks that wait for `is_there`
 
     @property
@@ -58,14 +58,14 @@ class Presence:
     async def update(self, value: Value) -> None:
         """Change the value, and wait until the key has it.
 
-        That takes as long as no server answers, or another program has the key.  A time limit
-        ends the waiting, and not the change.
+        It waits through outages, and while another program owns the key.  A timeout stops the
+        waiting; the new value is still written.
 
         Raises:
             trio.ClosedResourceError: the block has ended.
         """
         self.value = value_bytes(value)
-        self._news.cancel()
+        self._wakeup.cancel()
         await self.wait_there()
 
     async def wait_there(self) -> None:
@@ -77,7 +77,7 @@ class Presence:
             await self._changed.park()
 
     def close(self) -> None:
-        """Wake all waiting tasks, since the key is no longer written."""
+        """Wake all waiting tasks, since the key is not written any more."""
         self._is_closed = True
         self._changed.unpark_all()
 
@@ -107,7 +107,7 @@ class Presence:
     def _pause_after(self, error: EtcdError) -> float:
         """Seconds to wait after an error; warns of lasting ones, like a revoked permission."""
         last, self.error = self.error, error
-        if isinstance(error, TROUBLE):
+        if isinstance(error, TRANSIENT_ERRORS):
             endpoints = self._client._endpoints
             return endpoints.retry.pause(0, endpoints.rng)
         if type(error) is not type(last):
@@ -122,7 +122,7 @@ class Presence:
         self._lease_id = lease.id
         wanted = WatchRange(self.key, relist=True)
         async with _ListingWatch(self._client._endpoints, wanted, is_patient=True) as batches:
-            self._take(await anext(batches))
+            self._apply(await anext(batches))
             while True:
                 if self._may_write() and not self.is_there:
                     await self._write(lease)
@@ -130,8 +130,8 @@ class Presence:
                 if self.is_there:
                     self._has_begun, self.error = True, None
                     self._changed.unpark_all()
-                with trio.CancelScope() as self._news:
-                    self._take(await anext(batches))
+                with trio.CancelScope() as self._wakeup:
+                    self._apply(await anext(batches))
 
     def _may_write(self) -> bool:
         """Whether the key may be written: one that another program has written is left alone.
@@ -155,12 +155,12 @@ class Presence:
         except EtcdError as error:
             if not self._has_begun or isinstance(error, LeaseNotFound):
                 raise
-            with trio.CancelScope() as self._news:
+            with trio.CancelScope() as self._wakeup:
                 await trio.sleep(self._pause_after(error))
         else:
             self._seen, self._revision = done.get(self.key), done.revision
 
-    def _take(self, batch: Batch) -> None:
+    def _apply(self, batch: Batch) -> None:
         if batch.listing is not None:
             self._seen = next(iter(batch.listing), None)
         elif batch.events and batch.revision > self._revision:

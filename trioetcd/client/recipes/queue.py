@@ -30,9 +30,9 @@ from trioetcd.client.txn import Condition, Operation, delete, key, put
 from trioetcd.client.values import Data, KeyValue, Listing, Value, to_bytes
 from trioetcd.wire.errors import EtcdError
 
-DEFAULT_TTL = 30  # seconds after which a lost worker's value goes to another
+DEFAULT_TTL = 30  # seconds after which a crashed worker's item goes to another worker
 LOWEST = 65_535  # priority; etcd's recipe has 16 bits
-RIVALS = 16  # items read at once when other workers compete for them
+CONTENDED_BATCH = 16  # items read at once when other workers compete for them
 _CLAIMS = b"__claims/"
 
 
@@ -41,7 +41,7 @@ class Job:
     """A value that was taken out of a queue, for as long as the block runs."""
 
     value: bytes
-    token: int  # grows with every taking: refuse what comes with an older one
+    token: int  # a fencing token, which increases with every claim
     key: bytes
     lease: Lease
 
@@ -58,8 +58,12 @@ class _Queue(ABC):
         self._rng = rng
         self._prefix = to_bytes(name) + b"/"
 
+    async def length(self) -> int:
+        """The number of values in the queue, including those that workers have claimed."""
+        return await self._client.count_prefix(self._prefix)
+
     async def get(self, *, wait: float = inf) -> bytes:
-        """Wait for the next value that no worker has, and take it out for good.
+        """Wait for the next value that no worker has claimed, and remove it.
 
         Raises:
             NotAcquired: there was none within `wait` seconds.
@@ -70,10 +74,10 @@ class _Queue(ABC):
 
     @asynccontextmanager
     async def take(self, *, ttl: int = DEFAULT_TTL, wait: float = inf) -> AsyncIterator[Job]:
-        """`async with`: wait for the next value that no worker has, and work on it in the block.
+        """`async with`: wait for the next unclaimed value, and claim it while the block runs.
 
-        It leaves the queue when the block ends well.  If the block raises, or its lease is lost,
-        another worker gets the value, so the work may be done again.
+        The value is removed when the block exits normally.  If the block raises, or its lease is
+        lost, another worker gets the value, so the work may be done again.
 
         Raises:
             NotAcquired: there was none within `wait` seconds.
@@ -111,7 +115,7 @@ class _Queue(ABC):
                 )
                 if done.succeeded:
                     return item, done.revision
-                more = RIVALS  # another worker was faster: try the next ones
+                more = CONTENDED_BATCH  # another worker was faster: try the next ones
             if not free:
                 with trio.CancelScope(deadline=deadline):
                     await self._wait_for_any(claims.revision)

@@ -15,6 +15,7 @@ Source: etcd client/v3/concurrency/stm.go.
 
 from __future__ import annotations
 
+import inspect
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -44,16 +45,16 @@ serializable           nothing to what was read; all reads are of one revision
 repeatable-reads       nothing to what was read; each key is read when it is asked for
 read-committed         anything
 """
-MOST_ATTEMPTS = 1000
-FIRST_PAUSE, MOST_PAUSE = 0.001, 0.2  # seconds at most, before the next attempt
-TURN_SECONDS = 10.0  # to wait for earlier tasks, before trying all the same
+MAX_ATTEMPTS = 1000
+FIRST_PAUSE, MAX_PAUSE = 0.001, 0.2  # seconds at most, before the next attempt
+TURN_SECONDS = 10.0  # to wait for earlier tasks, before trying anyway
 T = TypeVar("T")
 
 
 class STM:
-    """What a function passed to `Client.stm` reads and writes with, in one attempt.
+    """One attempt of a transaction; the argument of the function passed to `Client.stm`.
 
-    `get` and `text` ask the server.  `put` and `delete` are done at the end, all together.
+    `get` and `text` read from the server.  `put` and `delete` are buffered until the commit.
     """
 
     def __init__(
@@ -97,11 +98,11 @@ class STM:
 
     async def _found(self, name: bytes) -> KeyValue | None:
         if name not in self._read:
-            self._read[name] = await self._ask(name)
+            self._read[name] = await self._fetch(name)
         items = self._read[name].items
         return items[0] if items else None
 
-    async def _ask(self, name: bytes) -> Listing:
+    async def _fetch(self, name: bytes) -> Listing:
         found = self._known.get(name)
         if found is None:
             # The keys of the last attempt were read at one revision, and the others must be, too.
@@ -114,7 +115,7 @@ class STM:
         return found
 
     async def commit(self) -> dict[bytes, Listing] | None:
-        """Commit.  Returns None on success, else the present state of the keys that were read."""
+        """Commit.  Returns None on success, else the current state of the keys that were read."""
         if not self._written and (self._is_snapshot or len(self._read) <= 1):
             return None  # all reads were of one revision, and there is nothing to write
         names = list(self._read)
@@ -180,6 +181,14 @@ class Turns:
                 turn.release()
 
 
+def call_async(function: Callable[..., Awaitable[T]], *arguments: object) -> Awaitable[T]:
+    """Call the function of an STM.  Raises TypeError if it is not async."""
+    result = function(*arguments)
+    if not inspect.isawaitable(result):
+        raise TypeError("the function passed to `stm` must be async: define it with `async def`")
+    return result
+
+
 async def run_stm(
     client: BaseClient,
     function: Callable[[STM], Awaitable[T]],
@@ -195,13 +204,13 @@ async def run_stm(
     async with AsyncExitStack() as stack:
         for attempt in range(attempts):
             stm = STM(client, isolation, known)
-            result = await function(stm)
+            result = await call_async(function, stm)
             changed = await stm.commit()
             if changed is None:
                 return result
             known = changed
             if attempt:  # a conflict with another client: a random pause spreads the attempts
-                longest = min(FIRST_PAUSE * 2 ** min(attempt, 30), MOST_PAUSE)
+                longest = min(FIRST_PAUSE * 2 ** min(attempt, 30), MAX_PAUSE)
                 await trio.sleep(rng.uniform(0, longest))
             elif await stack.enter_async_context(turns.at(stm.beaten_to(changed))):
                 known = {}  # outdated after the pause

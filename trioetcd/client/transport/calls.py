@@ -1,4 +1,4 @@
-"""Calls of gRPC methods by their paths, and which failures may be followed by another attempt."""
+"""Base classes for unary and streaming calls, and the retry loop of long operations."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 import trio
 
+from trioetcd.client.errors import CallTimeout
 from trioetcd.client.transport.endpoints import (
     LOCAL,
     WRITE,
@@ -36,7 +37,7 @@ class Calls:
     async def call(
         self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False
     ) -> A:
-        """Any method, by its path, such as "/etcdserverpb.KV/Range"; its answer's class is `kind`.
+        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
 
         A write is repeated only if no server can have seen it.  Raises EtcdError.
         """
@@ -63,17 +64,18 @@ async def call(
     return await endpoints.call(path, request.SerializeToString(), kind, call_kind)
 
 
-def may_go_on(error: EtcdError) -> bool:
+def is_resumable(error: EtcdError) -> bool:
     """Whether a long operation, such as a watch, may continue after this error.
 
     A proxy reports "Internal" when the server behind it dies in the middle of a stream.
     Source: etcd client/v3/watch.go (isHaltErr).
     """
-    return may_repeat(error, False) or error.status is Status.INTERNAL
+    is_timeout = isinstance(error, CallTimeout)  # of one call; the operation has no time limit
+    return may_repeat(error, False) or error.status is Status.INTERNAL or is_timeout
 
 
 async def retry_forever(endpoints: Endpoints, read: Callable[[], Awaitable[T]]) -> T:
-    """Repeat a read until a server answers, without a limit of time, for long operations.
+    """Repeat a read until a server answers, without a time limit, for long operations.
 
     Raises EtcdError if it is refused.
     """
@@ -81,15 +83,18 @@ async def retry_forever(endpoints: Endpoints, read: Callable[[], Awaitable[T]]) 
         try:
             return await read()
         except EtcdError as error:
-            if not may_go_on(error):
+            if not is_resumable(error):
                 raise
         await trio.sleep(endpoints.retry.pause(round_, endpoints.rng))
     raise AssertionError("unreachable")
 
 
 class Streaming(trio.abc.AsyncResource):
-    """The stream ends with `aclose`, at the end of `async with`, or when the object is garbage, so
-    a loop may simply be left early."""
+    """Base class of iterators that own a stream.
+
+    The stream is closed by `aclose`, by `async with`, or by garbage collection, so a loop may
+    simply be left early.
+    """
 
     def __init__(self, endpoints: Endpoints) -> None:
         self._endpoints = endpoints

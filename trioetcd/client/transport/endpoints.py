@@ -7,16 +7,20 @@ Source: etcd client/v3/retry_interceptor.go, retry.go.
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
+from copy import copy
 from enum import Enum, auto
+from math import inf
 from typing import TYPE_CHECKING, NamedTuple, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.client.errors import advise, fate_of_write
+from trioetcd.client.errors import CallTimeout, advise, fate_of_write
 from trioetcd.client.transport.credentials import STALE, Credentials, GivenToken
+from trioetcd.client.transport.namespace import remove_prefix, with_prefix
 from trioetcd.client.transport.urls import address_of, without_password
 from trioetcd.wire.errors import (
     AuthOldRevision,
@@ -32,12 +36,13 @@ from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unseen
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import checkpoint_if_late
 
-# Members without a leader refuse such calls, and end such streams.
+# Members without a leader refuse such calls, and close such streams.
 HAS_LEADER = ((b"hasleader", b"true"),)
 LEARNER_SECONDS = 30.0  # for which a learner is skipped; it may be promoted later
-MOST_CHANGES = 20  # of users and roles during a single call
+MAX_AUTH_CHANGES = 20  # of users and roles during a single call
 
 T = TypeVar("T")
+_NO_LIMIT = nullcontext()
 
 
 class CallKind(Enum):
@@ -74,8 +79,11 @@ class Endpoints:
         rng: random.Random,
         retry: Retry,
         credentials: Credentials | GivenToken | None,
+        timeout: float = inf,
     ) -> None:
         self.channels = list(channels)
+        self.timeout = timeout  # seconds for one call with its retries
+        self.prefix = b""  # of the namespace
         # Members that may still refuse calls because they have no leader.
         self._may_refuse = len(channels) if len(channels) > 1 else 0
         self.retry = retry
@@ -85,7 +93,9 @@ class Endpoints:
         self._turn = rng.randrange(len(self.channels))
         # Learners, which refuse most calls, and until when they are skipped.
         self._learners: dict[Channel, float] = {}
-        self._carriers: WeakKeyDictionary[ClientStreamingCall, Channel] = WeakKeyDictionary()
+        self._channel_of_stream: WeakKeyDictionary[ClientStreamingCall, Channel] = (
+            WeakKeyDictionary()
+        )
 
     def only(self, url: str) -> Endpoints:
         """Endpoints with only one of these servers.
@@ -97,10 +107,31 @@ class Endpoints:
         found = [channel for channel in self.channels if channel.address == address]
         if not found:
             raise ValueError(f"not an endpoint of this client: {without_password(url)}")
-        return Endpoints(found, self.rng, self.retry, self._credentials)
+        return Endpoints(found, self.rng, self.retry, self._credentials, self.timeout)
+
+    def view(self, prefix: bytes, timeout: float) -> Endpoints:
+        """The same connections, in the namespace `prefix` inside this one, with another timeout."""
+        view = copy(self)
+        view.prefix, view.timeout = self.prefix + prefix, timeout
+        return view
+
+    def decode(self, kind: Kind[A], data: bytes) -> A:
+        """Parse a response, and remove the namespace from its keys.  Raises EtcdError."""
+        response = decoded(kind, data)
+        if self.prefix:
+            remove_prefix(self.prefix, response)
+        return response
+
+    @contextmanager
+    def time_limit(self) -> Iterator[None]:
+        """Apply `timeout` to a step of a streaming call.  Raises CallTimeout."""
+        with trio.move_on_after(self.timeout) as scope:
+            yield
+        if scope.cancelled_caught:
+            raise CallTimeout(maybe_sent=True)
 
     def _ready_channel(self) -> Channel | None:
-        """The next channel whose server answers; a single one is always taken."""
+        """The next channel whose server answers; the only channel is always chosen."""
         if len(self.channels) == 1:
             return self.channels[0]
         others = self._voters() if self._learners else self.channels
@@ -121,13 +152,13 @@ class Endpoints:
         return [one for one in self.channels if one not in self._learners] or self.channels
 
     def passes_over(self, error: EtcdError, asked: Channel | ClientStreamingCall | None) -> bool:
-        """Whether a learner has refused the call, so that another member, if any, can take it.
+        """Whether a learner has refused the call, so that it should go to another member.
 
         Source: etcd client/v3/retry_interceptor.go (isSafeRetry).
         """
         if not isinstance(error, NotSupportedForLearner) or asked is None:
             return False
-        channel = asked if isinstance(asked, Channel) else self._carriers[asked]
+        channel = asked if isinstance(asked, Channel) else self._channel_of_stream[asked]
         self._learners[channel] = trio.current_time() + LEARNER_SECONDS
         return self._voters() is not self.channels
 
@@ -164,10 +195,12 @@ class Endpoints:
     ) -> A:
         """Make a unary call; return its response, a message of class `kind`.
 
-        The call has a token, or `given` header fields, which are not renewed.  A member without a
-        leader would keep a call that needs one for seconds, so members are asked to refuse it at
-        once.  When all have refused, an election is under way, and the next member may wait for its
-        end.  One that was removed refuses all the same, so each member gets a second turn.
+        The call carries the current token, or the `given` header fields, which are never renewed.
+
+        A member without a leader would block the call for seconds, so the `hasleader` header makes
+        it fail at once.  If all members fail that way, an election is in progress, and the call is
+        sent without the header to wait for it.  A removed member fails even then, so each member
+        gets a second turn.
 
         Raises:
             NotApplied, MaybeApplied: no server has answered a write.
@@ -176,30 +209,36 @@ class Endpoints:
         retries: _RetryState | None = None
         channel: Channel | None = None
         may_refuse = 0 if call_kind is LOCAL else self._may_refuse
+        is_sent = False  # an attempt is under way that a server may have seen
+        failure: EtcdError | None = None  # of the last attempt
+        if self.prefix:
+            request = with_prefix(self.prefix, path, request)
         try:
-            metadata = given or ()
-            if given is None and self._credentials is not None:
-                metadata = await self.metadata()
-            while True:
-                try:
-                    channel = self._ready_channel() or await self._first_reached()
-                    fields = HAS_LEADER + metadata if may_refuse > 0 else metadata
-                    link = channel.free_connection() or await channel.usable_connection()
-                    return kind.FromString(await link.call(path, request, fields))
-                except DecodeError as error:
-                    raise undecodable(error) from error
-                except EtcdError as error:
-                    await checkpoint_if_late()  # see `Channel._unary`
-                    if self.passes_over(error, channel):
-                        continue
-                    if isinstance(error, NoLeader) and may_refuse > 1 - self._may_refuse:
-                        may_refuse -= 1
-                        continue
-                    retries = retries or _RetryState(self, call_kind is WRITE)
-                    if given is None and isinstance(error, STALE):
-                        metadata = await retries.new_token(error, metadata)
-                    else:
-                        await retries.next_try(error)
+            with _NO_LIMIT if self.timeout == inf else trio.move_on_after(self.timeout):
+                metadata = given or ()
+                if given is None and self._credentials is not None:
+                    metadata = await self.metadata()
+                while True:
+                    try:
+                        channel = self._ready_channel() or await self._first_reached()
+                        fields = HAS_LEADER + metadata if may_refuse > 0 else metadata
+                        link = channel.free_connection() or await channel.usable_connection()
+                        is_sent = True
+                        return self.decode(kind, await link.call(path, request, fields))
+                    except EtcdError as error:
+                        await checkpoint_if_late()  # see `Channel._unary`
+                        is_sent, failure = False, error
+                        if self.passes_over(error, channel):
+                            continue
+                        if isinstance(error, NoLeader) and may_refuse > 1 - self._may_refuse:
+                            may_refuse -= 1
+                            continue
+                        retries = retries or _RetryState(self, call_kind is WRITE)
+                        if given is None and isinstance(error, STALE):
+                            metadata = await retries.new_token(error, metadata)
+                        else:
+                            await retries.next_try(error)
+            raise CallTimeout(maybe_sent=is_sent) from failure
         except EtcdError as error:
             fate = fate_of_write(error) if call_kind is WRITE else error
             self.advise(fate)
@@ -258,7 +297,7 @@ class Endpoints:
                     self.advise(error)
                     raise
             else:
-                self._carriers[stream] = channel
+                self._channel_of_stream[stream] = channel
                 return stream
         raise AssertionError("unreachable")
 
@@ -310,11 +349,11 @@ class _RetryState:
         """
         if isinstance(error, AuthOldRevision):
             self._changes += 1
-            is_hopeless = self._changes > MOST_CHANGES
+            gives_up = self._changes > MAX_AUTH_CHANGES
         else:
-            is_hopeless = self._is_renewed or not self._endpoints.has_credentials
+            gives_up = self._is_renewed or not self._endpoints.has_credentials
             self._is_renewed = True
-        if is_hopeless:
+        if gives_up:
             raise error
         self._tries = 0
         return await self._endpoints.renew(stale)
@@ -344,9 +383,5 @@ def decoded(kind: Kind[A], data: bytes) -> A:
     try:
         return kind.FromString(data)
     except DecodeError as error:
-        raise undecodable(error) from error
-
-
-def undecodable(error: DecodeError) -> EtcdError:
-    text = f"grpc: failed to unmarshal the received message: {error}"
-    return Unanswered(Status.INTERNAL, text)
+        text = f"grpc: failed to unmarshal the received message: {error}"
+        raise Unanswered(Status.INTERNAL, text) from error

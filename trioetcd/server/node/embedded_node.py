@@ -1,10 +1,11 @@
-"""Embedded nodes: ports that a program opens for its node, and clients that need no port.
+"""Embedded nodes: their ports, clients that need no port, and logging through `logging`.
 
 async with open_node() as node, node.client() as client: ...
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -27,6 +28,37 @@ if TYPE_CHECKING:
     from trioetcd.server.node.node import Node
 
 INSIDE = "http://node:2379"  # on an in-memory network
+# etcd's warning about its default tokens, which must not reach every program's standard error.
+_AT_EVERY_START = "simple token is not cryptographically signed"
+
+
+class StandardLog:
+    """A member's log in the module `logging`; fields follow the message as `name=value`."""
+
+    def __init__(self, name: str, fields: dict[str, object] | None = None) -> None:
+        self._logger = logging.getLogger(name)
+        self._fields = fields or {}
+
+    def bind(self, **fields: object) -> StandardLog:
+        return StandardLog(self._logger.name, self._fields | fields)
+
+    def debug(self, message: str, **fields: object) -> None:
+        self._log(logging.DEBUG, message, fields)
+
+    def info(self, message: str, **fields: object) -> None:
+        self._log(logging.INFO, message, fields)
+
+    def warning(self, message: str, **fields: object) -> None:
+        self._log(logging.INFO if message == _AT_EVERY_START else logging.WARNING, message, fields)
+
+    def error(self, message: str, **fields: object) -> None:
+        self._log(logging.ERROR, message, fields)
+
+    def _log(self, level: int, message: str, fields: dict[str, object]) -> None:
+        if self._logger.isEnabledFor(level):
+            pairs = (self._fields | fields).items()
+            text = "".join(f" {name.replace('_', '-')}={value!r}" for name, value in pairs)
+            self._logger.log(level, "%s%s", message, text, stacklevel=3)
 
 
 @dataclass(frozen=True)
@@ -76,7 +108,7 @@ def _with_port(url: str, listener: trio.abc.Listener[trio.abc.Stream]) -> str:
 async def accepting(
     node: Node, places: Sequence[Bound], tls: ServerTLS | None
 ) -> AsyncIterator[None]:
-    """Serve clients while the block runs: gRPC, JSON, and pages.
+    """Serve clients while the block runs: gRPC, JSON and the HTTP endpoints.
 
     The block's exceptions are raised as they are, not in a group.
 

@@ -27,7 +27,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.bootstrap import refuse_second_beginning
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.corruption import Inconsistent
-from trioetcd.server.node.embedded_node import accepting, bound, open_node_client
+from trioetcd.server.node.embedded_node import StandardLog, accepting, bound, open_node_client
 from trioetcd.server.node.late_pages import add_late_pages
 from trioetcd.server.node.ports import PeerTLS, Transport, open_peer_ports
 from trioetcd.server.node.publication import publish
@@ -38,7 +38,7 @@ from trioetcd.server.peer.join import CannotJoin, Joining, find_cluster
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
 from trioetcd.wire.errors import EtcdError, TimeoutLeaderTransfer
 from trioetcd.wire.net.network import Network, RealNetwork
-from trioetcd.wire.support.log import Log, NullLog
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import AS_IT_IS, is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ServerTLS, TLSError, TLSSettings
 
@@ -161,6 +161,7 @@ async def open_node(
     log: Log | None = None,
     rng: random.Random | None = None,
     disk: Disk | None = None,
+    engine: Engine | None = None,
     network: Network | None = None,
     password_worker: Worker | None = None,
     peer_tls: PeerTLS | None = None,
@@ -177,6 +178,8 @@ async def open_node(
     one), and those of `Node.client` without any.  A member of several listens on its peer URLs,
     over `network`, unless `serve_early` does.  What the block raises is raised as it is.
 
+    It logs to the logger `trioetcd.node` of the module `logging`, unless `log` is given.
+
     Raises:
         StartError: a port is taken, the storage cannot be used, or the cluster not be joined.
         ExceptionGroup: a part failed that the member cannot go on without; it is named.
@@ -184,7 +187,7 @@ async def open_node(
     if not is_in_trio():
         raise RuntimeError("a node runs in Trio; elsewhere there is trioetcd.testing.serve")
     settings = settings or NodeSettings()
-    log = log or NullLog()
+    log = log or StandardLog("trioetcd.node")
     network = network or RealNetwork(reuse_port=False, reuse_address=True)
     between = peer_tls or PeerTLS()
     certificate = _certificate(tls, log)
@@ -196,7 +199,7 @@ async def open_node(
             start_node(
                 settings,
                 seams,
-                partial(open_engine, settings),
+                partial(open_engine, settings) if engine is None else lambda _: engine,
                 log=log,
                 tls=between,
                 serve_early=serve_early,

@@ -1,0 +1,69 @@
+"""`put(…, ttl=…)`: keys that expire at about the same time share a lease."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from trioetcd import open_node
+from trioetcd.client import lease
+
+
+@pytest.fixture
+async def local():
+    async with open_node() as node, node.client() as client:
+        yield client
+
+
+async def test_concurrent_puts_share_a_lease_and_replace_a_revoked_one(client):
+    async with trio.open_nursery() as nursery:
+        for number in range(20):
+            nursery.start_soon(lambda key: client.put(key, 1, ttl=600), str(number))
+    await client.namespace("n/").put("a", 1, ttl=600)
+    [shared] = await client.leases()
+    assert {kv.lease_id for kv in await client.get_prefix("")} == {shared}
+    await client.revoke_lease(shared)
+    await client.put("a", 1, ttl=600)
+    assert (await client.get("a")).lease_id not in (0, shared)
+
+
+async def test_a_key_expires_after_its_ttl_and_not_much_later(local, autojump_clock):
+    for key, ttl in (("a", 40), ("b", 40), ("c", 39), ("short", 5.5)):
+        await local.put(key, trio.current_time() + ttl, ttl=ttl)
+        await trio.sleep(1)
+    assert len(await local.leases()) == 2
+    due = {kv.key: float(kv.text) for kv in await local.get_prefix("")}
+    async with local.watch(prefix="") as watch:
+        while due:
+            for event in await anext(watch):
+                assert 0 <= trio.current_time() - due.pop(event.key) <= 3
+
+
+async def test_a_lease_has_a_limited_number_of_keys(local, monkeypatch):
+    monkeypatch.setattr(lease, "POOL_KEYS", 3)
+    for number in range(7):
+        await local.put(str(number), 1, ttl=600)
+    assert len(await local.leases()) == 3
+
+
+async def test_a_cancelled_grant_does_not_fail_the_puts_that_wait_for_it(local):
+    async def cancelled():
+        with scope:
+            await local.put("a", 1, ttl=600)
+
+    scope = trio.CancelScope()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cancelled)
+        while not local._lease_pool._leases:
+            await trio.lowlevel.checkpoint()
+        scope.cancel()
+        await local.put("b", 1, ttl=600)
+    assert (await local.get("b")).lease_id
+
+
+@pytest.mark.parametrize(
+    "options", [*({"ttl": ttl} for ttl in (0, -1, "9", True, float("inf"))), {"ttl": 5, "lease": 7}]
+)
+async def test_a_bad_ttl_is_rejected(local, options):
+    with pytest.raises(ValueError, match=r"TTL|ttl"):
+        await local.put("a", 1, **options)

@@ -1,0 +1,160 @@
+"""What only the blocking client has: locks without `with`, and watches with a callback."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from threading import Thread
+from types import TracebackType
+from typing import TYPE_CHECKING, NamedTuple, Self
+
+from trioetcd.client.bridge.limits import current_caller
+from trioetcd.client.errors import NotAcquired
+from trioetcd.client.watch import Batch
+
+if TYPE_CHECKING:
+    from trioetcd.blocking.interface import Hold, Watch
+
+_log = logging.getLogger("trioetcd.client")
+
+
+class _Acquired(NamedTuple):
+    caller: object  # the thread or greenlet that acquired the lock
+    block: AbstractContextManager[Hold]
+    hold: Hold
+
+
+class Lock:
+    """The result of `client.lock` and `client.leadership`: use `with`, or `acquire` and `release`.
+
+    It can be acquired again after a release, and threads may share it.  Between `acquire` and
+    `release` the thread behaves as in a `with` block: if the lock is lost, its calls raise
+    `LeaseLost`.
+    """
+
+    def __init__(self, block: Callable[[float], AbstractContextManager[Hold]], wait: float) -> None:
+        self._block = block
+        self._wait = wait
+        # More than one only if a thread has lost the lock to another and not released it yet.
+        self._acquired: list[_Acquired] = []
+
+    def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> bool:
+        """Wait for the lock, and return whether it was acquired.
+
+        `timeout` is in seconds, and replaces the `wait` of `client.lock`; 0 or `blocking=False`
+        tries once.
+
+        Raises:
+            NoAnswer: no server responded.
+            RuntimeError: this thread holds the lock already, and would wait for itself.
+        """
+        if timeout is None or timeout is True or timeout == -1:  # the last two as in `threading`
+            timeout = self._wait
+        try:
+            self._enter(timeout if blocking else 0)
+        except NotAcquired:
+            return False
+        return True
+
+    def release(self) -> None:
+        """Release the lock.  Any thread may call it.
+
+        Raises:
+            LeaseLost: the lock was lost while it was held.
+            RuntimeError: the lock is not acquired.
+        """
+        self.__exit__(None, None, None)
+
+    def is_acquired(self) -> bool:
+        """Whether this object holds the lock: acquired, and neither released nor lost."""
+        return any(not one.hold.is_lost for one in tuple(self._acquired))
+
+    @property
+    def hold(self) -> Hold:
+        """The `Hold` with the fencing `token`.  Raises RuntimeError if the lock is not acquired."""
+        return self._current().hold
+
+    def __enter__(self) -> Hold:
+        return self._enter(self._wait)
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> bool | None:
+        acquired = self._current()
+        self._acquired.remove(acquired)
+        return acquired.block.__exit__(kind, error, trace)
+
+    def _enter(self, wait: float) -> Hold:
+        block = self._block(wait)
+        hold = block.__enter__()
+        self._acquired.append(_Acquired(current_caller(), block, hold))
+        return hold
+
+    def _current(self) -> _Acquired:
+        """The caller's own acquisition, or else the latest one."""
+        acquired, caller = tuple(self._acquired), current_caller()
+        if not acquired:
+            raise RuntimeError("the lock is not acquired")
+        return next((one for one in acquired if one.caller is caller), acquired[-1])
+
+
+class CallbackWatch:
+    """The result of `client.watch_callback(callback, key, …)`: a watch on a thread of its own.
+
+    `watch_callback` accepts the arguments of `Client.watch`, and returns once the server has
+    confirmed the watch.  The thread calls `callback(batch)` for each `Batch`, in order, until
+    `close` or the end of a `with` block.  The callback may use the client.
+
+    An exception of the callback is passed to `on_error`, and the watch continues.  An error of the
+    watch itself, such as `WatchCompacted`, is passed to `on_error` and closes the watch.  Without
+    `on_error` both are logged to the logger `trioetcd.client`.
+    """
+
+    def __init__(
+        self,
+        watch: Watch,
+        callback: Callable[[Batch], object],
+        on_error: Callable[[Exception], object] | None,
+    ) -> None:
+        self.error: Exception | None = None  # the error that closed the watch, if any
+        self._watch = watch
+        self._callback = callback
+        self._on_error = on_error
+        Thread(target=self._run, name="trioetcd-watch", daemon=True).start()
+
+    def close(self) -> None:
+        """Stop the watch.  Any thread may call it; a callback that is running is not awaited."""
+        self._watch.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def _run(self) -> None:
+        try:
+            for batch in self._watch:
+                try:
+                    self._callback(batch)
+                except Exception as error:
+                    self._report(error, "a watch's callback failed")
+        except RuntimeError:
+            pass  # the client was closed
+        except Exception as error:
+            self.error = error
+            self._report(error, "a watch with a callback failed, and is closed")
+        finally:
+            self.close()
+
+    def _report(self, error: Exception, message: str) -> None:
+        try:
+            if self._on_error is None:
+                raise error
+            self._on_error(error)
+        except Exception:
+            _log.exception(message)
