@@ -31,8 +31,7 @@ from trioetcd.client.transport.endpoints import HAS_LEADER, Endpoints
 from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.client.values import KeyValue, Listing, key_value
 from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
-from trioetcd.wire.grpc.client.calls import ClientStreamingCall
-from trioetcd.wire.grpc.client.message_slices import SliceFormat
+from trioetcd.wire.grpc.client.calls import ClientStreamingCall, SliceFormat
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 

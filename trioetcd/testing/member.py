@@ -21,8 +21,7 @@ from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount, Process, SimulatedEngine, SlowWorker
 from trioetcd.testing.network import SimulatedNetwork
 from trioetcd.testing.trace import Trace, TraceLog
-from trioetcd.wire.http2.keepalive import KeepAlive
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import Address
 
 CLIENT_PORT = 2379

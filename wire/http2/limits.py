@@ -1,18 +1,21 @@
-"""Limits of one server connection.
+"""Limits of one server connection, and their enforcement: flood budgets and ping policies.
 
-`control_frames` and `resets` are budgets, see `budget.py`: frames of the peer spend them, responses
-and time refill them.
+Pure: callers pass the time.
 """
 
 from __future__ import annotations
 
+import math
+from dataclasses import dataclass
 from typing import NamedTuple
+
+from trioetcd.wire.http2.frames import Code, ConnectionFault, Flag, Type, frame
 
 MAX_STREAMS = (1 << 32) - 1  # SETTINGS_MAX_CONCURRENT_STREAMS at its largest, etcd's default
 
 
 class Limits(NamedTuple):
-    """Each connection has these limits of its own."""
+    """Each connection has these limits of its own; `control_frames` and `resets` are budgets."""
 
     message_bytes: int = 2_097_152  # of one request message
     concurrent_streams: int = MAX_STREAMS  # announced to the client, and enforced
@@ -31,3 +34,197 @@ class Limits(NamedTuple):
     control_frames: int = 1000  # PING, SETTINGS, PRIORITY, unknown and empty frames
     resets: int = 5000  # streams that the peer resets at once, or breaks a rule on
     http_body_bytes: int = 8 << 20  # of a plain HTTP request
+
+
+# -- Flood protection
+#
+# Pings, settings, and streams that are opened only to be reset cost the peer nothing, so they are
+# charged to a budget.  Sent responses and time refill it; an empty budget closes the connection.
+# Source: CVE-2019-9512 (pings), 9515 (settings), 9518 (empty frames), CVE-2023-44487 (rapid
+# reset), CVE-2025-8671 (making the server reset).
+
+
+class Budget:
+    """A count of frames that the peer may send before it has earned more."""
+
+    def __init__(self, whole: int, what: str) -> None:
+        self._whole = whole
+        self._left = whole
+        self._what = what
+
+    def spend(self) -> None:
+        """Charge one frame.  Raises ConnectionFault if the budget is empty."""
+        self._left -= 1
+        if self._left < 0:
+            raise ConnectionFault(Code.ENHANCE_YOUR_CALM, f"too many {self._what}")
+
+    def refill(self, count: int) -> None:
+        if self._left < self._whole:
+            self._left = min(self._whole, self._left + count)
+
+    def refill_share(self, share: float) -> None:
+        self.refill(int(self._whole * share) + 1)
+
+
+PATIENCE = 0.05  # seconds; a stream that is reset sooner counts as part of a flood
+
+
+class ResetBudget:
+    """Budgets for RST_STREAM: a small one for floods, a large one for cancelled calls.
+
+    A client may cancel all its calls at once, or they may time out together.  In a flood a stream
+    is reset as soon as it is open, and the next one opened in its place.  So a stream counts as
+    cancelled if it was open for PATIENCE, or was open together with another one that was reset.
+    Stream numbers rise, so one number each tells which streams these are.
+    """
+
+    def __init__(self, whole: int, open_streams: int) -> None:
+        self._flood = Budget(whole, "streams reset")
+        self._given_up = Budget(open_streams, "streams given up")
+        self.highest = 0  # number of the newest stream; set before `peer_reset`
+        self._together = 0  # streams up to this number were open at an earlier reset
+        self._old = 0  # streams up to this number have been open for PATIENCE
+        self._marked = 0  # number of the newest stream at `_marked_at`
+        self._marked_at = self._looked_at = float("-inf")
+
+    def look(self, highest: int, now: float) -> None:
+        """Note the newest stream's number, `highest`, before a chunk of frames is handled."""
+        if now - self._looked_at >= PATIENCE:
+            self._old = self._marked = highest
+            self._marked_at = now
+        elif now - self._marked_at >= PATIENCE:
+            self._old, self._marked, self._marked_at = self._marked, highest, now
+        self._looked_at = now
+
+    def spend(self) -> None:
+        """Charge a stream that this side has reset, for a rule that the peer has broken."""
+        self._flood.spend()
+
+    def peer_reset(self, stream: int) -> None:
+        """Charge a stream that the peer has reset; it may have been over."""
+        if stream <= max(self._old, self._together):
+            self._given_up.spend()
+        else:
+            self._together = self.highest
+            self._flood.spend()
+
+    def refill(self, count: int) -> None:
+        self._flood.refill(count)
+        self._given_up.refill(count)
+
+    def refill_share(self, share: float) -> None:
+        self._flood.refill_share(share)
+        self._given_up.refill_share(share)
+
+
+# -- Keepalive
+#
+# A ping that follows another too soon is a strike, unless data or headers were sent in between:
+# then the client may be measuring the connection.  Too many strikes close the connection.
+# Source: gRPC proposal A8; grpc-go internal/transport/http2_server.go (handlePing, keepalive).
+
+
+@dataclass(frozen=True)
+class KeepAlive:
+    """The keepalive policy of a server; times in seconds, defaults as in etcd."""
+
+    interval: float = 7200.0  # idle time before the server pings; 0: never
+    timeout: float = 20.0  # for the answer
+    min_time: float = 5.0  # between a client's pings while it has streams
+    without_stream: float = 7200.0  # between a client's pings while it has none
+    strikes: int = 2  # pings that may come too soon before the connection is ended
+
+
+class PingMonitor:
+    """The pings of one connection, in both directions."""
+
+    def __init__(self, policy: KeepAlive, now: float) -> None:
+        self._policy = policy
+        self._last_client_ping = float("-inf")
+        self._strikes = 0
+        self._sent_something = False
+        self._heard_at = now
+        self._pinged_at: float | None = None  # our ping, while it is unanswered
+
+    def sent(self) -> None:
+        """Data or headers were sent."""
+        self._sent_something = True
+
+    def check_client_pings(self, count: int, now: float, *, has_streams: bool) -> None:
+        """Count pings of the client.  Raises ConnectionFault if they are too many."""
+        pause = self._policy.min_time if has_streams else self._policy.without_stream
+        for _ in range(count):
+            if self._sent_something:
+                self._sent_something = False
+                self._strikes = 0
+            elif now - self._last_client_ping < pause:
+                self._strikes += 1
+            self._last_client_ping = now
+        if self._strikes > self._policy.strikes:
+            raise ConnectionFault(Code.ENHANCE_YOUR_CALM, "too_many_pings")
+
+    def heard(self, now: float) -> None:
+        """Something came in, so the peer is alive."""
+        self._heard_at = now
+        self._pinged_at = None
+
+    @property
+    def next_check(self) -> float:
+        """When `should_ping` or `is_dead` becomes true, if nothing comes in.
+
+        Both compare with this very number: another sum could differ by a rounding error, and the
+        timer would wake again and again without effect.
+        """
+        if self._pinged_at is not None:
+            return self._pinged_at + self._policy.timeout
+        return self._heard_at + (self._policy.interval or math.inf)
+
+    def should_ping(self, now: float) -> bool:
+        """Whether it is time to ping the peer; if so, the ping counts as sent."""
+        if self._pinged_at is not None or now < self.next_check:
+            return False
+        self._pinged_at = now
+        return True
+
+    def is_dead(self, now: float) -> bool:
+        """Whether the peer has not answered a ping in time."""
+        return self._pinged_at is not None and now >= self.next_check
+
+
+# -- Bandwidth pings
+#
+# grpc-go sends such a ping whenever data arrives and its last ping is acknowledged; from the data
+# that arrives until the ACK it decides whether to widen its windows.  With immediate ACKs a ping
+# would follow nearly every response and watch event, and wake server and client once more.  So at
+# most one is acknowledged in PAUSE_SECONDS, unless output waits for the client's windows: only then
+# does the measurement matter.  Other pings have other payloads and are never delayed.
+# Source: grpc-go internal/transport/bdp_estimator.go; RFC 9113 §6.7.
+
+
+_PAYLOAD = bytes((2, 4, 16, 16, 9, 14, 7, 7))
+BANDWIDTH_PING = frame(Type.PING, 0, 0, _PAYLOAD)
+BANDWIDTH_ACK = frame(Type.PING, Flag.ACK, 0, _PAYLOAD)
+PAUSE_SECONDS = 0.1
+IDLE_SECONDS = 0.9  # after the pause; a timer for each ping would cost as much as it saves
+
+
+class BandwidthPings:
+    """The unanswered pings of one connection."""
+
+    def __init__(self) -> None:
+        self.unanswered = 0
+        self._next_answer = -math.inf
+
+    @property
+    def deadline(self) -> float:
+        """When `take_answers` has to be called at the latest; mostly input comes before."""
+        return self._next_answer + IDLE_SECONDS if self.unanswered else math.inf
+
+    def take_answers(self, now: float, *, is_output_waiting: bool) -> bytes:
+        """Return the frames to send now, if any."""
+        count = self.unanswered
+        # A client that sends a second one before the answer is not grpc-go.
+        if not count or (count == 1 and now < self._next_answer and not is_output_waiting):
+            return b""
+        self.unanswered, self._next_answer = 0, now + PAUSE_SECONDS
+        return BANDWIDTH_ACK * count

@@ -1,7 +1,8 @@
-"""Direct socket I/O: sending without waiting, and reading without futile system calls.
+"""Direct I/O on streams, the base class of in-memory streams, and lingering close.
 
-Waking a task that calls `send_all` takes two passes of Trio's scheduler, which is more than all the
-work for a unary call.  A TCP socket nearly always takes all data at once, so that is tried first.
+Trio's `send_all` and `receive_some` have checkpoints, and waking a task for them costs more than
+all the work for a unary call.  A socket nearly always accepts all data at once, so `sender_of`
+tries that first; `receiver_of` reads without futile system calls.
 """
 
 from __future__ import annotations
@@ -12,19 +13,223 @@ import sys
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import NamedTuple
+from typing import NamedTuple, Protocol, TypeGuard
 
 import trio
 
-# -- Base class for Trio streams that are not sockets.
-#
-# It keeps the rules that Trio sets for streams: one sender and one receiver at a time, a checkpoint
-# in every call, and `ClosedResourceError` after the stream was closed.  Subclasses move the bytes.
-# Source: Trio's documentation, "The abstract Stream API".
+from trioetcd.wire.net.network import acknowledged_by
+
+IS_PYPY = sys.implementation.name == "pypy"
+SHORT_BYTES = 8192  # that `read_in_parts` reads first: most requests are shorter
+WHOLE_BYTES = 16384  # sent in one `send_all` to any stream
+PIECE_BYTES = 4096  # of longer data, to a stream that does not count what the peer has received
+LINGER_SECONDS = 1.0  # for the peer to close its half; grpc-go's value
+LINGER_BYTES = 1 << 20  # that the peer may still send
+READ_BYTES = 65536
+
+SendNow = Callable[[bytes], int]
+"""Sends a prefix of the bytes without waiting, and returns its length, which may always be 0.
+
+Call it only while no task is in `send_all`.  After a partial send, the remainder must be the next
+bytes that are sent.  An error counts as 0 bytes sent: the `send_all` that follows raises it.
+"""
+
+Receive = Callable[[int], Awaitable[bytes | bytearray]]
+"""Like `receive_some` of a stream."""
+
+
+class SocketInput(NamedTuple):
+    """Input of a socket, for a task that waits for many sockets."""
+
+    descriptor: int
+    # Returns b"" at the end, and None if there is no complete input.  Raises BrokenResourceError.
+    read: Callable[[int], bytes | None]
+    # Like `read`, for input that was read from the socket before and is still buffered.
+    ahead: Callable[[], bytes | None]
+
+
+class LayeredStream(Protocol):
+    """A stream on top of another one, with direct I/O of its own: `TLSStream`."""
+
+    transport: trio.abc.Stream
+
+    def send_now(self, data: bytes) -> int: ...
+
+    async def receive(self, limit: int) -> bytes: ...
+
+    def input(self) -> SocketInput | None: ...
+
+
+def _is_layered(stream: object) -> TypeGuard[LayeredStream]:
+    return hasattr(stream, "transport") and hasattr(stream, "send_now")
+
+
+# -- Sending
+
+
+def sender_of(stream: trio.abc.Stream) -> SendNow:
+    """Return a function that sends on `stream` without waiting."""
+    return stream.send_now if _is_layered(stream) else transport_sender(stream)
+
+
+def transport_sender(stream: trio.abc.Stream) -> SendNow:
+    """Like `sender_of`, for a stream without TLS."""
+    if isinstance(stream, CheckedStream):
+        return stream.send_now
+    if not isinstance(stream, trio.SocketStream) or sys.platform == "win32":
+        return lambda data: 0
+    fileno = stream.socket.fileno
+
+    def send_now(data: bytes) -> int:
+        try:
+            return os.write(fileno(), data)
+        except OSError:
+            return 0
+
+    return send_now
+
+
+class Sender:
+    """`send_all` of a stream, with a way to see whether the peer makes progress meanwhile.
+
+    A socket's buffer holds megabytes: `send_all` may wait for minutes for a peer that reads
+    steadily, but slowly.
+    """
+
+    def __init__(self, stream: trio.abc.Stream) -> None:
+        self._stream = stream
+        self._count = _received_by_peer(stream)
+        self._pieces = 0  # sent to a stream without a count
+        self._sends = 0
+        self._is_sending = False
+        self._seen = (0, 0)  # at the last check: number of the `send_all`, and the count
+        self._progress = 0
+
+    async def send_all(self, data: bytes) -> None:
+        self._sends += 1
+        self._is_sending = True
+        try:
+            if self._count is not None or len(data) <= WHOLE_BYTES:
+                await self._stream.send_all(data)
+                return
+            for start in range(0, len(data), PIECE_BYTES):
+                await self._stream.send_all(data[start : start + PIECE_BYTES])
+                self._pieces += 1
+        finally:
+            self._is_sending = False
+
+    def progress(self) -> int:
+        """Return a number that changes while the peer reads.
+
+        It changes between two checks if the same `send_all` still waits and the peer has received
+        more.  Frames that are sent without waiting, such as ping ACKs, do not count.
+        """
+        if self._is_sending:
+            seen = self._sends, self._pieces if self._count is None else self._count()
+            if seen[0] == self._seen[0] and seen[1] != self._seen[1]:
+                self._progress += 1
+            self._seen = seen
+        return self._progress
+
+
+def _received_by_peer(stream: trio.abc.Stream) -> Callable[[], int] | None:
+    """Return a function that counts the bytes that the peer has received, if the stream can."""
+    if isinstance(stream, CheckedStream):
+        return lambda: stream.sent_bytes
+    return _received_by_peer(stream.transport) if _is_layered(stream) else acknowledged_by(stream)
+
+
+# -- Receiving
+
+
+def receiver_of(stream: trio.abc.Stream) -> Receive:
+    """Return a function that reads from `stream` with the fewest system calls and task switches."""
+    return stream.receive if _is_layered(stream) else socket_receiver(stream)
+
+
+def socket_receiver(stream: trio.abc.Stream) -> Receive:
+    """Like `receiver_of`, for a stream without TLS.
+
+    Trio's `receive_some` reads first and waits if there was nothing, which wastes a system call and
+    an exception once all input has been read.  If there was input, it adds a checkpoint.  The
+    function returned here waits first, and then reads without a checkpoint.
+    """
+    source = socket_input(stream)
+    if source is None:
+        return stream.receive_some
+    assert isinstance(stream, trio.SocketStream)
+    socket, read = stream.socket, source.read
+
+    async def receive(limit: int) -> bytes:
+        while True:
+            await trio.lowlevel.wait_readable(socket)
+            data = read(limit)
+            if data is not None:
+                return data
+
+    return receive
+
+
+def input_of(stream: trio.abc.Stream) -> SocketInput | None:
+    """Return the input of `stream` if it comes from a socket, with TLS or without."""
+    return stream.input() if _is_layered(stream) else socket_input(stream)
+
+
+def socket_input(stream: trio.abc.Stream) -> SocketInput | None:
+    """Like `input_of`, for a stream without TLS."""
+    if not isinstance(stream, trio.SocketStream) or sys.platform == "win32":
+        return None
+    fileno, read = stream.socket.fileno, read_in_parts if IS_PYPY else os.read
+
+    def read_now(limit: int) -> bytes | None:
+        try:
+            return read(fileno(), limit)
+        except BlockingIOError:  # a spurious wake-up
+            return None
+        except OSError as error:
+            raise trio.BrokenResourceError from error
+
+    return SocketInput(fileno(), read_now, lambda: None)
+
+
+def read_in_parts(descriptor: int, limit: int) -> bytes:
+    """Like `os.read`, which on PyPy allocates `limit` bytes even if only a few have arrived.
+
+    With 64 KiB for each request, the garbage collector would have to run after every few dozen.
+    """
+    data = os.read(descriptor, min(limit, SHORT_BYTES))
+    if len(data) == SHORT_BYTES < limit:
+        with suppress(OSError):  # there is no more, or the next call raises the error
+            data += os.read(descriptor, limit - SHORT_BYTES)
+    return data
+
+
+async def end_and_drain(stream: trio.abc.Stream, seconds: float = LINGER_SECONDS) -> None:
+    """Lingering close: close our half, and discard input until the peer closes its half.
+
+    Closing a socket with unread input resets the connection.  The peer's system may then drop
+    unread data: the alert, GOAWAY or error response that says why the connection closes.  After
+    this call `stream` can be closed without loss.  No other task may be using it.
+    Source: RFC 9112 §9.6.
+    """
+    rest = LINGER_BYTES
+    with trio.move_on_after(seconds), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+        if isinstance(stream, trio.abc.HalfCloseableStream):
+            await stream.send_eof()
+        while rest > 0 and (data := await stream.receive_some(READ_BYTES)):
+            rest -= len(data)
+
+
+# -- In-memory streams
 
 
 class CheckedStream(trio.abc.HalfCloseableStream):
-    """Checks every call, and leaves the bytes to `_send`, `_receive` and `_room`."""
+    """Base class for streams that are not sockets; subclasses move the bytes.
+
+    It enforces Trio's rules for streams: one sender and one receiver at a time, a checkpoint in
+    every call, and `ClosedResourceError` after the stream was closed.
+    Source: Trio's documentation, "The abstract Stream API".
+    """
 
     def __init__(self) -> None:
         self.peer_name = ""
@@ -98,138 +303,3 @@ class CheckedStream(trio.abc.HalfCloseableStream):
     @abstractmethod
     async def _receive(self, most: int | None) -> bytes:
         """Wait for bytes and return up to `most` of them; b"" at the end of the stream."""
-
-
-IS_PYPY = sys.implementation.name == "pypy"
-SHORT_BYTES = 8192  # that `read_in_parts` asks for first: most requests are shorter
-
-SendNow = Callable[[bytes], int]
-"""Sends a prefix of the bytes, and returns its length.
-
-After a part only, the rest must be the next bytes that are sent to that stream.
-"""
-
-
-Receive = Callable[[int], Awaitable[bytes | bytearray]]
-"""`receive_some` of a stream."""
-
-
-class SocketInput(NamedTuple):
-    """Input of a socket, for a task that waits for many sockets."""
-
-    descriptor: int
-    # Returns b"" at the end, and None if nothing complete has come.  Raises BrokenResourceError.
-    read: Callable[[int], bytes | None]
-    # Returns what was read from the socket before and not been asked for, as `read` does.
-    ahead: Callable[[], bytes | None]
-
-
-def socket_sender(stream: trio.abc.Stream) -> SendNow | None:
-    """Return a function that sends on a socket's stream without waiting; None for other streams.
-
-    Call it only while no task is in `send_all`.  An error counts as 0 bytes sent: the `send_all`
-    that follows raises it.
-    """
-    if not isinstance(stream, trio.SocketStream) or sys.platform == "win32":
-        return None
-    socket = stream.socket
-
-    def send_now(data: bytes) -> int:
-        try:
-            return os.write(socket.fileno(), data)
-        except OSError:
-            return 0
-
-    return send_now
-
-
-def transport_sender(stream: trio.abc.Stream) -> SendNow:
-    """Return a function that sends TLS records without waiting; it may always send 0 bytes."""
-    if isinstance(stream, CheckedStream):
-        return stream.send_now
-    return socket_sender(stream) or _take_nothing
-
-
-def _take_nothing(_: bytes) -> int:
-    return 0
-
-
-def socket_receiver(stream: trio.abc.Stream) -> Receive:
-    """Return a function that reads from `stream` with the fewest system calls and task switches.
-
-    Trio's `receive_some` reads first and waits if there was nothing.  After everything has been
-    read that costs a system call and an exception for nothing.  If there was something, it adds a
-    checkpoint.  The function returned here waits first, and then reads without a checkpoint.
-    """
-    source = socket_input(stream)
-    if source is None:
-        return stream.receive_some
-    assert isinstance(stream, trio.SocketStream)
-    socket, read = stream.socket, source.read
-
-    async def receive(limit: int) -> bytes:
-        while True:
-            await trio.lowlevel.wait_readable(socket)
-            data = read(limit)
-            if data is not None:
-                return data
-
-    return receive
-
-
-def socket_input(stream: trio.abc.Stream) -> SocketInput | None:
-    """Return the input of a socket's stream; None for other streams."""
-    if not isinstance(stream, trio.SocketStream) or sys.platform == "win32":
-        return None
-    socket, read = stream.socket, read_in_parts if IS_PYPY else os.read
-
-    def read_now(limit: int) -> bytes | None:
-        try:
-            return read(socket.fileno(), limit)
-        except BlockingIOError:  # a spurious wake-up
-            return None
-        except OSError as error:
-            raise trio.BrokenResourceError from error
-
-    return SocketInput(socket.fileno(), read_now, _nothing)
-
-
-def _nothing() -> None:
-    return None
-
-
-def read_in_parts(descriptor: int, limit: int) -> bytes:
-    """Do as `os.read`, which on PyPy allocates `limit` bytes even if only a few have come.
-
-    With 64 KiB for each request, the garbage collector would have to run after every few dozen.
-    """
-    data = os.read(descriptor, min(limit, SHORT_BYTES))
-    if len(data) == SHORT_BYTES < limit:
-        with suppress(OSError):  # there is no more, or the next call finds out why
-            data += os.read(descriptor, limit - SHORT_BYTES)
-    return data
-
-
-# -- Lingering close: lets the peer read the last output before the socket is closed.
-#
-# Closing a socket with unread input resets the connection.  The peer's system may then drop unread
-# data: the alert, GOAWAY or error response that says why the connection closes.
-# Source: RFC 9112 §9.6.
-
-
-LINGER_SECONDS = 1.0  # for the peer to close its half; grpc-go's value
-LINGER_BYTES = 1 << 20  # that the peer may still send
-READ_BYTES = 65536
-
-
-async def end_and_drain(stream: trio.abc.Stream, seconds: float = LINGER_SECONDS) -> None:
-    """End our half of the connection, and read and drop input until the peer ends its half.
-
-    Afterwards `stream` can be closed without loss.  No other task may be using it.
-    """
-    rest = LINGER_BYTES
-    with trio.move_on_after(seconds), suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-        if isinstance(stream, trio.abc.HalfCloseableStream):
-            await stream.send_eof()
-        while rest > 0 and (data := await stream.receive_some(READ_BYTES)):
-            rest -= len(data)

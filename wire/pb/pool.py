@@ -2,6 +2,8 @@
 
 A program that embeds a node may import another etcd client, and that client registers
 `rpc.proto` in protobuf's default pool.  In a pool of our own the two cannot collide.
+
+This is the adapter for protobuf: no other module uses its private attributes.
 """
 
 from __future__ import annotations
@@ -11,10 +13,10 @@ from typing import Any
 
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.descriptor import EnumDescriptor
-from google.protobuf.internal import enum_type_wrapper
+from google.protobuf.internal import api_implementation, enum_type_wrapper
+from google.protobuf.message import DecodeError
 
 from trioetcd.wire.pb.descriptors import FILES
-from trioetcd.wire.pb.python_parser import align
 
 POOL = descriptor_pool.DescriptorPool()
 for _file in FILES:
@@ -41,3 +43,48 @@ def word_of(kind: EnumDescriptor | None, value: int) -> str:
     """The name of an enum's value, or, as in Go, its number if it is unknown."""
     known = None if kind is None else kind.values_by_number.get(value)
     return str(value) if known is None else str(known.name)
+
+
+# -- protobuf's pure-Python parser, which PyPy uses, is patched to read messages as the C parser
+# does: members on PyPy and on CPython apply the same log entries, and must decode them alike.
+
+
+MAX_TAG_BYTES = 5  # of a field's tag, which is a varint of 32 bits
+
+_seen: set[str] = set()
+
+
+def align(kind: Any) -> None:
+    """Adapt a message's class, and those of the messages in it."""
+    descriptor: Any = kind.DESCRIPTOR
+    if api_implementation.Type() != "python" or descriptor.full_name in _seen:
+        return
+    _seen.add(descriptor.full_name)
+    _refuse_bad_text(kind)
+    _accept_long_tags(kind._fields_by_tag)
+    for field in descriptor.fields:
+        if field.message_type is not None:
+            align(field.message_type._concrete_class)
+
+
+def _refuse_bad_text(kind: Any) -> None:
+    """Raise DecodeError for invalid UTF-8, not UnicodeDecodeError."""
+    merge = kind.MergeFromString
+
+    def merge_from_string(message: Any, data: bytes) -> int:
+        try:
+            read: int = merge(message, data)
+        except UnicodeDecodeError as error:
+            raise DecodeError(str(error)) from error
+        return read
+
+    kind.MergeFromString = merge_from_string
+
+
+def _accept_long_tags(fields: dict[bytes, Any]) -> None:
+    """Find fields also by a tag that has more bytes than it needs; it would be an unknown field."""
+    for tag, field in list(fields.items()):
+        longer = tag[:-1] + bytes([tag[-1] | 0x80])
+        for _ in range(MAX_TAG_BYTES - len(tag)):
+            fields[longer + b"\0"] = field
+            longer += b"\x80"

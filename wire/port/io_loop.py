@@ -24,8 +24,7 @@ from typing import Protocol
 import trio
 
 from trioetcd.wire.net.network import UnixListener
-from trioetcd.wire.net.streams import SocketInput
-from trioetcd.wire.port.transport import input_of, receiver_of
+from trioetcd.wire.net.streams import SocketInput, input_of, receiver_of
 
 # When thousands of clients send or disconnect at once, all other tasks wait for the batch.
 BATCH_CONNECTIONS = 64

@@ -20,10 +20,9 @@ import trio
 
 from trioetcd.wire.http2.frames import PREFACE
 from trioetcd.wire.net.network import Peer, first_byte, keep_alive, peer_address, reason
-from trioetcd.wire.net.streams import end_and_drain
+from trioetcd.wire.net.streams import end_and_drain, receiver_of
 from trioetcd.wire.port.io_loop import poller_for
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
-from trioetcd.wire.port.transport import receiver_of
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import split
 from trioetcd.wire.tls.factory import ServerTLS

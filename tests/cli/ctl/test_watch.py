@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import open_terminal
-from trioetcd.wire.http2.keepalive import PingMonitor
+from trioetcd.wire.http2.limits import PingMonitor
 
 NUMBER = "bad number of arguments"
 

@@ -15,8 +15,7 @@ from trioetcd.server.node.node import Node, open_node
 from trioetcd.server.node.ports import Answers, make_port
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
-from trioetcd.wire.http2.keepalive import KeepAlive
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import Address
 from trioetcd.wire.pb import etcdserverpb

@@ -17,12 +17,15 @@ from hypothesis import strategies as st
 
 from tests.wire.hostile.peer import block, raw, rst, window_update
 from tests.wire.hostile.peer import settings as settings_frame
-from trioetcd.wire.http2.client_connection import CONNECTION_WINDOW, ClientConnection
-from trioetcd.wire.http2.client_output import CONTROL_FRAMES
-from trioetcd.wire.http2.client_stream import STREAM_WINDOW, ClientStream
+from trioetcd.wire.http2.client_connection import (
+    CONNECTION_WINDOW,
+    CONTROL_FRAMES,
+    STREAM_WINDOW,
+    ClientConnection,
+    ClientStream,
+)
 from trioetcd.wire.http2.frames import PREFACE, Code, ConnectionFault
-from trioetcd.wire.http2.headers import Headers, encode
-from trioetcd.wire.http2.request_encoder import RequestEncoder
+from trioetcd.wire.http2.headers import Headers, RequestEncoder, encode
 
 REQUEST = [
     (b":method", b"POST"),

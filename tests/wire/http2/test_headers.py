@@ -13,8 +13,14 @@ from trioetcd.wire.errors import DeadlineExceeded
 from trioetcd.wire.grpc.server.request_headers import CallBatch, HeaderClassifier
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http2.frames import Code, ConnectionFault
-from trioetcd.wire.http2.headers import HeaderDecoder, StatelessEncoder, encode
-from trioetcd.wire.http2.hpack_decoder import BadBlock, BlockDecoder, TooManyHeaders
+from trioetcd.wire.http2.headers import (
+    BadBlock,
+    BlockDecoder,
+    HeaderDecoder,
+    StatelessEncoder,
+    TooManyHeaders,
+    encode,
+)
 from trioetcd.wire.net.network import Peer
 
 LIST_BYTES = 2000

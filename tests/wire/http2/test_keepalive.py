@@ -6,9 +6,8 @@ import random
 
 import pytest
 
-from trioetcd.wire.http2.budget import Budget
 from trioetcd.wire.http2.frames import Code, ConnectionFault
-from trioetcd.wire.http2.keepalive import KeepAlive, PingMonitor
+from trioetcd.wire.http2.limits import Budget, KeepAlive, PingMonitor
 
 POLICY = KeepAlive(interval=100, timeout=20, min_time=5, without_stream=7200, strikes=2)
 

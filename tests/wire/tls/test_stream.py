@@ -14,8 +14,8 @@ import trio.testing
 
 from tests.wire.ca_files import Authority
 from trioetcd.wire.net.memory_network import MemoryStream, memory_stream_pair
+from trioetcd.wire.net.streams import receiver_of, sender_of
 from trioetcd.wire.port.io_loop import READ_BYTES, IOLoop, poller_for
-from trioetcd.wire.port.transport import receiver_of, sender_of
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 from trioetcd.wire.tls.failure_messages import handshake_words

@@ -28,8 +28,7 @@ from trioetcd.server.config.sources import (
     read_command_line,
     read_environment,
 )
-from trioetcd.wire.http2.keepalive import KeepAlive
-from trioetcd.wire.http2.limits import MAX_STREAMS, Limits
+from trioetcd.wire.http2.limits import MAX_STREAMS, KeepAlive, Limits
 from trioetcd.wire.tls.factory import TLSSettings
 
 BODY_PER_REQUEST = 4  # bytes of JSON for each byte of a request: base64, names, escapes

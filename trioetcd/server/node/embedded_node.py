@@ -17,8 +17,7 @@ from trioetcd.server.api.pages.origin_policy import LateGateway, OriginPolicy
 from trioetcd.server.api.pipeline.proposals import REQUEST_OVERHEAD_BYTES
 from trioetcd.server.node.ports import Answers, make_port
 from trioetcd.server.node.recovery import StartError
-from trioetcd.wire.http2.keepalive import KeepAlive
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
 from trioetcd.wire.support.tasks import outer_nursery
 from trioetcd.wire.tls.factory import ServerTLS

@@ -25,8 +25,7 @@ from trioetcd.wire.http import (
     dated_refusal,
     plain_refusal,
 )
-from trioetcd.wire.http2.keepalive import KeepAlive
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import Network, Peer, parse_url
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 from trioetcd.wire.port.listener import DRAIN_SECONDS, Port, Protocols

@@ -23,9 +23,8 @@ import trio
 
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
-from trioetcd.wire.grpc.client.connection import TOO_MANY_PINGS, ChannelConnection
+from trioetcd.wire.grpc.client.connection import TOO_MANY_PINGS, ChannelConnection, RequestHeaders
 from trioetcd.wire.grpc.client.errors import CLOSED, ChannelClosed, TimedOut, Unavailable, Unseen
-from trioetcd.wire.grpc.client.headers import RequestHeaders
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address, Network

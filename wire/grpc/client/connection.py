@@ -13,7 +13,9 @@ Source: RFC 9113.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Coroutine
+from functools import lru_cache
 from math import inf
 from typing import Any
 
@@ -22,15 +24,13 @@ from trio.lowlevel import current_task, wait_task_rescheduled
 
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, ClientUnaryCall
 from trioetcd.wire.grpc.client.errors import CLOSED, ResponseHeaders, Unseen
-from trioetcd.wire.grpc.client.headers import RequestHeaders, timeout_field
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive, KeepaliveMonitor
 from trioetcd.wire.grpc.framing import PREFIX
-from trioetcd.wire.http2.client_connection import ClientConnection
-from trioetcd.wire.http2.client_stream import ClientStream
+from trioetcd.wire.grpc.metadata import encode_timeout
+from trioetcd.wire.http2.client_connection import ClientConnection, ClientStream
 from trioetcd.wire.http2.frames import ConnectionFault
-from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.http2.request_encoder import Request
-from trioetcd.wire.port.transport import receiver_of, sender_of
+from trioetcd.wire.http2.headers import Headers, Request, encode
+from trioetcd.wire.net.streams import receiver_of, sender_of
 from trioetcd.wire.tls.failure_messages import handshake_words
 
 READ_BYTES = 256 * 1024
@@ -324,3 +324,49 @@ class ChannelConnection:
     def _ping(self) -> None:
         self.protocol.ping(_PING)
         self._wake_writer()
+
+
+# -- Request headers
+#
+# The server caches header blocks, so blocks should repeat.  Therefore timeouts are rounded up to
+# two digits; the client itself cancels the call at the exact time.
+# Source: grpc/doc/PROTOCOL-HTTP2.md ("Requests").
+
+
+CACHED = 256  # encoded timeouts; a client uses some dozens
+
+
+class RequestHeaders:
+    """The header fields that all requests of one channel have."""
+
+    def __init__(self, scheme: str, authority: str, user_agent: str) -> None:
+        self._before = ((b":method", b"POST"), (b":scheme", scheme.encode()))
+        self._after = (
+            (b":authority", authority.encode()),
+            (b"content-type", b"application/grpc"),
+            (b"user-agent", user_agent.encode()),
+            (b"te", b"trailers"),
+        )
+
+    def of(self, request: tuple[str, Headers]) -> Headers:
+        """Return all fields of a call; `request` is its path and metadata."""
+        path, metadata = request
+        return (*self._before, (b":path", path.encode()), *self._after, *metadata)
+
+
+def timeout_field(seconds: float) -> bytes:
+    """Encode `grpc-timeout` as a header field, with two digits, not less than `seconds`.
+
+    `inf` means no timeout, and gives no field.
+    """
+    if seconds == math.inf:
+        return b""
+    if seconds <= 0:
+        return _field(1, -9)
+    exponent = math.floor(math.log10(seconds)) - 1
+    return _field(math.ceil(seconds / 10.0**exponent), exponent)
+
+
+@lru_cache(CACHED)
+def _field(digits: int, exponent: int) -> bytes:
+    return encode([(b"grpc-timeout", encode_timeout(digits * 10.0**exponent))])

@@ -22,19 +22,17 @@ import trio
 
 from trioetcd.wire.errors import DeadlineExceeded
 from trioetcd.wire.grpc.server.h2_calls import H2Calls
+from trioetcd.wire.grpc.server.handlers import UnaryTasks
 from trioetcd.wire.grpc.server.idle_connection import FirstCall, IdleConnection, PrefaceCache
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall
-from trioetcd.wire.grpc.server.unary_tasks import UnaryTasks
 from trioetcd.wire.http import BodyRefusal, HTTPHandler, not_found, plain_refusal
 from trioetcd.wire.http2.frames import ConnectionFault, Type, frame
-from trioetcd.wire.http2.keepalive import KeepAlive, PingMonitor
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.limits import KeepAlive, Limits, PingMonitor
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.net.streams import LINGER_BYTES, LINGER_SECONDS
+from trioetcd.wire.net.streams import LINGER_BYTES, LINGER_SECONDS, Sender, sender_of
 from trioetcd.wire.port.io_loop import Input
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
-from trioetcd.wire.port.transport import Sender, sender_of
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.long_steps import long_steps
 

@@ -1,7 +1,7 @@
 """Adapter for h2, which owns SETTINGS, the windows and all streams but those of unary calls.
 
 h2 gets whole frames.  Two parts of it are replaced: how the peer's window is given back
-(`ConnectionWindow`) and how headers are compressed (`StatelessEncoder`).
+(`ReceiveWindows`) and how headers are compressed (`StatelessEncoder`).
 
 h2 ends the whole connection for most errors of a single stream.  So it never gets a frame with such
 an error: headers are checked before in `request_headers.py`, and bodies here.
@@ -20,11 +20,10 @@ import h2.exceptions
 import h2.settings
 from h2.stream import H2Stream, StreamState
 
-from trioetcd.wire.grpc.server.request_admission import SMALL_WINDOW, do_nothing
+from trioetcd.wire.grpc.server.request_admission import SMALL_WINDOW
 from trioetcd.wire.grpc.server.request_headers import are_trailers
 from trioetcd.wire.grpc.server.responses import Responses
 from trioetcd.wire.grpc.server.unary_requests import UnaryRequests
-from trioetcd.wire.http2.budget import ResetBudget
 from trioetcd.wire.http2.frames import (
     HEADER_BYTES,
     MAX_FRAME_BYTES,
@@ -37,7 +36,7 @@ from trioetcd.wire.http2.frames import (
 )
 from trioetcd.wire.http2.frames import window_update as window_update_frame
 from trioetcd.wire.http2.headers import MAX_LIST_BYTES, Headers, StatelessEncoder, encode
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.limits import Limits, ResetBudget
 
 LAZY_PART = 16  # window / LAZY_PART bytes may come in before h2's window is charged with them
 
@@ -52,8 +51,8 @@ class ServerH2Connection(h2.connection.H2Connection):
     """h2's connection without its count of open streams, and without priorities, RFC 9113 §5.3.2.
 
     For every new stream h2 goes through all streams to count the open and delete the closed ones,
-    which takes seconds for thousands of streams.  Here `FrameHandler` counts, and `H2Calls` deletes
-    streams that are over.
+    which takes seconds for thousands of streams.  Here `ServerProtocol` counts, and `H2Calls`
+    deletes closed streams.
     """
 
     @property
@@ -96,36 +95,21 @@ class H2Adapter:
         responses: Responses,
         requests: UnaryRequests,
         resets: ResetBudget,
+        windows: ReceiveWindows,
     ) -> None:
         self.connection = connection
         self.events: list[h2.events.Event] = []  # of the last step
         self._responses = responses
         self._requests = requests
         self._resets = resets
-        self._settings_taken = False  # the peer has acknowledged our first SETTINGS
-        self._has_small_windows = False
-        requests.admission.shrink_windows = self._shrink_windows
-
-    def _shrink_windows(self) -> None:
-        """Announce a small initial window; see `RequestAdmission.shrink_windows`.
-
-        An acknowledgement does not say which SETTINGS it is for, so the second SETTINGS wait until
-        the first are acknowledged.
-        """
-        self._has_small_windows = True
-        if self._settings_taken:
-            window = min(SMALL_WINDOW, self.connection.local_settings.initial_window_size)
-            self.connection.update_settings({_INITIAL_WINDOW: window})
-            self._responses.put_h2()
+        self._windows = windows
 
     def _acknowledged(self, event: h2.events.SettingsAcknowledged) -> None:
         change = event.changed_settings.get(_INITIAL_WINDOW)
         if change is not None:
             self._requests.window_changed(change.new_value)
-        elif not self._settings_taken:
-            self._settings_taken = True
-            if self._has_small_windows:
-                self._shrink_windows()
+        else:
+            self._windows.settings_acknowledged()
 
     def end(self) -> None:
         """Break reference cycles after the connection is gone.
@@ -133,7 +117,6 @@ class H2Adapter:
         Otherwise the garbage collector would have to find it, and would stop the event loop for
         that.
         """
-        self._requests.admission.shrink_windows = do_nothing
         self.connection._frame_dispatch_table.clear()
 
     def has_stream(self, stream: int) -> bool:
@@ -260,21 +243,42 @@ def _fits(stream: H2Stream, count: int, *, is_last: bool) -> bool:
     return received == expected if is_last else received <= expected
 
 
-class ConnectionWindow:
-    """The connection's receive window: given back as soon as bytes arrive, whatever their stream.
+class ReceiveWindows:
+    """The connection's receive window, and the initial window of its streams.
 
-    A handler that does not take its messages is limited by its stream's window, so that it cannot
-    block other streams.
+    The connection's window is given back as bytes arrive, whatever their stream.  A handler that
+    does not receive its messages is limited by its stream's window, so it blocks no other stream.
     """
 
     def __init__(
         self, connection: h2.connection.H2Connection, responses: Responses, window: int
     ) -> None:
-        self._lazy = window // LAZY_PART
         self.uncharged = 0  # DATA bytes that did not go through h2
         self.charged = 0  # DATA bytes that h2 has seen
+        self.settles_at = window // LAZY_PART  # sum of both at which `settle` is due
+        self._connection = connection
         self._manager = connection._inbound_flow_control_window_manager
         self._responses = responses
+        self._is_acknowledged = False  # the peer has acknowledged our first SETTINGS
+        self._is_small = False
+
+    def shrink_initial_window(self) -> None:
+        """Announce SMALL_WINDOW as the initial window of streams.
+
+        An acknowledgement does not say which SETTINGS it is for, so the second SETTINGS wait until
+        the first are acknowledged.
+        """
+        self._is_small = True
+        if self._is_acknowledged:
+            window = min(SMALL_WINDOW, self._connection.local_settings.initial_window_size)
+            self._connection.update_settings({_INITIAL_WINDOW: window})
+            self._responses.put_h2()
+
+    def settings_acknowledged(self) -> None:
+        if not self._is_acknowledged:
+            self._is_acknowledged = True
+            if self._is_small:
+                self.shrink_initial_window()
 
     def settle(self) -> None:
         """Charge the window for the bytes that came in, and let the peer send as many again.
@@ -283,8 +287,6 @@ class ConnectionWindow:
             ConnectionFault: the peer has sent more than the window allowed.
         """
         owed = self.charged + self.uncharged
-        if owed < self._lazy:
-            return
         try:
             self._manager.window_consumed(self.uncharged)
         except h2.exceptions.FlowControlError as error:

@@ -14,11 +14,11 @@ from h2.settings import SettingCodes
 
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import status_headers
+from trioetcd.wire.grpc.server.handlers import run_unary
 from trioetcd.wire.grpc.server.plain_http import HTTPCall
 from trioetcd.wire.grpc.server.request_headers import context_of, is_grpc
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.service import Registry
-from trioetcd.wire.grpc.server.single_call import run_unary
 from trioetcd.wire.grpc.server.streaming_call import StreamingCall
 from trioetcd.wire.http import BodyRefusal, HTTPHandler, HTTPResponse
 from trioetcd.wire.http2.frames import Code

@@ -27,10 +27,9 @@ from trioetcd.wire.http2.frames import (
 )
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.net.streams import end_and_drain
+from trioetcd.wire.net.streams import end_and_drain, sender_of
 from trioetcd.wire.port.io_loop import Input
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle
-from trioetcd.wire.port.transport import sender_of
 
 MAX_PREFACE_BYTES = 512  # Go's clients send 50, browsers 100
 MAX_KNOWN = 256  # different prefaces in the cache; each kind of client has its own

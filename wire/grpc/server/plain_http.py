@@ -9,7 +9,7 @@ from typing import Protocol
 import h2.exceptions
 import trio
 
-from trioetcd.wire.grpc.server import stream_output
+from trioetcd.wire.grpc.server.streaming_call import StreamConnection, StreamOutput
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.limits import Limits
@@ -19,13 +19,13 @@ UNSENT_BYTES = 256 * 1024  # of a streamed response; with as many, `send` waits
 LINGER_SECONDS = 0.5  # for a client that is still sending to read why it was refused
 
 
-class HTTPConnection(stream_output.StreamConnection, Protocol):
+class HTTPConnection(StreamConnection, Protocol):
     def refuse_http_call(self, http_call: HTTPCall) -> None:
         """Refuse a request whose body is too large, and end its stream."""
         ...
 
 
-class HTTPCall(stream_output.StreamOutput):
+class HTTPCall(StreamOutput):
     """One request and its response.  The handler runs once the whole request has come in."""
 
     def __init__(

@@ -40,10 +40,10 @@ class RequestAdmission:
     Invariant: all admitted requests together fit into the capacity, or there is only one.
     """
 
-    def __init__(self, capacity: int) -> None:
-        """`capacity` in bytes, for requests that are admitted."""
+    def __init__(self, capacity: int, shrink_windows: Callable[[], None]) -> None:
+        """`capacity` in bytes, for admitted requests; `shrink_windows` announces SMALL_WINDOW."""
         self.buffered_bytes = 0  # of requests that no handler has taken
-        self.shrink_windows: Callable[[], None] = do_nothing  # announces SMALL_WINDOW
+        self._shrink_windows = shrink_windows
         self._capacity = capacity
         self._is_crowded = False
         self._admitted: dict[WaitingRequest, int] = {}  # with their sizes in bytes
@@ -60,7 +60,7 @@ class RequestAdmission:
         self.buffered_bytes += count
         if self.buffered_bytes * CROWDED_PART > self._capacity and not self._is_crowded:
             self._is_crowded = True
-            self.shrink_windows()
+            self._shrink_windows()
 
     def ask(self, request: WaitingRequest, size: int) -> None:
         """Open the window of a request of `size` bytes, now or when it fits."""
@@ -87,6 +87,3 @@ class RequestAdmission:
             self._admitted[request] = size
             self._reserved += size
             request.open_window()
-
-
-def do_nothing() -> None: ...

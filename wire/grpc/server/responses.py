@@ -20,8 +20,8 @@ from h2.connection import H2Connection
 from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
 from trioetcd.wire.grpc.metadata import encode_message
+from trioetcd.wire.grpc.server.handlers import wait_unless_stalled
 from trioetcd.wire.grpc.server.service import BatchHandler, UnaryCall
-from trioetcd.wire.grpc.server.stalled_clients import wait_unless_stalled
 from trioetcd.wire.http2.frames import (
     HEADER,
     HEADER_BYTES,

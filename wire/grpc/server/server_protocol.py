@@ -1,18 +1,20 @@
 """HTTP/2 of a server connection without I/O, with a fast path for unary gRPC calls.
 
-h2's `H2Connection` owns the connection: preface, SETTINGS, flow-control windows, and every
-stream that is not an ordinary unary call.  For a unary call h2 takes about twenty times as long as
-the fast path, which is the loop in `ServerProtocol._read_fast_path`.
+h2's `H2Connection` holds the settings and the flow-control windows, and handles SETTINGS and every
+stream that is not an ordinary unary call.  For a unary call h2 would take about twenty times as
+long as the fast path, the loop in `ServerProtocol._read_fast_path`.
 
-- The fast path takes HEADERS and DATA of calls that are right in every respect, and hands over the
-  calls of a whole chunk from the socket together.
-- Every other frame goes to `FrameHandler`, which has the same rules in their general form.  A frame
-  that is unusual in any way must leave the fast path, never be judged in it.
-- h2 is told only that the numbers of those streams are used up.  Headers for h2 are encoded anew
-  without a dynamic table, so that it sees ordinary streams.
+- The fast path handles HEADERS and DATA of unary calls that are valid in every respect.  A frame
+  that is unusual in any way must leave the fast path, never be rejected in it.
+- The general path (`ServerProtocol._frame`) handles every case of RFC 9113.  It passes a frame to
+  `UnaryRequests` and `Responses` if the stream carries a unary call, and to `H2Adapter` if the
+  stream is h2's.  It handles PING, GOAWAY, the connection's WINDOW_UPDATE and frames of closed
+  streams itself.
+- Of unary calls h2 learns only that their stream ids are used up.  All header blocks are decoded
+  here, since a connection has one HPACK decoder, and re-encoded for h2 without a dynamic table.
 
-Frames that cost a peer nothing and us something (pings, settings, streams that are opened only to
-be reset) are counted, and beyond `Limits` answered with GOAWAY ENHANCE_YOUR_CALM.
+Frames that are cheap for the peer and costly for us (pings, settings, streams that are opened only
+to be reset) are counted; beyond `Limits` the connection closes with GOAWAY ENHANCE_YOUR_CALM.
 Tests: tests/wire/grpc/server/test_differential.py compares this with h2 alone, for any bytes.
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md.
 """
@@ -22,10 +24,17 @@ from __future__ import annotations
 import struct
 
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
-from trioetcd.wire.grpc.server.frame_handler import FrameHandler
-from trioetcd.wire.grpc.server.request_headers import CallHeaders
-from trioetcd.wire.grpc.server.responses import Transport
+from trioetcd.wire.grpc.server.h2_adapter import H2Adapter, ReceiveWindows, new_connection
+from trioetcd.wire.grpc.server.request_admission import RequestAdmission
+from trioetcd.wire.grpc.server.request_headers import (
+    TOO_MANY_HEADERS,
+    CallHeaders,
+    ClassifiedHeaders,
+    HeaderClassifier,
+)
+from trioetcd.wire.grpc.server.responses import Responses, Transport
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
+from trioetcd.wire.grpc.server.unary_requests import UnaryRequests
 from trioetcd.wire.http2.frames import (
     HEADER,
     HEADER_BYTES,
@@ -39,11 +48,21 @@ from trioetcd.wire.http2.frames import (
     Type,
     frame,
 )
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.headers import BlockFrames, HeaderDecoder, StatelessEncoder
+from trioetcd.wire.http2.limits import BANDWIDTH_PING, BandwidthPings, Budget, Limits, ResetBudget
+from trioetcd.wire.http2.send_queue import SendQueue
 from trioetcd.wire.net.network import Peer
 
-_DATA, _HEADERS = int(Type.DATA), int(Type.HEADERS)
 _END_STREAM, _END_HEADERS = int(Flag.END_STREAM), int(Flag.END_HEADERS)
+_ACK = int(Flag.ACK)
+# grpc-go sends the last two often, and members of an enum are slow to look up.
+_CONTINUATION, _WINDOW_UPDATE, _PING = map(int, (Type.CONTINUATION, Type.WINDOW_UPDATE, Type.PING))
+_PING_BYTES = 8
+_PING_ANSWER = frame(Type.PING, _ACK, 0, bytes(_PING_BYTES))[:HEADER_BYTES]
+_KNOWN = frozenset(Type)  # other frames are ignored, RFC 9113 §5.5
+
+
+_DATA, _HEADERS = int(Type.DATA), int(Type.HEADERS)
 _FAST_TYPES = (_DATA, _HEADERS)  # that the fast path takes; it costs something to try it
 _TYPE_AT = 3  # in a frame's header
 _header_at = HEADER.unpack_from
@@ -52,18 +71,47 @@ _data_at = _MESSAGE.unpack_from
 _DATA_BYTES = _MESSAGE.size
 
 
-class ServerProtocol(FrameHandler):
+class ServerProtocol:
     """One server connection's protocol: bytes in, calls and bytes out.
 
     Feed it with `receive` and `step`.  After each step, handle `requests.ready`,
     `h2_adapter.events` and `pings`, and send what `responses.take` returns.  After a
-    `ConnectionFault`, call `fail`, send what there is and close.
+    `ConnectionFault`, call `fail`, send the remaining output and close.
+
+    Invariant: a stream belongs to `requests` and `responses`, or to h2, and never to both.
     """
 
     def __init__(
         self, registry: Registry, limits: Limits, peer: Peer, transport: Transport
     ) -> None:
-        super().__init__(registry, limits, peer, transport)
+        self.pings = 0  # received; the connection's keepalive policy has not counted them yet
+        self.bandwidth_pings = BandwidthPings()  # the connection acknowledges them
+        self.is_open = False  # preface and SETTINGS have arrived
+        self.is_accepting = True  # False: draining, new streams are refused
+        self.peer_leaves = False  # the peer has sent GOAWAY
+        self._limits = limits
+        self._controls = Budget(limits.control_frames, "control frames")
+        self._resets = ResetBudget(limits.resets, limits.open_streams)
+        encoder = StatelessEncoder()
+        self.h2 = new_connection(limits, encoder)
+        self.send_queue = SendQueue(self.h2)
+        self.responses = Responses(
+            transport, self.h2, encoder, self.send_queue, limits.output_bytes
+        )
+        self._windows = ReceiveWindows(self.h2, self.responses, limits.connection_window)
+        admission = RequestAdmission(limits.unread_bytes, self._windows.shrink_initial_window)
+        self.requests = UnaryRequests(
+            registry, limits, admission, self.responses, self._controls, self._resets
+        )
+        self.h2_adapter = H2Adapter(
+            self.h2, self.responses, self.requests, self._resets, self._windows
+        )
+        self._decoder: HeaderDecoder[ClassifiedHeaders] = HeaderDecoder(
+            HeaderClassifier(registry, peer, self.requests.batch_for), TOO_MANY_HEADERS
+        )
+        self._block: BlockFrames | None = None  # a header block whose CONTINUATION is missing
+        self._max_streams = min(limits.concurrent_streams, limits.open_streams)
+        self.responses.put_h2()  # our SETTINGS
         self._registry = registry
         self._buffer = b""
         self._at = 0  # in `_buffer`: where the first frame starts that has not been handled
@@ -109,7 +157,9 @@ class ServerProtocol(FrameHandler):
                 self._at = end
                 self._frame(first & 0xFF, flags, stream & STREAM_MASK, buffer[at:end], now)
         finally:
-            self._receive_window.settle()
+            windows = self._windows
+            if windows.charged + windows.uncharged >= windows.settles_at:
+                windows.settle()
 
     def lone_message(self, data: bytes, stream: int) -> bytes | None:
         """Return the message if `data` is one on this stream of h2's, in one frame, and no more.
@@ -129,16 +179,18 @@ class ServerProtocol(FrameHandler):
             or not self.h2_adapter.charge(stream, size)
         ):
             return None
-        self._receive_window.uncharged += size
-        self._receive_window.settle()
+        windows = self._windows
+        windows.uncharged += size
+        if windows.charged + windows.uncharged >= windows.settles_at:
+            windows.settle()
         return data[_DATA_BYTES:]
 
     def _read_fast_path(self, now: float) -> int:
         """Handle the usual frames of unary calls; return where the first other frame starts.
 
         This loop is most of what a call costs, so it works on local names and writes the counters
-        back at its end.  To leave it (`break`) is always right: `FrameHandler` takes any frame, and
-        checks everything that is checked here.
+        back at its end.  To leave it (`break`) is always right: the general path handles any frame,
+        and checks everything that is checked here.
         """
         buffer, at, size = self._buffer, self._at, len(self._buffer)
         responses, requests, max_bytes = self.responses, self.requests, self._fast_message_bytes
@@ -220,15 +272,28 @@ class ServerProtocol(FrameHandler):
                     break
                 requests.data(stream, flags, payload, now)
                 calls_left -= flags  # with END_STREAM it may have become a call
-                self._receive_window.uncharged += len(payload)
+                self._windows.uncharged += len(payload)
                 at = stop
             else:
                 break
         self._at = at
         self.h2.highest_inbound_stream_id = highest
-        self._receive_window.uncharged += message_bytes + calls * PREFIX_BYTES
+        self._windows.uncharged += message_bytes + calls * PREFIX_BYTES
         self._registry.received_bytes += message_bytes
         return at
+
+    def _streams_left(self) -> int:
+        """How many more streams the peer may open; 0 or less: none."""
+        responses, requests, limits = self.responses, self.requests, self._limits
+        if (
+            not self.is_accepting
+            or responses.queued_bytes > limits.unsent_bytes
+            or self.send_queue.size > limits.streamed_bytes
+            or requests.admission.is_full
+        ):
+            return 0
+        unary = len(responses.open) + len(requests.incomplete) + len(responses.queued)
+        return self._max_streams - unary - len(self.h2.streams)
 
     def _calls_left(self) -> int:
         """How many more calls fit into this batch."""
@@ -248,7 +313,182 @@ class ServerProtocol(FrameHandler):
         self.h2.receive_data(PREFACE)
         return True
 
-    # -- Budgets, and the end
+    # -- The general path: one frame at a time
+
+    def _frame(self, kind: int, flags: int, stream: int, data: bytes, now: float) -> None:
+        """Handle one whole frame; `data` is all of it, with its header."""
+        if self._block is not None or kind == _CONTINUATION:
+            self._continue_block(kind, flags, stream, data[HEADER_BYTES:], now)
+        elif not self.is_open:
+            self._first(kind, flags, data)
+        elif kind == _WINDOW_UPDATE:
+            self._window_update(stream, data)
+        elif kind == _PING:
+            self._controls.spend()
+            self._ping(stream, flags, data)
+        elif kind == Type.DATA:
+            self._data(stream, flags, data, now)
+        elif kind == Type.HEADERS:
+            self._headers(stream, flags, data[HEADER_BYTES:], now)
+        elif kind == Type.RST_STREAM:
+            self._rst_stream(stream, data)
+        else:
+            self._controls.spend()
+            if kind == Type.GOAWAY:
+                self._goaway(stream, data)
+            elif kind == Type.PUSH_PROMISE:
+                raise ConnectionFault(Code.PROTOCOL_ERROR, "PUSH_PROMISE from a client")
+            elif kind in _KNOWN:
+                self.h2_adapter.receive_frame(data)
+
+    def _first(self, kind: int, flags: int, data: bytes) -> None:
+        """Handle the first frame, which has to be SETTINGS, RFC 9113 §3.4."""
+        if kind != Type.SETTINGS or flags & Flag.ACK:
+            raise ConnectionFault(Code.PROTOCOL_ERROR, "the first frame is not SETTINGS")
+        self.h2_adapter.receive_frame(data)
+        self.is_open = True
+
+    # -- HEADERS and CONTINUATION
+
+    def _headers(self, stream: int, flags: int, payload: bytes, now: float) -> None:
+        if stream == 0:
+            raise ConnectionFault(Code.PROTOCOL_ERROR, "HEADERS on stream 0")
+        block = BlockFrames(stream, flags, payload, self._limits)
+        if flags & _END_HEADERS:
+            self._whole_block(stream, flags, self._decoder.decode(block.bytes), now)
+        else:
+            self._block = block
+
+    def _continue_block(
+        self, kind: int, flags: int, stream: int, payload: bytes, now: float
+    ) -> None:
+        """Add CONTINUATION to the header block; no other frame may interrupt it, RFC 9113 §6.10."""
+        block = self._block
+        if block is None or kind != Type.CONTINUATION or stream != block.stream:
+            raise ConnectionFault(Code.PROTOCOL_ERROR, "header block interrupted")
+        block.add(payload)
+        if flags & _END_HEADERS:
+            self._block = None
+            self._whole_block(stream, block.flags, self._decoder.decode(block.bytes), now)
+
+    def _whole_block(self, stream: int, flags: int, head: ClassifiedHeaders, now: float) -> None:
+        """Handle a decoded block: trailers, a late frame, a new request, or a broken rule."""
+        connection, requests = self.h2, self.requests
+        if stream in requests.incomplete:
+            requests.trailers(stream, flags, head.headers, now)
+        elif requests.is_late(stream):
+            pass
+        elif stream in connection.streams:
+            self.h2_adapter.trailers(stream, flags, head.headers)
+        elif stream in requests or requests.was_reset(stream):
+            requests.reset(stream, Code.STREAM_CLOSED)
+        elif stream <= connection.highest_inbound_stream_id or not stream & 1:
+            raise ConnectionFault(Code.PROTOCOL_ERROR, f"stream {stream} cannot be opened")
+        elif self._streams_left() <= 0:
+            connection.highest_inbound_stream_id = stream
+            requests.refuse(stream)
+        else:
+            self._request(stream, flags, head, now)
+
+    def _request(self, stream: int, flags: int, head: ClassifiedHeaders, now: float) -> None:
+        """Open the stream of a request that is within the limits."""
+        if head.refusal is not None:
+            self.h2.highest_inbound_stream_id = stream
+            self.requests.refuse(stream, head.refusal)
+        elif head.call is None:
+            self.h2_adapter.receive_headers(stream, flags, head.headers)
+        else:
+            self.h2.highest_inbound_stream_id = stream
+            self.requests.open(stream, head.call, flags, now)
+
+    # -- DATA, and the windows it uses
+
+    def _data(self, stream: int, flags: int, data: bytes, now: float) -> None:
+        count = len(data) - HEADER_BYTES
+        if stream in self.requests.incomplete:
+            self._windows.uncharged += count
+            self.requests.data(stream, flags, data[HEADER_BYTES:], now)
+        elif self.requests.is_late(stream, count) or self.h2_adapter.handle_data(
+            stream, flags, data
+        ):
+            self._windows.uncharged += count
+        elif self.h2_adapter.has_stream(stream):
+            padding = data[HEADER_BYTES] + 1 if flags & Flag.PADDED and count else 0
+            if count == padding and not flags & _END_STREAM:
+                self._controls.spend()
+            self._windows.charged += count
+            self.h2_adapter.receive_frame(data)
+        else:
+            self._refuse_idle(stream, "DATA")
+            self._windows.uncharged += count
+            self.requests.reset(stream, Code.STREAM_CLOSED)
+
+    def _refuse_idle(self, stream: int, what: str) -> None:
+        """Raise ConnectionFault for a frame on a stream that was never opened, RFC 9113 §5.1."""
+        if stream > self.h2.highest_inbound_stream_id or not stream & 1:
+            raise ConnectionFault(Code.PROTOCOL_ERROR, f"{what} on stream {stream}")
+
+    # -- Other frames
+
+    def _window_update(self, stream: int, data: bytes) -> None:
+        if len(data) - HEADER_BYTES != 4:
+            raise ConnectionFault(Code.FRAME_SIZE_ERROR, "WINDOW_UPDATE of a wrong size")
+        increment = int.from_bytes(data[HEADER_BYTES:], "big") & MAX_WINDOW
+        if stream == 0:
+            window = self.h2.outbound_flow_control_window + increment
+            if increment == 0:
+                raise ConnectionFault(Code.PROTOCOL_ERROR, "WINDOW_UPDATE by nothing")
+            if window > MAX_WINDOW:
+                raise ConnectionFault(Code.FLOW_CONTROL_ERROR, "window grows past 2^31-1")
+            self.h2.outbound_flow_control_window = window
+        elif increment == 0:
+            self._refuse_idle(stream, "WINDOW_UPDATE")
+            self.requests.reset(stream, Code.PROTOCOL_ERROR)
+        elif stream in self.requests:
+            if not self.responses.open_window(stream, increment):
+                self.requests.reset(stream, Code.FLOW_CONTROL_ERROR)
+        elif self.h2_adapter.has_stream(stream):
+            self.h2_adapter.open_window(stream, increment)
+            self.send_queue.window_opened(stream)
+        elif not self.requests.is_late(stream):
+            self._refuse_idle(stream, "WINDOW_UPDATE")
+            self._controls.spend()
+
+    def _rst_stream(self, stream: int, data: bytes) -> None:
+        if len(data) - HEADER_BYTES != 4:
+            raise ConnectionFault(Code.FRAME_SIZE_ERROR, "RST_STREAM of a wrong size")
+        self._resets.highest = self.h2.highest_inbound_stream_id
+        if stream in self.requests:
+            self.requests.peer_reset(stream)
+        elif self.h2_adapter.has_stream(stream):
+            self.h2_adapter.receive_frame(data)
+        elif not self.requests.is_late(stream):
+            self._refuse_idle(stream, "RST_STREAM")
+            self._resets.peer_reset(stream)  # our response has ended it; the two have crossed
+
+    def _ping(self, stream: int, flags: int, data: bytes) -> None:
+        """Answer a ping, or leave it to `bandwidth_pings`; h2 would take as long as for a call."""
+        if stream:
+            raise ConnectionFault(Code.PROTOCOL_ERROR, "PING on a stream")
+        if len(data) - HEADER_BYTES != _PING_BYTES:
+            raise ConnectionFault(Code.FRAME_SIZE_ERROR, "PING of a wrong size")
+        if flags & _ACK:
+            return
+        self.pings += 1
+        if data == BANDWIDTH_PING:
+            self.bandwidth_pings.unanswered += 1
+        else:
+            self.responses.put(_PING_ANSWER + data[HEADER_BYTES:])
+
+    def _goaway(self, stream: int, data: bytes) -> None:
+        """Note that the peer will end the connection once its streams are over."""
+        if stream:
+            raise ConnectionFault(Code.PROTOCOL_ERROR, "GOAWAY on a stream")
+        if len(data) - HEADER_BYTES < 8:
+            raise ConnectionFault(Code.FRAME_SIZE_ERROR, "GOAWAY of a wrong size")
+        self.peer_leaves = True
+
+    # -- Budgets and closing
 
     def refill(self, answers: int) -> None:
         """Give budgets back for so many responses sent."""

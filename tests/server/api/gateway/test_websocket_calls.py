@@ -16,7 +16,7 @@ from tests.wire.websockets import ENDED, WebSocketClient
 from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.server.api.gateway.websocket_calls import MOST_PIECES, MOST_WAITING
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
-from trioetcd.wire.http1.long_lived_responses import LAST_WORDS_SECONDS
+from trioetcd.wire.http1.responses import LAST_WORDS_SECONDS
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.net.memory_network import memory_stream_pair
 from trioetcd.wire.pb import etcdserverpb

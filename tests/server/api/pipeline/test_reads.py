@@ -16,7 +16,7 @@ from trioetcd.server.api.pipeline.reads import LISTS_PER_CONNECTION, LONG_READS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import ClientStalled, Compacted, TooManyRequests
-from trioetcd.wire.grpc.server.stalled_clients import LOOK_SECONDS, STALL_SECONDS
+from trioetcd.wire.grpc.server.handlers import LOOK_SECONDS, STALL_SECONDS
 from trioetcd.wire.pb import etcdserverpb as pb
 
 KEYS, VALUE = 1500, bytes(1000)

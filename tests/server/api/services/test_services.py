@@ -27,8 +27,8 @@ from trioetcd.wire.errors import (
     RequestTooLarge,
     UnknownHealthService,
 )
+from trioetcd.wire.grpc.server.handlers import ResponseSlot
 from trioetcd.wire.grpc.server.service import Context, UnaryCall, finish
-from trioetcd.wire.grpc.server.single_call import ResponseSlot
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, healthpb

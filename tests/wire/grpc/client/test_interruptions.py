@@ -9,12 +9,12 @@ import trio.testing
 from tests.wire.grpc.client.scripted import METHOD, WINDOW, Clock, failure, scene
 from trioetcd.wire.errors import DeadlineExceeded, Status
 from trioetcd.wire.grpc.client import connection
+from trioetcd.wire.grpc.client.connection import timeout_field
 from trioetcd.wire.grpc.client.errors import TimedOut
-from trioetcd.wire.grpc.client.headers import timeout_field
 from trioetcd.wire.grpc.metadata import parse_timeout
 from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.net.memory_network import PIPE_BYTES, MemoryStream
-from trioetcd.wire.port.transport import SendNow
+from trioetcd.wire.net.streams import SendNow
 
 # -- Time, and changes of mind
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.wire.grpc.client.scripted import METHOD, WINDOW, Clock, scene
 from trioetcd.wire.grpc.client.errors import ChannelClosed
-from trioetcd.wire.http2.client_output import OUTPUT_BYTES
+from trioetcd.wire.http2.client_connection import OUTPUT_BYTES
 
 MAX_STREAMS = h2.settings.SettingCodes.MAX_CONCURRENT_STREAMS
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from trioetcd.wire.grpc.client.message_slices import (
+from trioetcd.wire.grpc.client.calls import (
     SLICE_BYTES,
     SliceFormat,
     SlicingReader,

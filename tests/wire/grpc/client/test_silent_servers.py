@@ -11,7 +11,7 @@ from trioetcd.wire.grpc.client.errors import Unavailable
 from trioetcd.wire.grpc.client.keepalive import SILENCE_SECONDS, ClientKeepAlive
 from trioetcd.wire.grpc.framing import frame
 from trioetcd.wire.http2.frames import Code
-from trioetcd.wire.http2.keepalive import KeepAlive, PingMonitor
+from trioetcd.wire.http2.limits import KeepAlive, PingMonitor
 
 # -- Keep-alive
 

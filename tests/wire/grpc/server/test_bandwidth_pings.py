@@ -7,7 +7,7 @@ import trio
 from hyperframe.frame import PingFrame
 
 from tests.wire.hostile.peer import attacked, call, data, headers, message, ping, window_update
-from trioetcd.wire.http2.bandwidth_pings import IDLE_SECONDS, PAUSE_SECONDS, PING
+from trioetcd.wire.http2.limits import BANDWIDTH_PING, IDLE_SECONDS, PAUSE_SECONDS
 
 INITIAL_WINDOW = 4
 
@@ -20,7 +20,7 @@ async def measured(peer, stream: int) -> None:
     """Do as grpc-go: call, and ping when the response has come."""
     await peer.send(call(stream))
     await peer.response(stream)
-    await peer.send(PING)
+    await peer.send(BANDWIDTH_PING)
     await peer.settled()
 
 
@@ -35,7 +35,7 @@ async def test_one_is_answered_at_once_and_the_next_after_a_pause(autojump_clock
 
         assert trio.current_time() - began == pytest.approx(PAUSE_SECONDS + IDLE_SECONDS, rel=0.2)
         for answer in answered(peer):
-            assert (answer.opaque_data, set(answer.flags)) == (PING[-8:], {"ACK"})
+            assert (answer.opaque_data, set(answer.flags)) == (BANDWIDTH_PING[-8:], {"ACK"})
 
 
 async def test_after_the_pause_the_answer_leaves_with_the_next_response(autojump_clock):
@@ -70,7 +70,9 @@ async def test_the_answer_leaves_when_the_clients_window_is_too_small(autojump_c
         assert len(answered(peer)) == 2
 
 
-@pytest.mark.parametrize(("other", "answers"), [(ping(7), 2), (PING, 3)], ids=["other", "same"])
+@pytest.mark.parametrize(
+    ("other", "answers"), [(ping(7), 2), (BANDWIDTH_PING, 3)], ids=["other", "same"]
+)
 async def test_other_pings_do_not_wait(other: bytes, answers: int, autojump_clock):
     async with attacked() as peer:
         await peer.hello()

@@ -30,8 +30,7 @@ from tests.wire.hostile.peer import (
 from tests.wire.single_connection import new_lifecycle, serve_alone
 from trioetcd.wire.errors import NoLeader, Status
 from trioetcd.wire.grpc.server.service import ServerStream, UnaryCall
-from trioetcd.wire.http2.keepalive import KeepAlive
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.support.log import NullLog
 
 HEADER_TABLE_SIZE, INITIAL_WINDOW, MAX_FRAME = 1, 4, 5

@@ -21,8 +21,7 @@ from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.http2.frames import PREFACE, Type
-from trioetcd.wire.http2.keepalive import KeepAlive
-from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import Address, Peer, RealNetwork
 from trioetcd.wire.port.lifecycle import TURNS, ConnectionLifecycle
 from trioetcd.wire.port.listener import BATCH, Port, Protocols

@@ -24,8 +24,8 @@ from tests.wire.hostile.peer import (
     rst,
     window_update,
 )
-from trioetcd.wire.grpc.server.incomplete_requests import PIECE_BYTES
 from trioetcd.wire.grpc.server.request_admission import MOST_ROOMS, SMALL_WINDOW
+from trioetcd.wire.grpc.server.unary_requests import PIECE_BYTES
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.limits import Limits
 

@@ -11,10 +11,10 @@ import trio.testing
 from tests.wire.hostile.peer import EchoServer, RawPeer, attacked, call, rst, window_update
 from trioetcd.wire.errors import ClientStalled
 from trioetcd.wire.grpc.server.connection import LINGER_SECONDS
+from trioetcd.wire.grpc.server.handlers import LOOK_SECONDS, STALL_SECONDS
 from trioetcd.wire.grpc.server.service import UnaryCall
-from trioetcd.wire.grpc.server.stalled_clients import LOOK_SECONDS, STALL_SECONDS
-from trioetcd.wire.http2.keepalive import KeepAlive
-from trioetcd.wire.port.transport import Sender
+from trioetcd.wire.http2.limits import KeepAlive
+from trioetcd.wire.net.streams import Sender
 
 LARGE, HELD = "/test.Echo/Large", "/test.Echo/Held"
 BODY = bytes(700_000)

@@ -13,7 +13,7 @@ from typing import NamedTuple, Protocol
 import trio
 
 from trioetcd.wire.errors import Status
-from trioetcd.wire.grpc.server.handler_errors import refusal_of
+from trioetcd.wire.grpc.server.handlers import refusal_of
 from trioetcd.wire.grpc.server.service import (
     BatchHandler,
     Context,

@@ -16,8 +16,8 @@ from google.protobuf.message import Message
 
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import MessageReader
+from trioetcd.wire.grpc.server.handlers import run_unary
 from trioetcd.wire.grpc.server.service import Context, Method, Registry
-from trioetcd.wire.grpc.server.single_call import run_unary
 
 MESSAGE_BYTES = (1 << 31) - 1  # of a response; gRPC's own limit
 UNSENT_BYTES = 256 * 1024  # unread bytes at which `send` waits

@@ -15,8 +15,8 @@ from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.server.api.pipeline.sliced_work import read_through
+from trioetcd.wire.grpc.server.handlers import send_unless_stalled
 from trioetcd.wire.grpc.server.service import ServerStream
-from trioetcd.wire.grpc.server.stalled_clients import send_unless_stalled
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import encode
 

@@ -15,8 +15,8 @@ from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import ClientStalled, Refused, Status
+from trioetcd.wire.grpc.server.handlers import STALL_SECONDS, send_unless_stalled
 from trioetcd.wire.grpc.server.service import Registry, ServerStream
-from trioetcd.wire.grpc.server.stalled_clients import STALL_SECONDS, send_unless_stalled
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import STORAGE_VERSION
