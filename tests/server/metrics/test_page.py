@@ -160,7 +160,9 @@ async def test_a_member_that_is_lost_shows_in_what_alerts_ask_for(autojump_clock
         await trio.sleep(10)
         found = await scrape(leader.node)
         assert found.total("etcd_network_peer_sent_failures_total") > 0
-        assert found.total("etcd_network_active_peers") == 1
+        active = [value for name, value in found.samples.items() if "active_peers" in name]
+        assert sorted(active) == [0, 1]
+        assert found.total("etcd_network_known_peers") == 3
         assert found.total("etcd_network_disconnected_peers_total") >= 1
         await leader.kill()
         await trio.sleep(10)
@@ -260,8 +262,7 @@ async def test_operations_are_counted_as_etcd_counts_them(autojump_clock):
     assert moved("etcd_mvcc_put_total") == 3  # one in a transaction
     assert moved("etcd_mvcc_delete_total") == 1
     assert moved("etcd_mvcc_txn_total") == 1
-    assert moved("etcd_mvcc_range_total") == 2  # the transaction's and the compaction's;
-    # the lone one is counted by its answer, which a caller in a test does not do
+    assert moved("etcd_mvcc_range_total") == 3  # with the transaction's and the compaction's
     applied = "etcd_server_apply_duration_seconds_count"
     operations = {"Put": 2, "DeleteRange": 1, "Txn": 1, "Compaction": 1, "LeaseGrant": 1}
     for operation, count in operations.items():
@@ -368,3 +369,47 @@ async def test_long_steps_show_by_kind(mock_clock):
         found = await scrape(node)
     assert found.total("trioetcd_long_steps_total", "reads") == 1
     assert round(found.total("trioetcd_longest_step_seconds", "reads"), 6) == 0.25
+
+
+def request_counts(found: Scrape) -> dict[tuple[str, str], float]:
+    shape = r'etcd_server_request_duration_seconds_count\{success="(\w+)",type="(\w+)"\}'
+    matches = ((re.fullmatch(shape, name), value) for name, value in found.samples.items())
+    return {(match[2], match[1]): value for match, value in matches if match}
+
+
+async def test_requests_and_ranges_are_timed_as_in_etcd_3_7(autojump_clock):
+    async with open_node(NodeSettings()) as node:
+        caller = Caller(node)
+        await work(caller)
+        await caller.put_together([b""] * 3000)
+        await caller.get(b"\0", b"\0")  # read in slices
+        await caller.get(b"a", revision=1 << 40)
+        await caller.put(b"a", lease=8)  # applied, although its result is an error
+        await caller.call(
+            "/etcdserverpb.KV/Txn", etcdserverpb.TxnRequest(), etcdserverpb.TxnResponse
+        )
+        found = await scrape(node)
+    once = "DeleteRange Txn ReadonlyTxn LeaseGrant LeaseRevoke Compaction ClusterVersionSet"
+    expected = {(kind, "true"): 1 for kind in once.split()}
+    expected |= {("Put", "true"): 3003, ("Range", "true"): 2, ("Range", "false"): 1}
+    assert expected.items() <= request_counts(found).items()
+    assert found.total("etcd_server_range_duration_seconds_count", "true") == 2
+    assert found.total("etcd_server_range_duration_seconds_count", "false") == 1
+    assert found.total("etcd_network_known_peers") == 1
+    for way in ("receive", "transmit"):
+        assert found.types[f"process_network_{way}_bytes_total"] == "counter"
+
+
+async def test_requests_without_a_quorum_count_as_failed_with_their_wait(autojump_clock):
+    async with three_members() as cluster:
+        leader = await cluster.leader()
+        for follower in [one for one in cluster.running if one is not leader]:
+            await follower.kill()
+        await trio.sleep(10)
+        await leader.caller.put(b"a")
+        await leader.caller.get(b"a")
+        found = await scrape(leader.node)
+    for kind in ("Put", "Range"):
+        assert request_counts(found)[kind, "false"] == 1
+        assert found.total("etcd_server_request_duration_seconds_sum", kind, "false") > 1
+    assert "etcd_server_range_duration_seconds" not in found.types

@@ -1,1 +1,1 @@
-"""Metrics of a member for Prometheus, read from where they are counted when a scrape asks."""
+"""Metrics of a member for Prometheus, collected on each scrape from where they are counted."""

@@ -77,7 +77,7 @@ def _family(name: str, kind: Kind, meaning: str, value: float | None) -> Family:
 
 
 def render(families: Iterable[Family]) -> bytes:
-    """The page: families sorted by name; those without samples are left out, as in etcd."""
+    """The response body: families sorted by name, without those that have no samples."""
     lines: list[str] = []
     for family in sorted(families, key=lambda one: one.name):
         if family.lines:
@@ -89,7 +89,7 @@ def render(families: Iterable[Family]) -> bytes:
 
 
 def braces(labels: Labels) -> str:
-    """Labels as they are written behind a metric's name."""
+    """Labels as they are written after a metric's name."""
     if not labels:
         return ""
     return "{" + ",".join(f'{name}="{_escaped(value)}"' for name, value in labels.items()) + "}"

@@ -1,4 +1,4 @@
-"""Metrics of the member itself and of its place in the cluster.
+"""Metrics of the member itself and of its role in the cluster.
 
 Source: etcd server/etcdserver/metrics.go, api/membership/metrics.go, api/etcdhttp/health.go.
 """
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class Health(Protocol):
-    """What answers /health, and counts its answers."""
+    """The handler of /health, which counts its results."""
 
     healthy: int
     unhealthy: int
@@ -31,6 +31,7 @@ def families(parts: Components, health: Health) -> Iterator[Family]:
     yield from _identity(parts)
     yield from _raft(parts)
     yield from _applying(parts)
+    yield from _requests(parts)
     yield from _learners(parts)
     yield from _probes(health.probes)
     yield counter("etcd_server_health_success", "Successful health checks.", health.healthy)
@@ -38,12 +39,12 @@ def families(parts: Components, health: Health) -> Iterator[Family]:
 
 
 def _probes(probes: Probes) -> Iterator[Family]:
-    latest = gauge("etcd_server_healthcheck", "How a check went last; 1: well.")
-    for (root, name), is_well in sorted(probes.latest.items()):
-        latest.add(is_well, name=name, type=root)
-    counts = counter("etcd_server_healthchecks_total", "Checks, by how they went.")
-    for (root, name, is_well), count in sorted(probes.outcomes.items()):
-        counts.add(count, name=name, status="success" if is_well else "error", type=root)
+    latest = gauge("etcd_server_healthcheck", "Latest result of a check; 1: success.")
+    for (root, name), passed in sorted(probes.latest.items()):
+        latest.add(passed, name=name, type=root)
+    counts = counter("etcd_server_healthchecks_total", "Checks by result.")
+    for (root, name, passed), count in sorted(probes.outcomes.items()):
+        counts.add(count, name=name, status="success" if passed else "error", type=root)
     yield from (latest, counts)
 
 
@@ -51,7 +52,7 @@ def _identity(parts: Components) -> Iterator[Family]:
     yield gauge("etcd_server_id", "Which member this is; 1.").add(
         1, server_id=f"{parts.member_id:x}"
     )
-    yield gauge("etcd_server_version", "The release this server stands in for; 1.").add(
+    yield gauge("etcd_server_version", "The etcd release that this member reports; 1.").add(
         1, server_version=parts.settings.release
     )
     features = gauge("etcd_server_feature_enabled", "Feature gates; 1: enabled.")
@@ -104,15 +105,15 @@ def _raft(parts: Components) -> Iterator[Family]:
     )
     yield gauge(f"{server}_proposals_committed_total", "Proposals committed.", status.commit_index)
     yield gauge(f"{server}_proposals_applied_total", "Proposals applied.", parts.rows.applied_index)
-    yield gauge(f"{server}_proposals_pending", "Proposals that wait.", pending)
+    yield gauge(f"{server}_proposals_pending", "Pending proposals.", pending)
     yield counter(f"{server}_proposals_failed_total", "Proposals that failed.", failed)
-    yield counter(f"{server}_slow_read_indexes_total", "Read indexes not had in time.", reads.slow)
+    yield counter(f"{server}_slow_read_indexes_total", "Read indexes that timed out.", reads.slow)
     yield counter(f"{server}_read_indexes_failed_total", "Read indexes refused.", reads.failed)
 
 
 def _applying(parts: Components) -> Iterator[Family]:
     times, slow = parts.applier.times, parts.applier.times.slow + parts.slow.listings
-    yield counter("etcd_server_slow_apply_total", "Slow applications and listings.", slow)
+    yield counter("etcd_server_slow_apply_total", "Slow applies and ranges.", slow)
     family = histogram("etcd_server_apply_duration_seconds", "How long entries took to apply.")
     for (number, done), durations in sorted(times.durations.items()):
         success = "true" if done else "false"
@@ -120,9 +121,20 @@ def _applying(parts: Components) -> Iterator[Family]:
     yield family
     yield gauge(
         "etcd_server_snapshot_apply_in_progress_total",
-        "Whether a leader's snapshot is being put in.",
+        "Whether a leader's snapshot is being installed.",
         parts.apply_actor.is_installing,
     )
+
+
+def _requests(parts: Components) -> Iterator[Family]:
+    times = parts.proposals.times
+    requests = histogram("etcd_server_request_duration_seconds", "Duration of requests by type.")
+    for (kind, success), durations in sorted(times.requests.items()):
+        requests.observe(durations, success=str(success).lower(), type=kind)
+    ranges = histogram("etcd_server_range_duration_seconds", "Time the store took for ranges.")
+    for success, durations in sorted(times.ranges.items()):
+        ranges.observe(durations, success=str(success).lower())
+    yield from (requests, ranges)
 
 
 def _learners(parts: Components) -> Iterator[Family]:

@@ -1,4 +1,4 @@
-"""The page at /metrics, which collects all metrics of a member when it is read."""
+"""The /metrics endpoint, which collects all metrics of a member on each scrape."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class MetricsPage:
-    """The page of one member; members in one process share nothing."""
+    """The endpoint of one member; members in one process share nothing."""
 
     def __init__(self, parts: Components, health: Health) -> None:
         self._parts = parts
@@ -49,8 +49,8 @@ class MetricsPage:
         yield self._scraping()
 
     def _scraping(self) -> Iterator[Family]:
-        yield gauge("promhttp_metric_handler_requests_in_flight", "Scrapes under way.", 1)
-        answered = counter("promhttp_metric_handler_requests_total", "Scrapes answered.")
+        yield gauge("promhttp_metric_handler_requests_in_flight", "Scrapes in progress.", 1)
+        answered = counter("promhttp_metric_handler_requests_total", "Scrapes served.")
         for code, count in (("200", self._scrapes), ("500", 0), ("503", 0)):
             answered.add(count, code=code)
         yield answered

@@ -19,7 +19,7 @@ _NETWORK = "etcd_network"
 
 
 def families(parts: Components) -> Iterator[Family]:
-    """Families with a label for the other member; a cluster of one has none."""
+    """Families with a label for the other member."""
     members = [(f"{peer:x}", traffic) for peer, traffic in parts.links.traffic.members.items()]
     yield from _presence(parts)
     yield from _bytes(members)
@@ -33,23 +33,25 @@ def families(parts: Components) -> Iterator[Family]:
             saves.counts[at] += count
         saves.total_seconds += counts.durations.total_seconds
     yield histogram(
-        "etcd_snap_db_save_total_duration_seconds", "How long databases took to come in.", saves
+        "etcd_snap_db_save_total_duration_seconds", "Time to receive and save a snapshot.", saves
     )
 
 
 def _presence(parts: Components) -> Iterator[Family]:
     links, local = parts.links, f"{parts.member_id:x}"
-    active = gauge(f"{_NETWORK}_active_peers", "Members that are reached; 1 each.")
-    known = gauge(f"{_NETWORK}_known_peers", "Members that are known; 1 each.")
+    active = gauge(f"{_NETWORK}_active_peers", "Whether a member is connected.")
+    known = gauge(f"{_NETWORK}_known_peers", "Members, this one too: 1, or 0 once removed.")
     lost = counter(f"{_NETWORK}_disconnected_peers_total", "Connections to members lost.")
-    for peer in links.peers:
-        remote = f"{peer:x}"
-        known.add(1, Local=local, Remote=remote)
-        if links.active_since(peer) is not None:
-            active.add(1, Local=local, Remote=remote)
-    for peer, traffic in links.traffic.members.items():
-        if traffic.disconnections:
-            lost.add(traffic.disconnections, Local=local, Remote=f"{peer:x}")
+    members = parts.membership.members
+    for peer in sorted({*members, *parts.membership.removed}):
+        labels = {"Local": local, "Remote": f"{peer:x}"}
+        known.add(int(peer in members), **labels)
+        traffic = links.traffic.members.get(peer)
+        disconnections = 0 if traffic is None else traffic.disconnections
+        if disconnections:
+            lost.add(disconnections, **labels)
+        if peer in links.peers or disconnections:
+            active.add(int(links.active_since(peer) is not None), **labels)
     yield from (active, known, lost)
 
 
@@ -57,9 +59,9 @@ def _bytes(members: list[tuple[str, Traffic]]) -> Iterator[Family]:
     sent = counter(f"{_NETWORK}_peer_sent_bytes_total", "Bytes sent to members.")
     failed = counter(f"{_NETWORK}_peer_sent_failures_total", "Messages not sent to members.")
     received = counter(f"{_NETWORK}_peer_received_bytes_total", "Bytes received from members.")
-    broken = counter(f"{_NETWORK}_peer_received_failures_total", "Messages not understood.")
+    broken = counter(f"{_NETWORK}_peer_received_failures_total", "Malformed messages received.")
     round_trips = histogram(
-        f"{_NETWORK}_peer_round_trip_time_seconds", "How long a question to a member took."
+        f"{_NETWORK}_peer_round_trip_time_seconds", "Round-trip time to a member."
     )
     for name, traffic in members:
         sent.add(traffic.sent_bytes, To=name)
@@ -77,8 +79,8 @@ def _snapshots(
     begin = f"{_NETWORK}_snapshot_{way}"
     succeeded = counter(f"{begin}_success", f"Snapshots, {way} succeeded.")
     failed = counter(f"{begin}_failures", f"Snapshots, {way} failed.")
-    under_way = gauge(f"{begin}_inflights_total", f"Snapshots, {way} under way.")
-    durations = histogram(f"{begin}_total_duration_seconds", f"Snapshots, {way}: how long.")
+    under_way = gauge(f"{begin}_inflights_total", f"Snapshots, {way} in progress.")
+    durations = histogram(f"{begin}_total_duration_seconds", f"Snapshots, time to {way}.")
     for name, counts in members:
         if counts.succeeded:
             succeeded.add(counts.succeeded, **{label: name})

@@ -22,6 +22,8 @@ _UNLIMITED = 2.0**64 - 1  # what Go's library shows
 def families() -> Iterator[Family]:
     with suppress(OSError, ValueError, IndexError):  # not Linux, or not readable
         yield from _from_proc()
+    with suppress(OSError, ValueError, KeyError):
+        yield from _network()
     yield from _long_steps()
     open_files = _open_files()
     most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
@@ -36,13 +38,13 @@ def families() -> Iterator[Family]:
         _UNLIMITED if limit == resource.RLIM_INFINITY else limit,
     )
     times = os.times()
-    yield counter("process_cpu_seconds_total", "Processor time.", times.user + times.system)
+    yield counter("process_cpu_seconds_total", "CPU time.", times.user + times.system)
 
 
 def _long_steps() -> Iterator[Family]:
     """Long steps of the event loop, a metric that etcd does not have."""
-    count = counter("trioetcd_long_steps_total", "Steps of over 20 ms, for which all wait.")
-    longest = gauge("trioetcd_longest_step_seconds", "The longest of them since the start.")
+    count = counter("trioetcd_long_steps_total", "Event loop steps of over 20 ms.")
+    longest = gauge("trioetcd_longest_step_seconds", "The longest step since startup.")
     for kind, found in sorted(long_steps().kinds.items()):
         count.add(found.count, kind=kind)
         longest.add(found.longest, kind=kind)
@@ -50,7 +52,7 @@ def _long_steps() -> Iterator[Family]:
 
 
 def _from_proc() -> Iterator[Family]:
-    # The name of the program, in parentheses, may hold anything: count from behind it.
+    # The name of the program, in parentheses, may contain anything: count fields after it.
     stat = (_PROC / "self" / "stat").read_text().rpartition(")")[2].split()
     ticks, page = os.sysconf("SC_CLK_TCK"), os.sysconf("SC_PAGE_SIZE")
     yield gauge(
@@ -60,6 +62,16 @@ def _from_proc() -> Iterator[Family]:
     )
     yield gauge("process_virtual_memory_bytes", "Address space in use.", int(stat[20]))
     yield gauge("process_resident_memory_bytes", "Memory in use.", int(stat[21]) * page)
+
+
+def _network() -> Iterator[Family]:
+    """IP traffic of the process's network namespace, which is what Go's collector reports."""
+    lines = (_PROC / "self" / "net" / "netstat").read_text().splitlines()
+    names, values = (line.split() for line in lines if line.startswith("IpExt:"))
+    octets = dict(zip(names, values, strict=True))
+    received, sent = int(octets["InOctets"]), int(octets["OutOctets"])
+    yield counter("process_network_receive_bytes_total", "Bytes received.", received)
+    yield counter("process_network_transmit_bytes_total", "Bytes sent.", sent)
 
 
 def _booted_at() -> int:

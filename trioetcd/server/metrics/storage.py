@@ -17,7 +17,7 @@ from trioetcd.wire.support.histogram import doubling
 if TYPE_CHECKING:
     from trioetcd.server.node.components import Components
 
-OLD_MVCC = "etcd_debugging_mvcc"  # names of etcd 3.4, which older dashboards ask for
+OLD_MVCC = "etcd_debugging_mvcc"  # names of etcd 3.4, which older dashboards query
 
 
 def families(parts: Components) -> Iterator[Family]:
@@ -69,13 +69,13 @@ def _backend(parts: Components) -> Iterator[Family]:
         f"{disk}_backend_snapshot_duration_seconds", "How long snapshots took.", backend.snapshots
     )
     yield gauge(
-        f"{disk}_defrag_inflight", "Whether it is being defragmented.", backend.is_defragmenting
+        f"{disk}_defrag_inflight", "Whether a defragmentation runs.", backend.is_defragmenting
     )
     for name in (mvcc, OLD_MVCC):
         yield gauge(f"{name}_db_total_size_in_bytes", "Size of the database.", engine.size())
     yield gauge(
         f"{mvcc}_db_total_size_in_use_in_bytes",
-        "Size of what is used of the database.",
+        "Bytes of the database that are in use.",
         engine.size_in_use(),
     )
     yield gauge(f"{mvcc}_db_open_read_transactions", "Open readers.", engine.readers())
@@ -87,8 +87,7 @@ def _backend(parts: Components) -> Iterator[Family]:
 
 def _keys(parts: Components) -> Iterator[Family]:
     store, counts = parts.store, parts.store.counts
-    method = parts.registry.methods[b"/etcdserverpb.KV/Range"]
-    ranges = counts.ranges + method.counts.messages_sent
+    ranges = counts.ranges + sum(sum(one.counts) for one in parts.proposals.times.ranges.values())
     puts = counts.puts + parts.applier.times.puts
     debugging = "etcd_debugging_mvcc"
     for name in ("etcd_mvcc", OLD_MVCC):
@@ -120,7 +119,7 @@ def _compaction(parts: Components) -> Iterator[Family]:
     yield counter(
         f"{debugging}_db_compaction_keys_total", "Rows that compaction removed.", times.removed
     )
-    yield gauge(f"{debugging}_db_compaction_last", "When the last compaction ended.", finished)
+    yield gauge(f"{debugging}_db_compaction_last", "When the last compaction finished.", finished)
     yield histogram(
         f"{debugging}_db_compaction_pause_duration_milliseconds",
         "How long one step of a compaction took.",
@@ -158,7 +157,7 @@ def _leases(parts: Components) -> Iterator[Family]:
     yield counter(f"{debugging}_lease_revoked_total", "Leases revoked.", table.revoked_total)
     yield counter(f"{debugging}_lease_renewed_total", "Renewals.", parts.lessors.renewed_total)
     yield counter(
-        f"{debugging}_server_lease_expired_total", "Leases that ran out.", lessor.expired_total
+        f"{debugging}_server_lease_expired_total", "Leases that expired.", lessor.expired_total
     )
     yield histogram(f"{debugging}_lease_ttl_total", "TTLs of leases granted, in seconds.").buckets(
         doubling(1, len(table.ttl_counts) - 1), table.ttl_counts, table.ttl_total

@@ -22,6 +22,7 @@ from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.raft.actor import Propose, RaftActor
 from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.actors.raft.types import Result, Results
+from trioetcd.server.api.observe.request_times import RequestTimes
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.wire.errors import EtcdError, RequestTimeout, RequestTooLarge, Stopped
@@ -52,6 +53,7 @@ class Proposals:
         self._max_bytes = max_request_bytes
         self.pending = 0  # without those of the KV service
         self.timed_out = 0
+        self.times = RequestTimes()
 
     def entry(
         self, tag: bytes, payload: bytes, user: Identity = ANONYMOUS, *, is_own: bool = False
@@ -120,14 +122,16 @@ class Proposals:
     async def propose_entry(self, data: bytes, term: int | None = None) -> tuple[int, bytes]:
         """`propose` an entry that `entry` has made; `term` as in `propose_as_leader`."""
         self.pending += 1
+        began, result = trio.current_time(), None
         try:
-            with trio.move_on_after(self.timeout) as waiting:
+            with trio.move_on_after(self.timeout):
                 [result] = await self.raft.inbox.call(Propose([data], term=term))
         except ActorStopped:
             raise Stopped from None
         finally:
             self.pending -= 1
-        if waiting.cancelled_caught:
+            self.times.note_proposal(data, trio.current_time() - began, result is not None)
+        if result is None:
             self.timed_out += 1
             raise RequestTimeout
         if isinstance(result, EtcdError):
@@ -148,6 +152,7 @@ class PendingProposals:
         self._raft = proposals.raft
         self._header = write_header
         self._slow = slow
+        self._times = proposals.times
         self._now = trio.lowlevel.current_clock().current_time
         self._entries: list[bytes] = []  # of the next batch
         self._calls: list[UnaryCall] = []
@@ -193,6 +198,7 @@ class PendingProposals:
         if calls is None:
             return  # `give_up` has refused them
         connection, header = calls[0].connection, self._header
+        self._times.responding = timing
         connection.cork()
         for call, answer in zip(calls, results, strict=True):
             if call.connection is not connection:
@@ -204,19 +210,22 @@ class PendingProposals:
             else:
                 call.reply(header(answer[0]) + answer[1])
         connection.uncork()
-        self._log_if_slow(calls, results, timing)
+        self._times.responding = None
+        self._record(calls, results, timing)
 
     def _refused(self, timing: ProposalTiming, error: BaseException) -> None:
         calls = self._open.pop(timing, None)
         if calls is not None:
             refuse_all(calls, error)
-            self._log_if_slow(calls, (), timing)
+            self._record(calls, (), timing)
 
-    def _log_if_slow(
+    def _record(
         self, calls: list[UnaryCall], results: Sequence[Result], timing: ProposalTiming
     ) -> None:
-        """Log a batch whose response took too long."""
-        if self._now() - timing.received > self._slow.request_seconds:
+        """Count a batch's duration, and log it if it was slow.  No results: all were refused."""
+        seconds = self._now() - timing.received
+        self._times.note_writes(calls, seconds, bool(results))
+        if seconds > self._slow.request_seconds:
             self._slow.proposals(calls, results, timing)
 
     async def run(self) -> None:
@@ -235,6 +244,7 @@ class PendingProposals:
                 break
             del self._open[timing]
             self._proposals.timed_out += len(calls)
+            self._times.note_writes(calls, now - timing.received, False)
             self._slow.proposals(calls, (), ProposalTiming(timing.received))
             refuse_all(calls, RequestTimeout())
 

@@ -36,6 +36,7 @@ from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.mvcc.txn_decoder import FlatTxn, decode_txn
 from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.observe.request_times import RANGE, READ_ONLY_TXN, ReadIndexWait
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.call_filter import CallFilter
 from trioetcd.server.api.pipeline.header import HeaderWriter
@@ -61,10 +62,11 @@ from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall, finish
 from trioetcd.wire.pb import etcdserverpb
 
 PUT, DELETE, TXN = tag_of("put"), tag_of("delete_range"), tag_of("txn")
-PUT_PATH = "/etcdserverpb.KV/Put"
+PUT_PATH, RANGE_PATH = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 MOST_HELD = 1024  # calls with a token that the local log does not have yet
 
 _RangeRequest = etcdserverpb.RangeRequest
+_LongRead = tuple[Identity, Cursor]  # the caller, and what remains to be read in slices
 
 
 class KVService:
@@ -96,19 +98,21 @@ class KVService:
         self._gate = gate
         self._permissions = permissions
         self._slow = slow
+        self._times = proposals.times
+        self._now = trio.lowlevel.current_clock().current_time
         self._checked_txns = checked_txns
         self._auth = permissions.auth
         self._max_txn_ops = max_txn_ops
         self._range_stream = RangeStream(store, reads, headers.write, permissions, chunk_bytes)
         self._pending = PendingProposals(proposals, headers.write, slow)
         self._take: dict[str, Callable[[UnaryCall, _Batch], None]] = {
-            "/etcdserverpb.KV/Range": self._range,
+            RANGE_PATH: self._range,
             PUT_PATH: self._put,
             "/etcdserverpb.KV/DeleteRange": self._delete_range,
             "/etcdserverpb.KV/Txn": self._txn,
         }
         # With authentication on, each call is checked.
-        self._take_checked = self._take | {"/etcdserverpb.KV/Range": self._any_range}
+        self._take_checked = self._take | {RANGE_PATH: self._any_range}
         self._held = 0
         self._nursery: trio.Nursery | None = None  # while it runs
 
@@ -127,7 +131,7 @@ class KVService:
     def submit(self, calls: list[UnaryCall]) -> Rest | None:
         """`BatchHandler.submit`."""
         checked = self._auth.enabled
-        batch = _Batch(checked)
+        batch, began = _Batch(checked), self._now()
         take = self._take_checked if checked else self._take
         is_open = self._gate.is_open
         if len(calls) >= SHORTEST_RUN and is_open and not checked:
@@ -143,6 +147,9 @@ class KVService:
                 call.refuse(refusal)
             except NotYetApplied as early:
                 self._hold(call, early.index)
+        if batch.key_reads:
+            mean = (self._now() - began) / len(calls)
+            self._times.note_reads(RANGE, 0.0, mean, True, batch.key_reads)
         if batch.unchecked:
             return partial(self._check_on, batch)
         return self._hand_in(batch)
@@ -263,17 +270,17 @@ class KVService:
             return
         self._propose(TXN, call, cost, batch)
 
-    def _answer_flat_txn(self, call: UnaryCall, txn: FlatTxn) -> None:
+    def _answer_flat_txn(self, call: UnaryCall, txn: FlatTxn) -> _LongRead | None:
         """Answer a flat transaction that only reads."""
         store = self._store
         if not self._auth.enabled and not store.has_unpublished:
             answer = run_flat_txn(store, txn)
             if answer is not None:
                 call.reply(self._header(answer[0]) + answer[1])
-                return
-        self._answer_txn(call, etcdserverpb.TxnRequest.FromString(call.payload))
+                return None
+        return self._answer_txn(call, etcdserverpb.TxnRequest.FromString(call.payload))
 
-    def _answer_txn(self, call: UnaryCall, request: etcdserverpb.TxnRequest) -> None:
+    def _answer_txn(self, call: UnaryCall, request: etcdserverpb.TxnRequest) -> _LongRead | None:
         """Answer a transaction that only reads: at once, or in slices if it is long."""
         who = ANONYMOUS
         if self._auth.enabled:
@@ -284,10 +291,10 @@ class KVService:
             if not store.has_unpublished:
                 revision, body = apply_txn(store, request)
                 call.reply(self._header(revision) + body)
-                return
+                return None
         except NeedsIncrementalRun:
             pass
-        self._reads.read(TxnCursor(store, request), call, partial(self._finish_range, who))
+        return who, TxnCursor(store, request)
 
     # -- Reads
 
@@ -298,16 +305,17 @@ class KVService:
         elif self._status.reads_open and not store.has_unpublished:
             # A read of one key, the most common request.
             call.reply(self._header(store.revision) + store.read_key(key))
+            batch.key_reads += 1
         else:
             self._now_or_later(_Read(call, partial(self._answer_key, call, key)), False, batch)
 
-    def _answer_key(self, call: UnaryCall, key: bytes) -> None:
+    def _answer_key(self, call: UnaryCall, key: bytes) -> _LongRead | None:
         """Answer a read of one key that may have waited."""
         store = self._store
         if store.has_unpublished or self._auth.enabled or call.connection.is_backlogged:
-            self._start_range(call, _RangeRequest(key=key))
-        else:
-            call.reply(self._header(store.revision) + store.read_key(key))
+            return self._start_range(call, _RangeRequest(key=key))
+        call.reply(self._header(store.revision) + store.read_key(key))
+        return None
 
     def _any_range(self, call: UnaryCall, batch: _Batch) -> None:
         request = parse_flat(_RangeRequest, call)
@@ -317,30 +325,52 @@ class KVService:
 
     def _now_or_later(self, read: _Read, serializable: bool, batch: _Batch) -> None:
         if serializable or self._status.reads_open:
-            read.answer()
+            self._serve(read, 0.0)
         else:
             batch.waiting_reads.append(read)
 
-    def _start_range(self, call: UnaryCall, request: _RangeRequest) -> None:
-        """Answer a range at once, or hand it to `Reads` if it is long."""
+    def _serve(self, read: _Read, waited: float) -> None:
+        """Answer a read that has waited so many seconds, or hand it to `Reads` if it is long."""
+        kind = _type_of(read.call)
+        began = self._now()
+
+        def note(success: bool) -> None:
+            self._times.note_reads(kind, waited, self._now() - began, success)
+
+        try:
+            rest = read.answer()
+        except EtcdError:
+            note(False)
+            raise
+        if rest is None:
+            note(True)
+        else:
+            self._reads.read(rest[1], read.call, partial(self._finish_range, rest[0], note))
+
+    def _start_range(self, call: UnaryCall, request: _RangeRequest) -> _LongRead | None:
+        """Answer a range at once, unless it is long."""
         who = ANONYMOUS
         if self._auth.enabled:
             who = self._permissions.identify(call.context)
             self._permissions.checks.range(who, request)
         immediate_keys = -1 if call.connection.is_backlogged else SLICE_KEYS
         cursor = self._store.cursor(request, immediate_keys)
-        if cursor.is_complete:
-            call.reply_in_pieces(cursor.pieces(self._header(cursor.current)))
-        else:
-            self._reads.read(cursor, call, partial(self._finish_range, who))
+        if not cursor.is_complete:
+            return who, cursor
+        call.reply_in_pieces(cursor.pieces(self._header(cursor.current)))
+        return None
 
-    def _finish_range(self, who: Identity, call: UnaryCall, cursor: Cursor) -> None:
+    def _finish_range(
+        self, who: Identity, note: Callable[[bool], None], call: UnaryCall, cursor: Cursor
+    ) -> None:
         """Answer a long range, unless the user's permissions changed while it was read."""
         try:
             self._permissions.still(who)
         except EtcdError as refusal:
+            note(False)
             call.refuse(refusal)
         else:
+            note(True)
             call.reply_in_pieces(cursor.pieces(self._header(cursor.current)))
 
     def _ask_for_currency(self, waiting: list[_Read]) -> None:
@@ -348,27 +378,32 @@ class KVService:
         began = trio.current_time()
         calls = [read.call for read in waiting]
 
-        def judge() -> None:
+        def end_wait() -> float:
             took = trio.current_time() - began
             if took > self._slow.request_seconds:
                 self._slow.waited(calls, took)
+            return took
 
         def refuse(error: BaseException) -> None:
-            judge()
+            waited = end_wait()
+            for call in calls:
+                self._times.requests[_type_of(call), False].note(waited)
             refuse_all(calls, error)
 
         def answer(_: None) -> None:
-            judge()
+            waited = end_wait()
+            self._times.responding = ReadIndexWait(waited)
             connection = calls[0].connection
             connection.cork()
             for read in waiting:
                 try:
-                    read.answer()
+                    self._serve(read, waited)
                 except EtcdError as refusal:
                     read.call.refuse(refusal)
                 except NotYetApplied as early:
                     self._hold(read.call, early.index)
             connection.uncork()
+            self._times.responding = None
 
         self._reads.ask(Reply(answer, refuse))
 
@@ -382,16 +417,21 @@ class KVService:
         return self._header(revision) + body
 
 
+def _type_of(read: UnaryCall) -> str:
+    return RANGE if read.method.path == RANGE_PATH else READ_ONLY_TXN
+
+
 class _Batch:
     """The calls of one chunk, sorted by how they are answered."""
 
-    __slots__ = ("checked", "entries", "proposers", "unchecked", "waiting_reads")
+    __slots__ = ("checked", "entries", "key_reads", "proposers", "unchecked", "waiting_reads")
 
     def __init__(self, checked: bool) -> None:
         """`checked`: authentication is on, so each call needs a permission check."""
         self.checked = checked
         self.entries: list[bytes] = []
         self.proposers: list[UnaryCall] = []
+        self.key_reads = 0  # answered at once
         self.waiting_reads: list[_Read] = []
         self.unchecked: list[tuple[UnaryCall, etcdserverpb.TxnRequest, Slices[TxnFacts]]] = []
 
@@ -400,4 +440,4 @@ class _Read(NamedTuple):
     """A read, which may have to wait until the local state is current."""
 
     call: UnaryCall
-    answer: Callable[[], None]
+    answer: Callable[[], _LongRead | None]  # None: it has responded
