@@ -6,6 +6,8 @@ import base64
 import random
 from collections.abc import Callable
 
+import trio
+
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.store import READ, ROOT, WRITE, AuthStore
@@ -61,7 +63,14 @@ def permissions(store: AuthStore | None = None) -> Permissions:
 
     rows = Rows()
     checks = AccessChecks(store or auth_store(rows), LeaseTable(rows, min_ttl=1))
-    return Permissions(checks, simple_tokens(), never, trusts_certificates=False, timeout=7.0)
+    return Permissions(
+        checks,
+        simple_tokens(),
+        never,
+        trio.lowlevel.checkpoint,
+        trusts_certificates=False,
+        timeout=7.0,
+    )
 
 
 def add(store: AuthStore, name: str, *, no_password: bool = False, hashed: bytes = HASH) -> None:

@@ -204,14 +204,34 @@ class Components:
     def _build_means(self, settings: NodeSettings) -> None:
         """Build what all services share: proposals, reads, permissions."""
         self.headers = HeaderWriter(self.cluster_id, self.member_id, self.raft.status)
-        self.quota = Quota(settings.quota_bytes, self.rows.engine.size, self._count_puts)
         self.monitor = Monitor(self.member_id)
-        self.quota.raise_alarm = self.monitor.raise_no_space
+        self.quota = Quota(
+            settings.quota_bytes,
+            self.rows.engine.size,
+            self._count_puts,
+            self.monitor.raise_no_space,
+        )
         self.commit_times = CommitTimes(self.quota)
+        self.slow = SlowRequestLog(
+            self.log_to,
+            self.unix_seconds,
+            apply_seconds=settings.slow_apply,
+            request_seconds=settings.slow_request,
+        )
+        self.applier.times.slow_seconds = settings.slow_apply
+        self.reads = Reads(
+            self.raft,
+            self.apply_actor,
+            settings.request_timeout,
+            self.log_to,
+            self.slow.long_range,
+            inline_steps=settings.inline_steps,
+        )
         self.permissions = Permissions(
             self.applier.checks,
             self.tokens,
             self.apply_actor.wait_applied,
+            self.reads.current,
             trusts_certificates=settings.client_cert_auth,
             timeout=settings.request_timeout,
         )
@@ -222,8 +242,6 @@ class Components:
             request_timeout=settings.request_timeout,
             max_request_bytes=settings.max_request_bytes,
         )
-        self.reads = Reads(self.raft, self.apply_actor, settings.request_timeout, self.log_to)
-        self.permissions.until_current = self.reads.current
         self.gate = CallFilter(self.raft.status, self.membership, settings.election_timeout)
         self.lessors = PrimaryLessor(
             self.lessor, self.raft, self.reads, self.links, settings.request_timeout
@@ -234,23 +252,12 @@ class Components:
 
     def _build_services(self, settings: NodeSettings, seams: Seams) -> None:
         """Build the services that other parts use directly."""
-        self._log_what_is_slow(settings, seams)
         self.kv = services.make_kv(self)
         self.cluster = services.make_cluster(self)
         self.maintenance = services.make_maintenance(self)
         self.auth_service = services.make_auth(self, seams)
         self.registry = services.register_all(self)
         self._observe_calls(settings, seams)
-
-    def _log_what_is_slow(self, settings: NodeSettings, seams: Seams) -> None:
-        self.slow = SlowRequestLog(
-            self.log_to,
-            seams.unix_seconds,
-            apply_seconds=settings.slow_apply,
-            request_seconds=settings.slow_request,
-        )
-        self.applier.times.slow_seconds = self.reads.slow_seconds = settings.slow_apply
-        self.reads.read_slowly = self.slow.long_range
 
     def _observe_calls(self, settings: NodeSettings, seams: Seams) -> None:
         """Wrap all handlers for the audit log or extensive metrics, if either is on."""

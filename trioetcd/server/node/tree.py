@@ -4,7 +4,7 @@
     ├─ durable                one_for_all, no restarts: the disk, and acknowledged data
     │  ├─ wal  backend  mvcc  raft  snapshotter
     ├─ derived                one_for_one, 5 in 60 s: rebuilt from the store
-    │  ├─ lessor  watch-hub  auth-tokens  reads  long-reads  compactor  monitor
+    │  ├─ lessor  watch-hub  reads  long-reads  compactor  monitor
     ├─ peers                  one_for_one, 10 in 60 s: links to other members
     │  └─ links  link-ID …
     └─ edge                   one_for_one, no restarts: services for clients
@@ -22,7 +22,6 @@ import trio
 
 from trioetcd.actors.apply.actor import run_apply
 from trioetcd.actors.apply.operation import request_id
-from trioetcd.actors.auth.actor import run_tokens
 from trioetcd.actors.backend.actor import CommitSchedule, run_backend
 from trioetcd.actors.kernel import Child, Strategy, Supervisor, TreeNode
 from trioetcd.actors.lease.actor import run_lessor
@@ -181,7 +180,6 @@ def derived(parts: Components) -> list[Child]:
     return [
         Child("lessor", lessor, inbox=parts.lessor.inbox),
         Child("watch-hub", watch_hub, inbox=parts.hub.inbox),
-        Child("auth-tokens", partial(run_tokens, parts.tokens)),
         Child("reads", partial(run_reads, parts.reads), inbox=parts.reads.inbox),
         Child("long-reads", partial(run_long_reads, parts.reads), inbox=parts.reads.long_inbox),
         Child("compactor", compactor),

@@ -164,7 +164,7 @@ async def test_a_long_listing_is_logged_by_its_range_and_counted(autojump_clock)
         caller = Caller(node)
         for number in range(SLICE_KEYS + 1):
             await caller.put(b"k%06d" % number)
-        node.parts.reads.slow_seconds = -1.0
+        node.parts.slow.apply_seconds = -1.0
         listing = etcdserverpb.RangeRequest(key=b"k", range_end=b"l")
         await caller.call("/etcdserverpb.KV/Range", listing, etcdserverpb.RangeResponse)
         assert node.parts.slow.listings == 1

@@ -67,7 +67,7 @@ async def test_a_large_list_is_never_copied_as_a_whole(
 ) -> None:
     async with open_node(NodeSettings()) as node:
         await fill(node)
-        node.parts.reads.slow_seconds = slow_seconds
+        node.parts.slow.apply_seconds = slow_seconds
         if is_observed:
             times = HandlingTimes()
             times.expect(node.registry)

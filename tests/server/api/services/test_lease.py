@@ -62,6 +62,10 @@ def answer(given):
     return given
 
 
+def quota_of(limit: int, size: int) -> Quota:
+    return Quota(limit, lambda: size, lambda: 0, lambda reply: reply.answer(None))
+
+
 @pytest.fixture
 def world() -> Neighbours:
     return Neighbours()
@@ -69,7 +73,7 @@ def world() -> Neighbours:
 
 @pytest.fixture
 def service(world: Neighbours) -> LeaseService:
-    quota = Quota(-1, lambda: 0)
+    quota = quota_of(-1, 0)
     return LeaseService(
         world, world, quota, IDGenerator(1, 1000), header, lambda: world.revision, permissions()
     )
@@ -114,7 +118,7 @@ async def test_without_room_a_grant_is_not_even_proposed_and_a_revocation_is(wor
     service = LeaseService(
         world,
         world,
-        Quota(100, lambda: 1 << 20),
+        quota_of(100, 1 << 20),
         IDGenerator(1, 1000),
         header,
         lambda: world.revision,

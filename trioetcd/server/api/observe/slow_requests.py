@@ -133,7 +133,9 @@ class SlowRequestLog:
         self._say("apply request took too long", fields)
 
     def long_range(self, call: UnaryCall, cursor: Cursor, seconds: float) -> None:
-        """See `Reads.read_slowly`."""
+        """Log a list that was read in slices, if it was slow."""
+        if seconds <= self.apply_seconds:
+            return
         self.listings += 1
         # Joining the pieces would cost more than the log line.
         size = sum(map(len, cursor.pieces(b"")))

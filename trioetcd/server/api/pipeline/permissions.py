@@ -102,13 +102,15 @@ class Permissions:
         checks: AccessChecks,
         tokens: TokenLookup,
         wait_applied: Callable[[int], Awaitable[None]],
+        wait_current: Callable[[], Awaitable[None]],
         *,
         trusts_certificates: bool,
         timeout: float,
     ) -> None:
         """`trusts_certificates`: a verified client certificate's common name is its user.
 
-        `timeout`: seconds to wait for the entry that made a token.
+        `timeout`: seconds to wait for the entry that made a token.  `wait_current` waits until all
+        that is committed is applied; see `Reads.current`.
         """
         self.checks = checks
         self.auth = checks.auth
@@ -116,8 +118,7 @@ class Permissions:
         self._wait_applied = wait_applied
         self._trusts_certificates = trusts_certificates
         self._timeout = timeout
-        self.until_current: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
-        """Until all that was committed before is applied here; see `Reads.current`."""
+        self._wait_current = wait_current
 
     # -- Who calls
 
@@ -177,7 +178,7 @@ class Permissions:
         try:
             with trio.move_on_after(self._timeout) as waiting:
                 if isinstance(index, AuthRevision):
-                    await self.until_current()
+                    await self._wait_current()
                     if index > self.auth.revision:
                         raise AuthOldRevision
                 else:

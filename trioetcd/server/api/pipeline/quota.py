@@ -24,18 +24,22 @@ class Quota:
     """
 
     def __init__(
-        self, limit_bytes: int, size: Callable[[], int], puts: Callable[[], int] = lambda: 0
+        self,
+        limit_bytes: int,
+        size: Callable[[], int],
+        puts: Callable[[], int],
+        raise_alarm: Callable[[Reply[None]], None],
     ) -> None:
         """`limit_bytes` 0: etcd's default; negative: none.
 
-        `size` is the backend's, now; `puts` says how many were applied.
+        `size` returns the backend's current size, and `puts` the number of applied puts.
+        `raise_alarm` returns at once, and replies when the alarm is raised or could not be.
         """
         self.limit_bytes = DEFAULT_BYTES if limit_bytes == 0 else limit_bytes
         self._size = size
         self._puts = puts
         self._puts_seen = 0
-        # Returns at once; the reply comes when the alarm is raised, or could not be.
-        self.raise_alarm: Callable[[Reply[None]], None] = lambda reply: reply.answer(None)
+        self._raise_alarm = raise_alarm
         self._left = 0
         self.refresh()
 
@@ -49,7 +53,7 @@ class Quota:
         self.refresh()
         puts = self._puts()
         if self._left <= 0 and puts != self._puts_seen:
-            self.raise_alarm(Reply())
+            self._raise_alarm(Reply())
         self._puts_seen = puts
 
     def take(self, cost: int) -> None:
@@ -66,7 +70,7 @@ class Quota:
 
     def when_alarmed(self, refuse: Callable[[], None]) -> None:
         """Raise the alarm, then call `refuse`: a client that is refused must find the alarm."""
-        self.raise_alarm(Reply(lambda _: refuse(), lambda _: refuse()))
+        self._raise_alarm(Reply(lambda _: refuse(), lambda _: refuse()))
 
     async def take_or_alarm(self, cost: int) -> None:
         """`take` for a call that may wait: raises the alarm, and then NoSpace."""
@@ -74,7 +78,7 @@ class Quota:
             self.take(cost)
         except NoSpace:
             alarmed: Reply[None] = Reply()
-            self.raise_alarm(alarmed)
+            self._raise_alarm(alarmed)
             with suppress(ActorStopped):
                 await alarmed.wait()
             raise

@@ -89,19 +89,27 @@ class LongRead(Call[None]):
 class Reads:
     """The handle."""
 
-    def __init__(self, raft: RaftActor, apply_actor: ApplyActor, timeout: float, log: Log) -> None:
-        """`timeout`: seconds that one read may take."""
+    def __init__(
+        self,
+        raft: RaftActor,
+        apply_actor: ApplyActor,
+        timeout: float,
+        log: Log,
+        list_finished: Callable[[UnaryCall, Cursor, float], None],
+        *,
+        inline_steps: bool,
+    ) -> None:
+        """`timeout` is for one read, in seconds; `list_finished` gets the time a long list took."""
         self.log = log
         self.attempts = 0  # requests for a read index; an attempt's number is never reused
-        self.inbox = Inbox("reads", calls=INBOX_CALLS)
+        self.inbox = Inbox("reads", calls=INBOX_CALLS, inline_steps=inline_steps)
         self.long_inbox = Inbox("long-reads", calls=OPEN_LISTS)
         self._lists: Counter[Responder] = Counter()  # open lists of each connection
         self.raft = raft
         self.apply_actor = apply_actor
         self.timeout = timeout
-        self.slow_seconds = math.inf  # lists that take longer are logged
-        self.read_slowly: Callable[[UnaryCall, Cursor, float], None] = lambda *_: None
-        self.slow = 0  # read indexes that took longer than that
+        self.list_finished = list_finished
+        self.slow = 0  # read indexes that timed out
         self.failed = 0  # read indexes that raft refused
 
     async def current(self) -> None:
@@ -119,7 +127,7 @@ class Reads:
     def ask(self, reply: Reply[None]) -> None:
         """Ask for a read index without waiting for it.  May be refused at once."""
         is_full = self.inbox.unanswered >= INBOX_CALLS
-        if is_full or not self.inbox.try_send(CurrentRead(reply=reply)):
+        if is_full or not self.inbox.try_send(CurrentRead(reply=reply), inline=True):
             reply.refuse(Stopped() if self.inbox.closed else TooManyRequests())
 
     async def leader_applied(self) -> None:
@@ -179,11 +187,9 @@ class Reads:
 async def run_reads(
     reads: Reads, *, task_status: trio.TaskStatus[Reads] = trio.TASK_STATUS_IGNORED
 ) -> None:
-    pending = _PendingReads(reads)
     with reads.inbox:
         task_status.started(reads)
-        while True:
-            pending.step(await reads.inbox.batch(pending.deadline))
+        await reads.inbox.serve(_PendingReads(reads))
 
 
 @dataclass(slots=True)
@@ -264,10 +270,10 @@ class _PendingReads:
         self._send_at = now + RETRY_SECONDS
         attempt = reads.attempts = reads.attempts + 1
         reply: Reply[int] = Reply(
-            lambda index: reads.inbox.notify(AttemptSucceeded(attempt, index)),
+            lambda index: reads.inbox.notify(AttemptSucceeded(attempt, index), inline=True),
             lambda error: reads.inbox.notify(AttemptFailed(attempt, error)),
         )
-        if not reads.raft.inbox.try_send(ReadIndex(reply=reply)):
+        if not reads.raft.inbox.try_send(ReadIndex(reply=reply), inline=reads.raft.is_quiet):
             self._send_at = now + POLL_SECONDS
 
     def _served_by(self, attempt: int) -> Iterator[_Batch]:
@@ -307,10 +313,10 @@ class _PendingReads:
             return
 
         def over(_: object) -> None:
-            reads.inbox.notify(ApplyWaitOver())
+            reads.inbox.notify(ApplyWaitOver(), inline=True)
 
-        inbox = reads.apply_actor.inbox
-        self._awaits_apply = inbox.try_send(WaitApplied(applying[0].index, reply=Reply(over, over)))
+        call = WaitApplied(applying[0].index, reply=Reply(over, over))
+        self._awaits_apply = reads.apply_actor.inbox.try_send(call, inline=True)
 
     def _expire(self, now: float) -> None:
         reads = self._reads
@@ -330,62 +336,68 @@ class _PendingReads:
 async def run_long_reads(
     reads: Reads, *, task_status: trio.TaskStatus[Reads] = trio.TASK_STATUS_IGNORED
 ) -> None:
-    """Run a task for each list; tasks take turns after each slice.  The lists of a connection
-    without room share one task, and do not count as read."""
-    places = trio.Semaphore(LONG_READS)
     with reads.long_inbox:
-        task_status.started(reads)
         async with trio.open_nursery() as nursery:
-            waiting: dict[Responder, deque[LongRead]] = {}
-            while True:
-                read: LongRead = await reads.long_inbox.receive()
-                connection = read.call.connection
-                if connection in waiting:
-                    waiting[connection].append(read)
-                elif connection.is_backlogged:
-                    waiting[connection] = deque((read,))
-                    nursery.start_soon(_read_with_room, connection, waiting, reads, places)
-                else:
-                    nursery.start_soon(_read, read, reads, places)
+            task_status.started(reads)
+            await reads.long_inbox.serve(_LongReader(nursery, reads.list_finished))
 
 
-async def _read_with_room(
-    connection: Responder,
-    waiting: dict[Responder, deque[LongRead]],
-    reads: Reads,
-    places: trio.Semaphore,
-) -> None:
-    """Read the lists of a slow connection, one after the other."""
-    queue = waiting[connection]
-    try:
-        while queue:
-            if queue[0].reply.done:
-                queue.popleft()
-                continue
-            await connection.wait_for_backlog()
-            await _read(queue.popleft(), reads, places)
-    except EtcdError as stalled:
-        for read in queue:
-            if not read.reply.done:
-                read.reply.refuse(stalled)
-    del waiting[connection]
+class _LongReader:
+    """Runs a task for each list; the tasks take turns after each slice.
 
+    The lists of a backlogged connection share one task, and occupy no slot while they wait.
+    """
 
-async def _read(read: LongRead, reads: Reads, places: trio.Semaphore) -> None:
-    """Read a list and hand it over, or refuse it."""
-    cursor, call, reply = read.cursor, read.call, read.reply
-    try:
-        await call.connection.wait_for_backlog()  # answers sent in this step may have filled it
-        async with places:
-            began = trio.current_time()
-            await read_through(lambda: not call.closed and cursor.step())
-            took = trio.current_time() - began
-            if took > reads.slow_seconds:
-                reads.read_slowly(call, cursor, took)
-            if not call.closed:
-                read.finish(call, cursor)
-        if not reply.done:
-            reply.answer(None)
-    except EtcdError as refusal:
-        if not reply.done:
-            reply.refuse(refusal)
+    deadline = math.inf
+
+    def __init__(
+        self, nursery: trio.Nursery, finished: Callable[[UnaryCall, Cursor, float], None]
+    ) -> None:
+        self._nursery = nursery
+        self._finished = finished
+        self._slots = trio.Semaphore(LONG_READS)
+        self._backlogged: dict[Responder, deque[LongRead]] = {}
+
+    def step(self, messages: list[LongRead]) -> None:
+        for read in messages:
+            connection = read.call.connection
+            if connection in self._backlogged:
+                self._backlogged[connection].append(read)
+            elif connection.is_backlogged:
+                self._backlogged[connection] = deque((read,))
+                self._nursery.start_soon(self._read_in_turn, connection)
+            else:
+                self._nursery.start_soon(self._read, read)
+
+    async def _read_in_turn(self, connection: Responder) -> None:
+        """Read the lists of a slow connection, one after the other."""
+        queue = self._backlogged[connection]
+        try:
+            while queue:
+                if queue[0].reply.done:
+                    queue.popleft()
+                    continue
+                await connection.wait_for_backlog()
+                await self._read(queue.popleft())
+        except EtcdError as stalled:
+            for read in queue:
+                if not read.reply.done:
+                    read.reply.refuse(stalled)
+        del self._backlogged[connection]
+
+    async def _read(self, read: LongRead) -> None:
+        """Read a list and send it, or refuse the call."""
+        cursor, call, reply = read.cursor, read.call, read.reply
+        try:
+            await call.connection.wait_for_backlog()  # responses of this step may have filled it
+            async with self._slots:
+                began = trio.current_time()
+                await read_through(lambda: not call.closed and cursor.step())
+                self._finished(call, cursor, trio.current_time() - began)
+                if not call.closed:
+                    read.finish(call, cursor)
+            if not reply.done:
+                reply.answer(None)
+        except EtcdError as refusal:
+            if not reply.done:
+                reply.refuse(refusal)
