@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from itertools import islice
 
 from trioetcd.actors.auth.tokens import Identity
 
@@ -18,6 +19,7 @@ LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 PREFIX_LETTERS = 16
 DEFAULT_TTL = 300.0  # seconds after its last use; etcd's
 MAX_TOKENS = 100_000  # of all users; beyond it, the token that was unused for longest is removed
+REMOVED_PER_LOGIN = 2  # expired tokens; more than a login adds, so that they do not pile up
 
 
 class SimpleTokens:
@@ -49,9 +51,11 @@ class SimpleTokens:
 
     def assign(self, username: str, prefix: str, index: int, revision: int) -> str:
         token = f"{prefix}.{index}"
-        self._tokens[token] = username, self._clock() + self._ttl
-        if len(self._tokens) > MAX_TOKENS:
-            del self._tokens[next(iter(self._tokens))]
+        now = self._clock()
+        self._tokens[token] = username, now + self._ttl
+        for oldest, (_, deadline) in list(islice(self._tokens.items(), REMOVED_PER_LOGIN)):
+            if deadline <= now or len(self._tokens) > MAX_TOKENS:
+                del self._tokens[oldest]
         return token
 
     def identify(self, token: str, revision: int) -> Identity | None:
@@ -83,15 +87,6 @@ class SimpleTokens:
 
     def forget_all(self) -> None:
         self._tokens.clear()
-
-    def sweep(self) -> None:
-        """Remove expired tokens."""
-        now = self._clock()
-        while self._tokens:
-            token, (_, deadline) = next(iter(self._tokens.items()))
-            if deadline > now:
-                break
-            del self._tokens[token]
 
 
 def shift_index(token: str, by: int) -> str:

@@ -55,9 +55,6 @@ class StatelessTokens:
     def forget_all(self) -> None:
         pass
 
-    def sweep(self) -> None:
-        pass
-
 
 class NoTokens(StatelessTokens):
     """The setting `--auth-token=`: no tokens, so clients are identified by certificate only."""

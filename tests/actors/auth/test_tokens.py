@@ -44,15 +44,15 @@ def test_a_token_identifies_its_user_until_it_expires():
     assert len(tokens) == 0
 
 
-def test_expired_tokens_are_swept():
+def test_expired_tokens_are_removed_by_later_logins():
     clock = Clock()
     tokens = simple_tokens(clock)
     old, used = [tokens.assign("a", tokens.new_prefix(), index, 1) for index in (1, 2)]
     clock.now = 200.0
     assert tokens.identify(old, 1)
     clock.now = 310.0
-    tokens.sweep()
-    assert len(tokens) == 1
+    tokens.assign("b", tokens.new_prefix(), 3, 1)
+    assert len(tokens) == 2
     assert tokens.identify(used, 1) is None
     assert tokens.identify(old, 1)
 
