@@ -25,7 +25,7 @@ from functools import partial
 import trio
 
 from trioetcd.actors.apply.actor import ApplyActor, WaitApplied
-from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
+from trioetcd.actors.kernel import ActorStopped, Call, Continuation, Inbox, Notice, Reply
 from trioetcd.actors.mvcc.incremental_txn import Cursor
 from trioetcd.actors.raft.actor import RaftActor, ReadIndex
 from trioetcd.server.api.pipeline.sliced_work import read_through
@@ -356,18 +356,24 @@ class _LongReader:
         self._nursery = nursery
         self._finished = finished
         self._slots = trio.Semaphore(LONG_READS)
+        self._arrived: deque[LongRead] = deque()
         self._backlogged: dict[Responder, deque[LongRead]] = {}
 
-    def step(self, messages: list[LongRead]) -> None:
-        for read in messages:
-            connection = read.call.connection
-            if connection in self._backlogged:
-                self._backlogged[connection].append(read)
-            elif connection.is_backlogged:
-                self._backlogged[connection] = deque((read,))
-                self._nursery.start_soon(self._read_in_turn, connection)
-            else:
-                self._nursery.start_soon(self._read, read)
+    def step(self, messages: list[LongRead]) -> Continuation | None:
+        """Start one list per pass of the loop, so that it sees the backlog of those before it."""
+        self._arrived += messages
+        if not self._arrived:
+            return None
+        read = self._arrived.popleft()
+        connection = read.call.connection
+        if connection in self._backlogged:
+            self._backlogged[connection].append(read)
+        elif connection.is_backlogged:
+            self._backlogged[connection] = deque((read,))
+            self._nursery.start_soon(self._read_in_turn, connection)
+        else:
+            self._nursery.start_soon(self._read, read)
+        return trio.lowlevel.checkpoint
 
     async def _read_in_turn(self, connection: Responder) -> None:
         """Read the lists of a slow connection, one after the other."""
