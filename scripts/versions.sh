@@ -17,7 +17,8 @@ cd "$(dirname "$0")/.."
 which=$1
 shift
 SHORT=(tests/server/api/gateway tests/actors/auth tests/actors/backend tests/server/config tests/server/discovery
-    tests/wire/tls/test_engine.py tests/wire/test_websocket.py tests/wire/grpc/server/test_connection.py)
+    tests/wire/tls/test_{engine,endpoint}.py tests/wire/certificates/test_verification.py
+    tests/wire/test_websocket.py tests/wire/grpc/server/test_connection.py)
 [ "${1:-}" != short ] || set -- "${SHORT[@]}"
 [ $# -gt 0 ] || set -- tests --ignore=tests/interop --ignore=tests/perf --ignore=tests/system \
     --ignore=tests/promises/test_releases.py \

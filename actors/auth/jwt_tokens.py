@@ -17,14 +17,15 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
     PublicFormat,
-    load_pem_private_key,
-    load_pem_public_key,
+    load_der_public_key,
 )
-from cryptography.x509 import load_pem_x509_certificate
 from jwt.api_jws import PyJWS
 from jwt.exceptions import PyJWTError
 
 from trioetcd.actors.auth.tokens import BadTokenOptions, Identity, JWTSettings, StatelessTokens
+from trioetcd.wire.certificates.certificate import Certificate
+from trioetcd.wire.certificates.keys import private_key_in
+from trioetcd.wire.certificates.pem import pem_blocks
 from trioetcd.wire.errors import Refused, Status
 
 CACHED_TOKENS = 4096  # verified tokens; checking a signature takes 50 to 200 µs
@@ -167,7 +168,7 @@ def _keys(settings: JWTSettings) -> tuple[Any, Any]:
         return settings.private_key, settings.private_key
     private_kind, public_kind = _KINDS[settings.method[:2]]
     try:
-        private = load_pem_private_key(settings.private_key, None) if settings.private_key else None
+        private = private_key_in(settings.private_key) if settings.private_key else None
         public = _public_key(settings.public_key) if settings.public_key else None
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise BadTokenOptions(f"auth: invalid key: {error}") from error
@@ -186,9 +187,13 @@ def _keys(settings: JWTSettings) -> tuple[Any, Any]:
 
 
 def _public_key(pem: bytes) -> Any:
-    if b"BEGIN CERTIFICATE" in pem:
-        return load_pem_x509_certificate(pem).public_key()
-    return load_pem_public_key(pem)
+    """Read a public key, or that of a certificate.  Raises ValueError."""
+    for block in pem_blocks(pem):
+        if block.label == "CERTIFICATE":
+            return load_der_public_key(Certificate(block.der).key_info)
+        if block.label.endswith("PUBLIC KEY"):
+            return load_der_public_key(block.der)
+    raise ValueError("there is no public key")
 
 
 def _encoded(key: Any) -> bytes:

@@ -26,7 +26,7 @@ DEV_NEEDS = PROJECT["optional-dependencies"]["dev"]
 def test_dependencies_are_few_and_pinned():
     assert len(NEEDS) <= MOST_DEPENDENCIES
     for need in (*NEEDS, *DEV_NEEDS):
-        assert re.fullmatch(r"[\w.-]+>=[\d.]+,<\d+", need), need
+        assert re.fullmatch(r"[\w.-]+>=[\d.]+,<[\d.]+", need), need
 
 
 def test_other_bounds_are_for_pypy_and_for_the_same_packages():

@@ -1,1 +1,1 @@
-"""X.509 certificates: verification as in Go's crypto/x509, and explanations of what is wrong."""
+"""X.509 certificates: parsing and validation as in Go, and explanations of what is wrong."""

@@ -1,4 +1,4 @@
-"""Lists what is wrong with a certificate before it is used, field by field.
+"""Explains what is wrong with a certificate, field by field, and how to replace it.
 
 `verification.py` decides whether a certificate is accepted; this module says what to change in it.
 Fields have the names that openssl's configuration files use.
@@ -8,20 +8,20 @@ Source: RFC 5280 §4.2.1; x509v3_config(5).
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
-from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from trioetcd.wire.certificates.identity import identity_of
-from trioetcd.wire.certificates.parsed_certificate import Malformed, ParsedCertificate
-from trioetcd.wire.certificates.verification import Purpose
+from trioetcd.wire.certificates.asn1 import Malformed
+from trioetcd.wire.certificates.certificate import DIGITAL_SIGNATURE, Certificate
+from trioetcd.wire.certificates.names import Identity, printable
+from trioetcd.wire.certificates.verification import MIN_RSA_BITS, Purpose, deprecations_of
 
-SMALL_RSA = 2048  # bits; programs that use OpenSSL refuse smaller keys
-WORDS = {Purpose.SERVER: "serverAuth", Purpose.CLIENT: "clientAuth"}
+OPENSSL_MIN_RSA_BITS = 2048
+USAGE_NAMES = {Purpose.SERVER: "serverAuth", Purpose.CLIENT: "clientAuth"}
 
 
 @dataclass(frozen=True)
@@ -29,60 +29,67 @@ class Flaw:
     """One field that is wrong."""
 
     field: str
-    words: str  # what the field has or lacks, and which programs refuse it
-    is_fatal: bool = True  # True: etcd refuses the certificate; False: only some programs do
+    problem: str  # what the field has or lacks, and which programs reject it
+    is_fatal: bool = True  # True: etcd rejects the certificate; False: only some programs do
 
     def __str__(self) -> str:
-        return f"{self.field} {self.words}"
+        return f"{self.field} {self.problem}"
 
 
-def flaws_for(
-    certificate: x509.Certificate, purpose: Purpose, now: datetime.datetime
-) -> Iterator[Flaw]:
-    """Find the flaws of a certificate that is not an authority's."""
+def flaws_for(certificate: Certificate, purpose: Purpose, now: datetime.datetime) -> Iterator[Flaw]:
+    """Find the flaws of a leaf certificate, apart from its `deprecation_warning`."""
     try:
-        facts = ParsedCertificate(certificate)
-        certificate.public_key()
-    except (Malformed, ValueError, UnsupportedAlgorithm) as error:
+        certificate.parse_all()
+    except Malformed as error:
         yield Flaw("the certificate", f"is malformed: {error}")
         return
-    yield from _of_its_time(certificate, now)
-    if facts.unknown_critical:
-        yield Flaw(facts.unknown_critical, "is a critical extension that etcd does not know")
-    if not facts.allows(purpose.value):
-        yield Flaw("extendedKeyUsage", f"lacks {WORDS[purpose]}")
+    if now > certificate.not_after:
+        yield Flaw("notAfter", f"was {certificate.not_after:%Y-%m-%d %H:%M} UTC")
+    if now < certificate.not_before:
+        yield Flaw("notBefore", f"is {certificate.not_before:%Y-%m-%d %H:%M} UTC")
+    for oid in certificate.extensions.unhandled_critical:
+        yield Flaw(oid, "is a critical extension that etcd does not know")
+    if not purpose.is_allowed_by(certificate):
+        yield Flaw("extendedKeyUsage", f"lacks {USAGE_NAMES[purpose]}")
     if purpose is Purpose.SERVER:
-        yield from _of_a_server(facts)
-    yield from _of_its_strength(certificate)
+        yield from _server_flaws(certificate)
+    yield from _key_flaws(certificate)
 
 
-def _of_its_time(certificate: x509.Certificate, now: datetime.datetime) -> Iterator[Flaw]:
-    if now > certificate.not_valid_after_utc:
-        yield Flaw("notAfter", f"was {certificate.not_valid_after_utc:%Y-%m-%d %H:%M} UTC")
-    if now < certificate.not_valid_before_utc:
-        yield Flaw("notBefore", f"is {certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC")
-
-
-def _of_a_server(facts: ParsedCertificate) -> Iterator[Flaw]:
-    who = identity_of(facts.certificate)
-    if not who.dns_names and not who.ip_addresses:
+def _server_flaws(certificate: Certificate) -> Iterator[Flaw]:
+    if not certificate.identity.dns_names and not certificate.identity.ip_addresses:
         yield Flaw("subjectAltName", "names no host, and the common name does not count")
-    usage = facts.key_usage
-    is_rsa = isinstance(facts.certificate.public_key(), rsa.RSAPublicKey)
-    if usage is not None and not usage.digital_signature and not is_rsa:
-        words = "lacks digitalSignature: grpcio refuses it, and OpenSSL with TLS 1.2"
-        yield Flaw("keyUsage", words, is_fatal=False)
+    is_rsa = isinstance(certificate.public_key, rsa.RSAPublicKey)
+    if not certificate.extensions.allows_key_usage(DIGITAL_SIGNATURE) and not is_rsa:
+        problem = "lacks digitalSignature: grpcio refuses it, and OpenSSL with TLS 1.2"
+        yield Flaw("keyUsage", problem, is_fatal=False)
 
 
-def _of_its_strength(certificate: x509.Certificate) -> Iterator[Flaw]:
-    key = certificate.public_key()
-    if isinstance(key, rsa.RSAPublicKey) and key.key_size < SMALL_RSA:
-        words = f"has {key.key_size} bits: programs that use OpenSSL refuse less than {SMALL_RSA}"
-        yield Flaw("the RSA key", words, is_fatal=False)
-    try:
-        algorithm = certificate.signature_hash_algorithm
-    except UnsupportedAlgorithm:
-        algorithm = None
-    if isinstance(algorithm, hashes.SHA1):
-        words = "is made with SHA-1: etcd refuses it since it is built with Go 1.18"
-        yield Flaw("the signature", words, is_fatal=False)
+def _key_flaws(certificate: Certificate) -> Iterator[Flaw]:
+    key = certificate.public_key
+    if key is None:
+        yield Flaw("the key", "is of a type that etcd does not support")
+    elif isinstance(key, rsa.RSAPublicKey) and MIN_RSA_BITS <= key.key_size < OPENSSL_MIN_RSA_BITS:
+        limit = f"programs that use OpenSSL refuse less than {OPENSSL_MIN_RSA_BITS}"
+        yield Flaw("the RSA key", f"has {key.key_size} bits: {limit}", is_fatal=False)
+
+
+def deprecation_warning(certificate: Certificate, *, is_root: bool = False) -> str:
+    """Return why etcd 3.6 rejects a certificate that is accepted here; empty if it does not."""
+    with suppress(Malformed):
+        found = deprecations_of(certificate, is_root=is_root or certificate.is_self_issued)
+        if found:
+            return f"{' and '.join(one.reason for one in found)}, which etcd 3.6 rejects"
+    return ""
+
+
+def replacement_command(certificate: Certificate, hosts: Sequence[str] = ()) -> str:
+    """Return the command that issues a valid certificate with the same names, and for `hosts`."""
+    identity = Identity()
+    with suppress(Malformed):
+        identity = certificate.identity
+    name = shlex.quote(printable(identity.common_name) or "NAME")
+    wanted = dict.fromkeys((*identity.dns_names, *identity.ip_addresses, *hosts))
+    if not wanted:
+        return f"trioetcd util certs client {name}"
+    return f"trioetcd util certs node {name} --hosts {shlex.quote(printable(','.join(wanted)))}"

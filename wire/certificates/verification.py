@@ -1,9 +1,9 @@
-"""Verifies certificate chains by the rules of Go's crypto/x509.
+"""Validates certificate chains by the rules of Go's crypto/x509, as etcd does.
 
-OpenSSL refuses certificates that etcd accepts and that are therefore in use: with a key usage or an
-authority key id that does not match, or with a small key.  Pure: callers pass the time.
-Source: Go crypto/x509 verify.go (Certificate.Verify, buildChains, isValid), x509.go
-(CheckSignatureFrom); RFC 5280 §6.1.
+A chain is accepted if etcd 3.6 accepts it.  So that existing clusters keep working, a chain that
+only etcd 3.5 accepts is accepted too, with warnings; name constraints always follow 3.6.
+Pure: callers pass the time.
+Source: Go crypto/x509 (Certificate.Verify, CheckSignatureFrom); RFC 5280 §6.1.
 """
 
 from __future__ import annotations
@@ -11,196 +11,250 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterable, Iterator, Sequence
 from enum import Enum
-from functools import cached_property
+from typing import NamedTuple
 
-from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, padding, rsa
-from cryptography.x509.oid import ExtendedKeyUsageOID
+from cryptography.hazmat.primitives.asymmetric import rsa
 
-from trioetcd.wire.certificates.name_constraints import forbidden_name
-from trioetcd.wire.certificates.parsed_certificate import Malformed, ParsedCertificate
+from trioetcd.wire.certificates.asn1 import Malformed
+from trioetcd.wire.certificates.certificate import KEY_CERT_SIGN, AltNames, Certificate
+from trioetcd.wire.certificates.constraints import has_domain, name_violation, satisfies_policies
+from trioetcd.wire.certificates.names import Identity
 
-MOST_SIGNATURES = 100  # checked for one certificate; Go's limit
-_HASHES = (hashes.SHA1, hashes.SHA256, hashes.SHA384, hashes.SHA512)
+MAX_SIGNATURE_CHECKS = 100  # for one chain; Go's limit
+MIN_RSA_BITS, MAX_RSA_BITS = 1024, 8192  # in etcd 3.6
 
 UNKNOWN_AUTHORITY = "x509: certificate signed by unknown authority"
 EXPIRED = "x509: certificate has expired or is not yet valid"
 WRONG_USAGE = "x509: certificate specifies an incompatible key usage"
+_ANY_USAGE = "2.5.29.37.0"
+
+Chain = list[Certificate]  # the leaf first; each certificate is signed by the next
 
 
-class CertificateRefused(Exception):
-    """The certificate is not valid for the purpose; `str` says why, in Go's words."""
+class CertificateRejected(Exception):
+    """The certificate is not valid for the purpose; `str` is Go's error message."""
 
 
 class Purpose(Enum):
     """The use of a certificate; the value is the extended key usage that it needs."""
 
-    CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
-    SERVER = ExtendedKeyUsageOID.SERVER_AUTH
+    SERVER = "1.3.6.1.5.5.7.3.1"
+    CLIENT = "1.3.6.1.5.5.7.3.2"
+
+    def is_allowed_by(self, certificate: Certificate) -> bool:
+        usages = certificate.extensions.extended_key_usage
+        return not usages or self.value in usages or _ANY_USAGE in usages
+
+
+class Deprecation(NamedTuple):
+    """A property of a certificate that etcd 3.5 accepts and etcd 3.6 rejects."""
+
+    certificate: Certificate
+    reason: str
+
+
+class VerifiedChain(NamedTuple):
+    """A valid chain; without deprecations if there is such a chain."""
+
+    certificates: Chain
+    deprecations: list[Deprecation]
 
 
 class Roots:
-    """Trusted certificates, of authorities or others."""
+    """Trusted certificates.  They need not be self-signed, nor CAs."""
 
-    def __init__(self, certificates: Iterable[x509.Certificate]) -> None:
-        """Certificates that cannot be parsed are left out; systems' bundles may have some."""
-        self._by_subject: dict[bytes, list[ParsedCertificate]] = {}
-        self._all: set[x509.Certificate] = set()
-        for certificate in certificates:
-            if certificate in self._all:
-                continue
-            try:
-                facts = ParsedCertificate(certificate)
-            except Malformed:
-                continue
-            self._all.add(certificate)
-            self._by_subject.setdefault(facts.subject, []).append(facts)
+    def __init__(self, certificates: Iterable[Certificate]) -> None:
+        self._by_subject: dict[bytes, list[Certificate]] = {}
+        for certificate in dict.fromkeys(certificates):
+            self._by_subject.setdefault(certificate.subject, []).append(certificate)
 
-    def __len__(self) -> int:
-        return len(self._all)
+    def named(self, subject: bytes) -> Sequence[Certificate]:
+        return self._by_subject.get(subject, ())
 
-    def __contains__(self, facts: ParsedCertificate) -> bool:
-        return facts.certificate in self._all
-
-    def have_signed_issuer_of(self, certificate: x509.Certificate) -> bool:
-        """Whether a root has signed the certificate's issuer.
-
-        That is known only if the certificate names its issuer's issuer, as with
-        `authorityKeyIdentifier=issuer:always`.
-        """
-        return ParsedCertificate(certificate).issuers_issuer in self._by_subject
-
-    def issuers_of(self, child: ParsedCertificate) -> Sequence[ParsedCertificate]:
-        """Return the roots that have the name of the issuer; signatures are not checked."""
-        return self._by_subject.get(child.issuer, ())
+    def one_per_name(self) -> list[Certificate]:
+        return [certificates[0] for certificates in self._by_subject.values()]
 
 
 def verify_chain(
-    leaf: x509.Certificate,
-    others: Iterable[x509.Certificate],
+    sent: Sequence[Certificate],
     roots: Roots,
-    moment: datetime.datetime,
+    now: datetime.datetime,
     purpose: Purpose,
-) -> list[x509.Certificate]:
-    """Return a chain from `leaf` to one of `roots`, with certificates of `others` between them.
+    host: str | None = None,
+) -> VerifiedChain:
+    """Find a valid chain from the first of `sent`, through any of the others, to a root.
 
-    Host names and revocation are not checked.
+    If `host` is given, the certificate must be valid for it.  Revocation is not checked.
 
     Raises:
-        CertificateRefused: there is no such chain.
+        CertificateRejected: there is no such chain.
     """
     try:
-        return _Search(others, roots, moment).chain(ParsedCertificate(leaf), purpose)
-    except (Malformed, ValueError, UnsupportedAlgorithm) as error:  # the last two: of its key
-        raise CertificateRefused(f"x509: malformed certificate: {error}") from error
+        verified = _ChainSearch(sent, roots, now).best_chain(purpose, host)
+        for certificate in sent:  # Go rejects a peer for a malformed certificate that is unused
+            certificate.parse_all()
+    except Malformed as error:
+        raise CertificateRejected(f"x509: malformed certificate: {error}") from error
+    return verified
 
 
-class _Search:
-    """Searches for a valid chain.
+def deprecations_of(certificate: Certificate, *, is_root: bool) -> list[Deprecation]:
+    """List why etcd 3.6 rejects a certificate that 3.5 accepts.  Raises Malformed.
 
-    Invariant: a partial chain begins with the leaf, and each certificate has signed the one before.
+    A root's own signature is never verified, so its algorithm does not matter.
+    """
+    reasons = []
+    algorithm, key = certificate.signature_algorithm, certificate.public_key
+    if not is_root and algorithm is not None and isinstance(algorithm.hash, hashes.SHA1):
+        reasons.append("the signature is made with SHA-1")
+    if isinstance(key, rsa.RSAPublicKey) and not MIN_RSA_BITS <= key.key_size <= MAX_RSA_BITS:
+        reasons.append(f"the RSA key has {key.key_size} bits")
+    if certificate.serial < 0:
+        reasons.append("the serial number is negative")
+    if certificate.version < 3 and certificate.extensions.oids:
+        reasons.append(f"the extensions are in a certificate of version {certificate.version}")
+    attributes = certificate.subject_name.attributes + certificate.issuer_name.attributes
+    if any(text is None for _, text in attributes):
+        reasons.append("the subject or issuer has an attribute of an unusual type")
+    reasons += certificate.extensions.rejected_by_etcd_36
+    return [Deprecation(certificate, reason) for reason in reasons]
+
+
+def verify_host(chain: Chain, host: str) -> None:
+    """Check that the leaf is valid for `host`.  Raises CertificateRejected or Malformed.
+
+    Unlike in etcd, the common name counts if the certificate has no subjectAltName at all.  It must
+    then satisfy the chain's name constraints like a DNS name.
+    """
+    identity = chain[0].identity
+    if identity.matches(host):
+        return
+    fallback = identity.common_name
+    if chain[0].extensions.alt_names is not None or not Identity("", (fallback,)).matches(host):
+        raise CertificateRejected(identity.mismatch(host))
+    _check_names(AltNames(dns_names=[fallback]), chain[1:])
+
+
+class _ChainSearch:
+    """Tries every chain of signatures from the leaf to a root, depth first.
+
+    Names and extensions are parsed only for chains that reach a root, so a stranger cannot make the
+    member spend time on them.
     """
 
-    def __init__(
-        self, others: Iterable[x509.Certificate], roots: Roots, moment: datetime.datetime
-    ) -> None:
-        self._given = others
+    def __init__(self, sent: Sequence[Certificate], roots: Roots, now: datetime.datetime) -> None:
+        self._leaf, self._intermediates = sent[0], list(dict.fromkeys(sent[1:]))
         self._roots = roots
-        self._moment = moment
-        self._signatures = 0
-        self._obstacle = ""  # why the last possible issuer was refused
+        self._now = now
+        self._signature_checks = 1  # the root's
+        self._error = UNKNOWN_AUTHORITY  # why the latest candidate was rejected
 
-    def chain(self, leaf: ParsedCertificate, purpose: Purpose) -> list[x509.Certificate]:
-        """Return the first valid chain.  Raises CertificateRefused."""
-        if flaw := self._flaw(leaf, []):
-            raise CertificateRefused(flaw)
-        found = iter([[leaf]]) if leaf in self._roots else self._chains([leaf])
-        for chain in found:
-            # An authority's extended key usages limit those of what it signs.  Its plain key usage
-            # is ignored here, because some authorities set it at random.
-            if all(facts.allows(purpose.value) for facts in chain):
-                return [facts.certificate for facts in chain]
-            self._obstacle = WRONG_USAGE
-        raise CertificateRefused(self._obstacle or UNKNOWN_AUTHORITY)
+    def best_chain(self, purpose: Purpose, host: str | None) -> VerifiedChain:
+        """Raises CertificateRejected."""
+        leaf = self._leaf
+        if not leaf.is_valid_at(self._now):
+            raise CertificateRejected(EXPIRED)
+        deprecated = None
+        for chain in [[leaf]] if leaf in self._roots.named(leaf.subject) else self._extend([leaf]):
+            try:
+                verified = _validate(chain, purpose, host)
+            except CertificateRejected as rejection:
+                self._error = str(rejection)
+            except Malformed as error:
+                self._error = f"x509: malformed certificate: {error}"
+            else:
+                if not verified.deprecations:
+                    return verified
+                deprecated = deprecated or verified
+        if deprecated is None:
+            raise CertificateRejected(self._error)
+        return deprecated
 
-    @cached_property
-    def _others(self) -> list[ParsedCertificate]:
-        """The other certificates; parsed only if no root has signed the leaf."""
-        return [ParsedCertificate(one) for one in self._given]
+    def _extend(self, chain: Chain) -> Iterator[Chain]:
+        child = chain[-1]
+        for root in self._roots.named(child.issuer):
+            if self._has_issued(root, child):
+                yield [*chain, root]
+        # Cross-signed CAs form cycles, and no chain needs to pass the same CA twice.
+        passed = {(one.subject, one.key_info) for one in chain[1:]}
+        for issuer in self._intermediates:
+            if issuer.subject != child.issuer or (issuer.subject, issuer.key_info) in passed:
+                continue
+            self._signature_checks += 1
+            if self._signature_checks > MAX_SIGNATURE_CHECKS:
+                self._error = "x509: too many signatures to check for a chain"
+                return
+            if self._has_issued(issuer, child):
+                yield from self._extend([*chain, issuer])
 
-    def _chains(self, below: list[ParsedCertificate]) -> Iterator[list[ParsedCertificate]]:
-        child = below[-1]
-        for issuer in _likeliest_first(child, self._roots.issuers_of(child)):
-            if self._continues(below, issuer):
-                yield [*below, issuer]
-        others = [one for one in self._others if one.subject == child.issuer]
-        for issuer in _likeliest_first(child, others):
-            if issuer.is_ca and self._continues(below, issuer):
-                yield from self._chains([*below, issuer])
-
-    def _continues(self, below: list[ParsedCertificate], issuer: ParsedCertificate) -> bool:
-        if any(issuer.certificate == one.certificate for one in below):
-            return False  # cross-signed authorities would form a cycle
-        self._signatures += 1
-        if self._signatures > MOST_SIGNATURES:
-            self._obstacle = "x509: too many signatures to check for a chain"
+    def _has_issued(self, issuer: Certificate, child: Certificate) -> bool:
+        try:
+            if not child.is_signed_by(issuer):
+                return False
+        except Malformed as error:
+            self._error = f"{UNKNOWN_AUTHORITY} ({issuer.display_name}: {error})"
             return False
-        if not _has_signed(issuer, below[-1]):
+        if not issuer.is_valid_at(self._now):
+            self._error = EXPIRED
             return False
-        flaw = self._flaw(issuer, below)
-        self._obstacle = flaw or self._obstacle
-        return not flaw
-
-    def _flaw(self, facts: ParsedCertificate, below: list[ParsedCertificate]) -> str:
-        """Return why a certificate is not valid at its place in the chain; empty if it is."""
-        if facts.unknown_critical:
-            return f"x509: unhandled critical extension {facts.unknown_critical}"
-        if not facts.is_good_at(self._moment):
-            return EXPIRED
-        if below and (why := forbidden_name(facts.constraints, below[0].names)):
-            return f"x509: a root or intermediate certificate is not authorized: {why}"
-        if facts.path_length is not None and len(below) - 1 > facts.path_length:
-            return "x509: too many intermediates for path length constraint"
-        return ""
+        return True
 
 
-def _likeliest_first(
-    child: ParsedCertificate, issuers: Iterable[ParsedCertificate]
-) -> list[ParsedCertificate]:
-    """Sort issuers with the right key id first; a renewed authority may have another one."""
-    return sorted(issuers, key=lambda one: one.key_id != child.issuer_key_id)
+def _validate(chain: Chain, purpose: Purpose, host: str | None) -> VerifiedChain:
+    """Check everything but signatures and dates.  Raises CertificateRejected or Malformed."""
+    for depth, certificate in enumerate(chain):
+        extensions = certificate.extensions
+        if extensions.unhandled_critical:
+            oid = extensions.unhandled_critical[0]
+            raise CertificateRejected(f"x509: unhandled critical extension {oid}")
+        if depth:
+            _check_issuer(certificate, depth - 1, is_root=depth == len(chain) - 1)
+        if extensions.alt_names is not None:
+            _check_names(extensions.alt_names, chain[depth + 1 :])
+        # A CA's extended key usage limits what it signs.  The leaf's plain key usage is ignored.
+        if not purpose.is_allowed_by(certificate):
+            raise CertificateRejected(WRONG_USAGE)
+    if chain[0].public_key is None:
+        raise CertificateRejected("x509: certificate contains an unsupported type of public key")
+    if host is not None:
+        verify_host(chain, host)
+    deprecations = list(_deprecations_in(chain))
+    if deprecations and any(one.extensions.rejected_by_etcd_35 for one in chain):
+        certificate, reason = deprecations[0]  # no release of etcd accepts this combination
+        raise CertificateRejected(f"x509: {certificate.display_name}: {reason}")
+    return VerifiedChain(chain, deprecations)
 
 
-def _has_signed(issuer: ParsedCertificate, child: ParsedCertificate) -> bool:
-    """Whether `issuer` is an authority and its signature on `child` is valid and safe."""
-    if not (issuer.is_ca or (issuer.is_old and issuer.is_ca is None)) or not issuer.may_sign:
-        return False
-    try:
-        _check_signature(issuer.certificate.public_key(), child.certificate)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
-        return False
-    return True
+def _check_issuer(issuer: Certificate, intermediates_below: int, *, is_root: bool) -> None:
+    extensions = issuer.extensions
+    predates_extensions = is_root and issuer.version < 3 and extensions.is_ca is None
+    is_ca = extensions.is_ca or predates_extensions
+    if not is_ca or not extensions.allows_key_usage(KEY_CERT_SIGN):
+        reason = f"{issuer.display_name} is not authorized to sign certificates"
+        raise CertificateRejected(f"{UNKNOWN_AUTHORITY} ({reason})")
+    if extensions.path_length is not None and intermediates_below > extensions.path_length:
+        raise CertificateRejected("x509: too many intermediates for path length constraint")
 
 
-def _check_signature(key: object, child: x509.Certificate) -> None:
-    """Check a signature; like `Certificate.verify_directly_issued_by`, but it accepts SHA-1.
+def _check_names(names: AltNames, issuers: Chain) -> None:
+    if violation := name_violation(names, issuers):
+        raise CertificateRejected(
+            "x509: a root or intermediate certificate is not authorized to sign for this name: "
+            + violation
+        )
 
-    etcd 3.5.1 accepts SHA-1, too.  Raises InvalidSignature, or another error for a kind of
-    signature that is not accepted.
-    """
-    algorithm, signature = child.signature_hash_algorithm, child.signature
-    signed = child.tbs_certificate_bytes
-    if isinstance(key, ed25519.Ed25519PublicKey | ed448.Ed448PublicKey):
-        key.verify(signature, signed)
-    elif not isinstance(algorithm, _HASHES):
-        raise ValueError("a hash that can be forged, or is unknown")
-    elif isinstance(key, ec.EllipticCurvePublicKey):
-        key.verify(signature, signed, ec.ECDSA(algorithm))
-    elif isinstance(key, rsa.RSAPublicKey):
-        how = child.signature_algorithm_parameters
-        how = how if isinstance(how, padding.PSS) else padding.PKCS1v15()
-        key.verify(signature, signed, how, algorithm)
-    else:
-        raise TypeError("a kind of key that no authority has")
+
+def _deprecations_in(chain: Chain) -> Iterator[Deprecation]:
+    leaf = chain[0]
+    for depth, certificate in enumerate(chain):
+        issuers, names = chain[depth + 1 :], certificate.extensions.alt_names
+        yield from deprecations_of(certificate, is_root=not issuers)
+        is_constrained = any(issuer.extensions.name_constraints for issuer in issuers)
+        if is_constrained and names and not all(map(has_domain, names.uris)):
+            yield Deprecation(certificate, "a URI has no domain, and the CA has name constraints")
+    if not satisfies_policies(chain):
+        yield Deprecation(leaf, "certificatePolicies lacks a policy that the chain requires")
+    own = leaf.subject, leaf.key_info, leaf.extensions.alt_names
+    if any((one.subject, one.key_info, one.extensions.alt_names) == own for one in chain[1:]):
+        yield Deprecation(leaf, "the certificate is a renewal of the trusted one")

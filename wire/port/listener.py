@@ -25,9 +25,8 @@ from trioetcd.wire.port.io_loop import poller_for
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import split
+from trioetcd.wire.tls.errors import PeerRefused, handshake_words
 from trioetcd.wire.tls.factory import ServerTLS
-from trioetcd.wire.tls.failure_messages import handshake_words
-from trioetcd.wire.tls.peer_check import PeerRefused
 from trioetcd.wire.tls.stream import TLSStream
 
 READ_BYTES = 65536

@@ -1,149 +1,151 @@
-"""Makes TLS engines for ports and clients, and reloads their files when these change.
+"""TLS for ports and for clients: what the rest of the tree uses to make a connection's engine.
 
-Certificates are renewed while a server runs, so each handshake checks the files' timestamps first.
-If new files cannot be used, the old certificates stay in use, and the log says so once per change.
-Source: etcd client/pkg/transport/listener.go (TLSInfo).
+This module is quick to import.  pyOpenSSL and the certificate parser are loaded only for settings
+that use TLS.
+Source: etcd client/pkg/transport listener.go (TLSInfo) and listener_tls.go (checkCertSAN).
 """
 
 from __future__ import annotations
 
-import os
-import sys
-from collections.abc import Callable
-from typing import Generic, TypeVar
+import re
+from collections.abc import Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING
 
-from trioetcd.wire.certificates.names import Identity
+from trioetcd.wire.certificates.names import Identity, is_host_name, printable
+from trioetcd.wire.net.network import lookup_addresses, reverse_lookup
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.tls.engine import TLSEngine
-from trioetcd.wire.tls.files import TLSError, read_file
-from trioetcd.wire.tls.peer_address import check_address
-from trioetcd.wire.tls.peer_check import check_allowed
-from trioetcd.wire.tls.settings import TLSSettings
-from trioetcd.wire.tls.stdlib_context import client_context, server_context
-from trioetcd.wire.tls.stdlib_engine import StdlibEngine
+from trioetcd.wire.tls.errors import PeerRefused, TLSError
+from trioetcd.wire.tls.settings import TLSSettings, check_allowed, check_versions
 
-__all__ = ["ClientTLS", "ServerTLS", "TLSError", "TLSSettings"]
+if TYPE_CHECKING:
+    from trioetcd.wire.certificates.verification import Deprecation
+    from trioetcd.wire.tls.endpoint import Endpoint
+    from trioetcd.wire.tls.engine import TLSEngine
 
-Made = TypeVar("Made")
+__all__ = ["ClientTLS", "DeprecationLog", "ServerTLS", "TLSError", "TLSSettings"]
 
-# PyPy's `ssl` is written in Python, and takes several times as long for each record as pyOpenSSL.
-HAS_SLOW_SSL = sys.implementation.name == "pypy"
+DEPRECATED = "accepted a certificate that etcd 3.6 rejects; replace it"
 
 
-class _Watched(Generic[Made]):
-    """Something made from files, and made again when they change to a valid state."""
+class DeprecationLog:
+    """Warns once of each certificate that etcd 3.6 rejects.  A member's ports share one."""
+
+    def __init__(self, log: Log) -> None:
+        self._log = log
+        self._warned: set[int] = set()  # hashes of certificates; only accepted peers add to it
+
+    def warn(self, deprecations: Sequence[Deprecation]) -> None:
+        for certificate, _ in deprecations:
+            if hash(certificate) in self._warned:
+                continue
+            self._warned.add(hash(certificate))
+            self._log.warning(
+                DEPRECATED,
+                certificate=certificate.display_name,
+                serial=f"{certificate.serial:x}",
+                reason="; ".join(why for one, why in deprecations if one == certificate),
+            )
+
+
+class ServerTLS:
+    """TLS of a port."""
 
     def __init__(
-        self, settings: TLSSettings, log: Log, make: Callable[[TLSSettings], Made]
+        self, settings: TLSSettings, log: Log, deprecations: DeprecationLog | None = None
     ) -> None:
-        """Raises TLSError if the files cannot be used at the start."""
-        self.settings = settings
-        self._log = log
-        self._make = make
-        self._stamps = self._look()
-        self._made = make(settings)
-
-    def _newest(self) -> Made:
-        """Return what belongs to the present files, for the next handshake."""
-        stamps = self._look()
-        if stamps != self._stamps:
-            # Timestamps were read before the contents, so a change in between is seen next time.
-            self._stamps = stamps
-            self._reload()
-        return self._made
-
-    def _reload(self) -> None:
-        try:
-            self._made = self._make(self.settings)
-        except TLSError as error:
-            self._log.warning("kept old certificates", error=str(error))
-        else:
-            self._log.info("reloaded certificates", cert=self.settings.cert_file)
-
-    def _look(self) -> tuple[object, ...]:
-        return tuple(_stamp(name) for name in self.settings.files if name)
-
-
-class ServerTLS(_Watched[Callable[[], TLSEngine]]):
-    """TLS of a port: makes an engine for each connection, and checks the client."""
-
-    def __init__(self, settings: TLSSettings, log: Log) -> None:
         """Raises TLSError."""
-        super().__init__(settings, log, _server_engines)
+        from trioetcd.wire.tls.endpoint import Endpoint
+
+        check_versions(settings)
+        self.settings = settings
+        warn = (deprecations or DeprecationLog(log)).warn
+        self._endpoint = Endpoint(settings, log, warn, is_server=True)
 
     def engine(self) -> TLSEngine:
-        """Make an engine for the next connection."""
-        return self._newest()()
+        """Make the engine of the next connection."""
+        return self._endpoint.engine()
 
     async def check(self, engine: TLSEngine, address: str) -> Identity:
-        """Return the client's names; `address` is its `HOST:PORT`.  Raises PeerRefused."""
-        who = engine.identity()
-        check_allowed(who, self.settings.allowed_cn, self.settings.allowed_hostname)
+        """Return the client's names after the handshake; `address` is its `HOST:PORT`.
+
+        This may query DNS, so the caller has to limit the time.
+
+        Raises:
+            PeerRefused: the client is not allowed, or its certificate is for other hosts.
+        """
+        if not self.settings.requires_client_certificate:
+            check_allowed(self.settings, engine.identity)  # it has none of the allowed names
         host, colon, _ = address.rpartition(":")
         if colon and self.settings.checks_addresses:
-            await check_address(who, host.strip("[]"))
-        return who
+            await _check_address(engine.identity, host.strip("[]"))
+        return engine.identity
 
 
-class ClientTLS(_Watched[Callable[[str], TLSEngine]]):
-    """TLS of a client: makes an engine for each connection."""
+class ClientTLS:
+    """TLS of outgoing connections."""
 
-    def __init__(self, settings: TLSSettings, log: Log, alpn: str = "h2") -> None:
-        """`alpn` is the protocol used on the connections.  Raises TLSError."""
-        super().__init__(settings, log, lambda settings: _client_engines(settings, alpn))
+    def __init__(
+        self,
+        settings: TLSSettings,
+        log: Log,
+        deprecations: DeprecationLog | None = None,
+        alpn: str = "h2",
+    ) -> None:
+        """Raises TLSError."""
+        check_versions(settings)
+        self.settings, self._alpn = settings, alpn
+        self._log, self._deprecations = log, deprecations or DeprecationLog(log)
+        if any(settings.files) or settings.cipher_suites:  # else nothing can be wrong
+            _ = self._endpoint
 
-    def engine(self, server_name: str) -> TLSEngine:
-        """Make an engine for a connection to a server whose certificate must have this name."""
-        return self._newest()(server_name)
+    def engine(self, server_name: str, alpn: str = "") -> TLSEngine:
+        """Make the engine of a connection to a server whose certificate must have this name."""
+        return self._endpoint.engine(server_name, alpn or self._alpn)
 
+    @cached_property
+    def _endpoint(self) -> Endpoint:
+        from trioetcd.wire.tls.endpoint import Endpoint
 
-def _server_engines(settings: TLSSettings) -> Callable[[], TLSEngine]:
-    """Raises TLSError."""
-    if not settings.requires_client_certificate and not HAS_SLOW_SSL:
-        context = server_context(settings)
-        if not _is_hidden(settings.cert_file):
-            return lambda: StdlibEngine(context)
-    from trioetcd.wire.tls.go_verification import GoVerifiedServer
-
-    return GoVerifiedServer(settings).engine
-
-
-def _is_hidden(cert_file: str) -> bool:
-    """Whether OpenSSL would not use the certificate with TLS 1.2."""
-    from trioetcd.wire.certificates.pem_reader import certificates_in  # slow to import
-    from trioetcd.wire.tls.companion_certificate import needs_companion
-
-    return any(map(needs_companion, certificates_in(read_file(cert_file))[:1]))
+        return Endpoint(self.settings, self._log, self._deprecations.warn, is_server=False)
 
 
-def _client_engines(settings: TLSSettings, alpn: str) -> Callable[[str], TLSEngine]:
-    """Raises TLSError."""
-    if settings.skip_verify and not HAS_SLOW_SSL:
-        context = client_context(settings, alpn)
-        return lambda server_name: StdlibEngine(context, server_name)
-    if any(settings.files):
-        return _judged_client(settings, alpn)
-    made: list[Callable[[str], TLSEngine]] = []
-
-    def first_made_when_needed(server_name: str) -> TLSEngine:
-        """Load the system's authorities with the first connection: most members never use TLS."""
-        if not made:
-            made.append(_judged_client(settings, alpn))
-        return made[0](server_name)
-
-    return first_made_when_needed
+# -- The address of a peer
 
 
-def _judged_client(settings: TLSSettings, alpn: str) -> Callable[[str], TLSEngine]:
-    """Raises TLSError."""
-    from trioetcd.wire.tls.go_verification import GoVerifiedClient  # slow to import
+async def _check_address(identity: Identity, address: str) -> None:
+    """Check that a certificate is for an IP address, or for no host at all.  Raises PeerRefused."""
+    names, addresses = identity.dns_names, identity.ip_addresses
+    if not (names or addresses) or identity.matches(address):
+        return
+    if not names:
+        raise PeerRefused(identity.mismatch(address))
+    if not await _is_in_dns(address, names):
+        quoted = " ".join(f'"{printable(name)}"' for name in names)
+        raise PeerRefused(f'tls: "{address}" does not match any of DNSNames [{quoted}]')
 
-    return GoVerifiedClient(settings, alpn).engine
+
+async def _is_in_dns(address: str, names: Sequence[str]) -> bool:
+    """Whether DNS connects the address with one of the names, in either direction.
+
+    As in etcd, a wildcard stands for any number of labels here.
+    """
+    found = await reverse_lookup(address)
+    if found and any(
+        found.endswith(name[1:]) if name.startswith("*.") else found == name for name in names
+    ):
+        return True
+    for name in names:
+        if name == address or (_is_resolvable(name) and address in await lookup_addresses(name)):
+            return True
+    return False
 
 
-def _stamp(name: str) -> object:
-    try:
-        found = os.stat(name)
-    except OSError:
-        return None
-    return found.st_mtime_ns, found.st_size, found.st_ino
+def _is_resolvable(name: str) -> bool:
+    """Whether getaddrinfo treats `name` as Go's resolver does.
+
+    It cuts a name at a NUL, and reads `127.1` or `0x7f000001` as an address.
+    """
+    labels = name.removesuffix(".").split(".")
+    is_numeric = all(re.fullmatch(r"\d+|0[xX][0-9a-fA-F]*", label) for label in labels)
+    return is_host_name(".".join(labels)) and max(map(len, labels)) <= 63 and not is_numeric

@@ -1,54 +1,172 @@
-"""Reads the files that TLS settings name, with errors in etcd's words."""
+"""Loads the files that TLS settings name, and reloads each of them when it changes.
+
+Errors have etcd's messages.
+Source: etcd client/pkg/tlsutil; Go crypto/tls (X509KeyPair).
+"""
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Iterable
+import ssl
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from typing import Generic, NamedTuple, TypeVar
 
-from trioetcd.wire.certificates.pem import flaw_of
+from trioetcd.wire.certificates.asn1 import Malformed
+from trioetcd.wire.certificates.certificate import Certificate, certificates_in
+from trioetcd.wire.certificates.keys import PrivateKey, private_key_in
+from trioetcd.wire.certificates.pem import certificate_blocks, flaw_of
+from trioetcd.wire.certificates.revocation import revoked_serials
+from trioetcd.wire.certificates.verification import Roots
 from trioetcd.wire.net.network import reason
+from trioetcd.wire.support.log import Log
+from trioetcd.wire.tls.errors import TLSError
+
+MAX_FILE_BYTES = 64 << 20
+
+T = TypeVar("T")
 
 
-class TLSError(Exception):
-    """The TLS settings or their files cannot be used; `str` is one line for the operator."""
+class File(NamedTuple):
+    name: str
+    data: bytes
+
+    @property
+    def flaw(self) -> str:
+        """What is wrong with the file's PEM, to be appended to a message; else empty."""
+        flaw = flaw_of(self.data, self.name)
+        return f": {self.name} {flaw}" if flaw else ""
 
 
-def read_file(name: str) -> bytes:
-    """Read a file.  Raises TLSError."""
+def read_file(name: str) -> File:
+    """Raises TLSError."""
     try:
         with open(name, "rb") as file:
-            return file.read()
+            data = file.read(MAX_FILE_BYTES + 1)
     except OSError as error:
         raise TLSError(f"open {name}: {reason(error)}") from error
+    if len(data) > MAX_FILE_BYTES:
+        raise TLSError(f"{name} is larger than {MAX_FILE_BYTES >> 20} MiB")
+    return File(name, data)
 
 
-def check_pair(cert_file: str, key_file: str) -> None:
-    """Check that both files are given and have the right kinds of PEM blocks.
+class Reloading(Generic[T]):
+    """A value that is parsed from files, and parsed again when they change.
 
-    Raises TLSError.
+    While the files are unusable, `value` is the last good one and `error` says why.
     """
-    if not (cert_file and key_file):
-        given = f"[key: {key_file}, cert: {cert_file}]"
-        raise TLSError(f"KeyFile and CertFile must both be present{given}")
-    certificate, key = _blocks(cert_file), _blocks(key_file)
+
+    def __init__(
+        self, names: Sequence[str], parse: Callable[..., T], log: Log, warning: str
+    ) -> None:
+        """`parse` receives a `File` for each name; `warning` is logged if a reload fails.
+
+        Raises:
+            TLSError: the files are unusable from the start.
+        """
+        self._names, self._parse = names, parse
+        self._log, self._warning = log, warning
+        self._stamps = [_stamp(name) for name in names]
+        self.value = parse(*map(read_file, names))
+        self.error = ""
+
+    def refresh(self) -> T:
+        """Reload the files if they have changed, and return `value`."""
+        # Stamps are read before contents, so a change in between is seen next time.
+        stamps = [_stamp(name) for name in self._names]
+        if stamps == self._stamps:
+            return self.value
+        self._stamps = []  # until the files are read: that may fail for a passing reason
+        try:
+            files = [read_file(name) for name in self._names]
+            self._stamps = stamps
+            self.value = self._parse(*files)
+        except TLSError as error:
+            if str(error) != self.error:
+                self._log.warning(self._warning, error=str(error))
+            self.error = str(error)
+        else:
+            self.error = ""
+            self._log.info("reloaded certificates", cert=self._names[0])
+        return self.value
+
+
+def _stamp(name: str) -> tuple[int, ...]:
+    try:
+        status = os.stat(name)
+    except OSError:
+        return ()
+    return status.st_mtime_ns, status.st_ctime_ns, status.st_size, status.st_ino
+
+
+# -- Parsers for `Reloading`.  They raise TLSError.
+
+
+class KeyPair(NamedTuple):
+    """Our own certificate, followed by its intermediates, and its key."""
+
+    chain: list[bytes]  # in DER
+    key: PrivateKey
+
+
+def parse_key_pair(cert_file: File, key_file: File) -> KeyPair:
+    _check_block_types(cert_file, key_file)
+    try:
+        if not (chain := certificate_blocks(cert_file.data)):
+            raise ValueError("there is no certificate")
+        return KeyPair(chain, private_key_in(key_file.data))
+    except ValueError as error:
+        cause = cert_file.flaw or key_file.flaw or f": {error}"
+        raise TLSError(f"tls: cannot use {cert_file.name} with {key_file.name}{cause}") from error
+
+
+def _check_block_types(cert_file: File, key_file: File) -> None:
+    certificate, key = (
+        re.findall(rb"-----BEGIN ([^-]+)-----", file.data) for file in (cert_file, key_file)
+    )
     if not certificate or not key:
-        what, name = ("key", key_file) if certificate else ("certificate", cert_file)
-        raise TLSError(f"tls: failed to find any PEM data in {what} input{flaws((name,))}")
-    if "CERTIFICATE" not in certificate and certificate[0].endswith("PRIVATE KEY"):
+        kind, file = ("key", key_file) if certificate else ("certificate", cert_file)
+        raise TLSError(f"tls: failed to find any PEM data in {kind} input{file.flaw}")
+    if b"CERTIFICATE" not in certificate and certificate[0].endswith(b"PRIVATE KEY"):
         raise TLSError(
             "tls: failed to find certificate PEM data in certificate input, but did find a private "
             "key; PEM inputs may have been switched"
         )
-    if key == ["CERTIFICATE"]:
+    if key == [b"CERTIFICATE"]:
         raise TLSError("tls: found a certificate rather than a key in the PEM for the private key")
 
 
-def _blocks(name: str) -> list[str]:
-    """Return the labels of a file's PEM blocks.  Raises TLSError if it cannot be read."""
-    return re.findall(r"-----BEGIN ([^-]+)-----", read_file(name).decode("latin-1"))
+def parse_roots(file: File) -> Roots:
+    if certificates := certificates_in(file.data):
+        return Roots(certificates)
+    cause = file.flaw
+    try:
+        for der in certificate_blocks(file.data):
+            Certificate(der)
+    except Malformed as error:
+        cause = f": x509: malformed certificate: {error}"
+    raise TLSError(f"tls: no certificate found in {file.name}{cause}")
 
 
-def flaws(names: Iterable[str]) -> str:
-    """Return what is wrong with the first broken file, to be appended to an error message."""
-    found = ((name, flaw_of(read_file(name), name)) for name in names)
-    return next((f": {name} {flaw}" for name, flaw in found if flaw), "")
+def parse_revocations(file: File) -> frozenset[int]:
+    try:
+        return revoked_serials(file.data)
+    except Malformed as error:
+        raise TLSError(f"x509: malformed crl {file.name}: {error}") from error
+
+
+def system_roots() -> Roots:
+    """Load the CAs in OpenSSL's default places, or in SSL_CERT_FILE and SSL_CERT_DIR."""
+    return Roots(_system_certificates())
+
+
+def _system_certificates() -> Iterator[Certificate]:
+    places = ssl.get_default_verify_paths()
+    names = [places.cafile] if places.cafile else []
+    if folder := places.capath:
+        with suppress(OSError):
+            names += [os.path.join(folder, name) for name in sorted(os.listdir(folder))]
+    for name in dict.fromkeys(map(os.path.realpath, names)):
+        with suppress(TLSError):  # such as a subfolder
+            yield from certificates_in(read_file(name).data)

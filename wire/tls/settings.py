@@ -1,10 +1,18 @@
-"""The TLS settings of a port or a client."""
+"""The TLS settings of a port or a client, with Go's names of versions and cipher suites.
+
+Source: etcd client/pkg/transport (TLSInfo); Go crypto/tls (CipherSuites); OpenSSL ciphers(1).
+"""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
+from trioetcd.wire.certificates.names import Identity
+from trioetcd.wire.tls.errors import PeerRefused, TLSError
+
 ALPN = ("h2", "http/1.1")  # protocols of a port, in order of preference
+VERSIONS = ("TLS1.2", "TLS1.3")
+RECORD_BYTES = 16384  # most plaintext in one TLS record
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,7 +42,7 @@ class TLSSettings:
 
     @property
     def shown_to_servers(self) -> tuple[str, str]:
-        """Files of the certificate and key for connecting; empty if there are none."""
+        """The certificate and key files for outgoing connections; empty if there are none."""
         if self.client_cert_file:
             return self.client_cert_file, self.client_key_file
         return self.cert_file, self.key_file
@@ -49,3 +57,71 @@ class TLSSettings:
             self.trusted_ca_file,
             self.crl_file,
         )
+
+
+def check_versions(settings: TLSSettings) -> None:
+    """Raises TLSError."""
+    for name in (settings.min_version, settings.max_version):
+        if name and name not in VERSIONS:
+            raise TLSError(f'unexpected TLS version "{name}" (must be one of: TLS1.2, TLS1.3)')
+
+
+def check_allowed(settings: TLSSettings, peer: Identity) -> None:
+    """Raise PeerRefused unless the peer has an allowed common name and an allowed host name."""
+    names, hosts = settings.allowed_cn, settings.allowed_hostname
+    if (names and peer.common_name not in names) or (hosts and not any(map(peer.matches, hosts))):
+        raise PeerRefused("client certificate authentication failed")
+
+
+# As in Go, TLS 1.3 always has all of its suites, whichever are named.
+TLS13_SUITES = (
+    "TLS_AES_128_GCM_SHA256",
+    "TLS_AES_256_GCM_SHA384",
+    "TLS_CHACHA20_POLY1305_SHA256",
+)
+# The suites of TLS 1.2 that etcd 3.6 enables by default.
+DEFAULT_SUITES = (
+    "ECDHE+AESGCM:ECDHE+CHACHA20:"
+    "ECDHE-ECDSA-AES128-SHA:ECDHE-RSA-AES128-SHA:ECDHE-ECDSA-AES256-SHA:ECDHE-RSA-AES256-SHA"
+)
+SUITES = {
+    "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256": "ECDHE-RSA-AES128-GCM-SHA256",
+    "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384": "ECDHE-RSA-AES256-GCM-SHA384",
+    "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256": "ECDHE-ECDSA-AES128-GCM-SHA256",
+    "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384": "ECDHE-ECDSA-AES256-GCM-SHA384",
+    "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256": "ECDHE-RSA-CHACHA20-POLY1305",
+    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256": "ECDHE-ECDSA-CHACHA20-POLY1305",
+    "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305": "ECDHE-RSA-CHACHA20-POLY1305",
+    "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "ECDHE-ECDSA-CHACHA20-POLY1305",
+    "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256": "ECDHE-RSA-AES128-SHA256",
+    "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256": "ECDHE-ECDSA-AES128-SHA256",
+    "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA": "ECDHE-RSA-AES128-SHA",
+    "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA": "ECDHE-RSA-AES256-SHA",
+    "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA": "ECDHE-ECDSA-AES128-SHA",
+    "TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA": "ECDHE-ECDSA-AES256-SHA",
+    "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA": "ECDHE-RSA-DES-CBC3-SHA",
+    "TLS_ECDHE_RSA_WITH_RC4_128_SHA": "ECDHE-RSA-RC4-SHA",
+    "TLS_ECDHE_ECDSA_WITH_RC4_128_SHA": "ECDHE-ECDSA-RC4-SHA",
+    "TLS_RSA_WITH_AES_128_GCM_SHA256": "AES128-GCM-SHA256",
+    "TLS_RSA_WITH_AES_256_GCM_SHA384": "AES256-GCM-SHA384",
+    "TLS_RSA_WITH_AES_128_CBC_SHA256": "AES128-SHA256",
+    "TLS_RSA_WITH_AES_128_CBC_SHA": "AES128-SHA",
+    "TLS_RSA_WITH_AES_256_CBC_SHA": "AES256-SHA",
+    "TLS_RSA_WITH_3DES_EDE_CBC_SHA": "DES-CBC3-SHA",
+    "TLS_RSA_WITH_RC4_128_SHA": "RC4-SHA",
+}
+
+
+def openssl_suites(names: tuple[str, ...]) -> str:
+    """Return the named suites of TLS 1.2 as an OpenSSL cipher list; empty if there are none.
+
+    Raises:
+        ValueError: a suite is unknown; the message is etcd's.
+    """
+    chosen = []
+    for name in names:
+        if name in SUITES:
+            chosen.append(SUITES[name])
+        elif name not in TLS13_SUITES:
+            raise ValueError(f'unexpected TLS cipher suite "{name}"')
+    return ":".join(chosen)

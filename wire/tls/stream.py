@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING
 
 import trio
 
@@ -18,7 +19,11 @@ from trioetcd.wire.net.streams import (
     socket_receiver,
     transport_sender,
 )
-from trioetcd.wire.tls.engine import RECORD_BYTES, TLSEngine, TLSFailure
+from trioetcd.wire.tls.errors import TLSFailure
+from trioetcd.wire.tls.settings import RECORD_BYTES
+
+if TYPE_CHECKING:  # pyOpenSSL is slow to import, and most programs use no TLS
+    from trioetcd.wire.tls.engine import TLSEngine
 
 RECEIVE_BYTES = 65536  # unless the caller says how many
 OVERHEAD_BYTES = 512  # of several records; added to the plaintext's limit when reading

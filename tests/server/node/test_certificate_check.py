@@ -6,34 +6,35 @@ import datetime
 from pathlib import Path
 
 import pytest
-from cryptography import x509
 
 from tests.server.config.test_certificates import configured
 from tests.wire.certificates.forge import (
+    BOTH,
     CLIENT,
     DAY,
+    KEY_ENCIPHERMENT,
     SERVER,
-    Made,
+    Issued,
     authority,
     key_usage,
     make,
     names,
+    usages,
     write_certificates,
 )
 from tests.wire.ports import LinesLog
 from trioetcd.server.node.certificate_check import warn_of_certificates
 
 ROOT = authority("root")
-BOTH = x509.ExtendedKeyUsage([SERVER, CLIENT])
 Line = tuple[str, str]
 
 
 def warnings(
-    folder: Path, own: Made, trusted: Made = ROOT, host: str = "localhost", kind: str = "peer-"
+    folder: Path, own: Issued, trusted: Issued = ROOT, host: str = "localhost", kind: str = "peer-"
 ) -> list[Line]:
     """Messages, with their reasons, of a member that shows `own` to members or to clients."""
     cert_file, key_file = own.write(folder, "own")
-    write_certificates(folder / "ca.pem", [trusted.certificate])
+    write_certificates(folder / "ca.pem", [trusted])
     role = "peer" if kind else "client"
     advertised = "initial-advertise-peer-urls" if kind else "advertise-client-urls"
     config = configured(
@@ -64,12 +65,12 @@ def test_good_certificates_are_not_talked_about(tmp_path: Path):
     ("own", "host", "reason"),
     [
         (
-            make("m0", ROOT, names(), x509.ExtendedKeyUsage([SERVER])),
+            make("m0", ROOT, names(), usages(SERVER)),
             "localhost",
             "extendedKeyUsage lacks clientAuth",
         ),
         (
-            make("m0", ROOT, names(), x509.ExtendedKeyUsage([CLIENT])),
+            make("m0", ROOT, names(), usages(CLIENT)),
             "localhost",
             "extendedKeyUsage lacks serverAuth",
         ),
@@ -91,21 +92,22 @@ def test_good_certificates_are_not_talked_about(tmp_path: Path):
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_other_members_will_refuse_is_said(tmp_path: Path, own: Made, host: str, reason: str):
+def test_what_other_members_will_refuse_is_said(
+    tmp_path: Path, own: Issued, host: str, reason: str
+):
     found = warnings(tmp_path, own, host=host)
     assert ("certificate will be refused", reason) in found
     assert {message for message, _ in found} == {"certificate will be refused"}
 
 
 def test_what_some_clients_will_refuse_is_said(tmp_path: Path):
-    own = make("m0", ROOT, names(), key_usage("key_encipherment"))
+    own = make("m0", ROOT, names(), key_usage(KEY_ENCIPHERMENT))
     [(message, reason)] = warnings(tmp_path, own, kind="")
     assert message == "certificate will be refused by some programs"
     assert reason.startswith("keyUsage lacks digitalSignature")
 
 
 def test_a_certificate_that_cannot_be_read_here_does_not_stop_the_member(tmp_path: Path):
-    """Python's `ssl` may have taken it."""
     (tmp_path / "own.pem").write_text("nothing")
     config = configured(
         "--listen-client-urls=https://127.0.0.1:1",
@@ -120,10 +122,10 @@ def test_a_certificate_that_cannot_be_read_here_does_not_stop_the_member(tmp_pat
 
 def test_the_end_is_announced(tmp_path: Path):
     soon = make("m0", ROOT, names(), BOTH, ends=9 * DAY)
-    assert {message for message, _ in warnings(tmp_path, soon)} == {"certificate ends soon"}
+    assert {message for message, _ in warnings(tmp_path, soon)} == {"certificate expires soon"}
     late = make("m0", ROOT, names(), BOTH, begins=-9 * DAY, ends=-DAY)
     assert [reason[:12] for _, reason in warnings(tmp_path, late, kind="")] == ["notAfter was"]
     ended = authority("ended", begins=-9 * DAY, ends=-DAY)
     good = make("m0", ROOT, names(), BOTH)
     [(message, _)] = warnings(tmp_path, good, ended, kind="")
-    assert message == "nobody will be let in"
+    assert message == "all trusted CAs have expired"

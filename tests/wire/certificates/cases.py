@@ -1,362 +1,361 @@
-"""Certificates that people have, and which of them Go's etcd 3.5.1 takes.
+"""The certificate table: kinds of certificates, and the verdicts of etcd 3.5.1 and 3.6.14 on them.
 
-Each case makes its certificate, with the authorities that are to be trusted.  Their names differ,
-so that one server can trust the authorities of all cases.
+Each case makes its own CAs, with unique names, so that one server can trust those of all cases.
 """
 
 from __future__ import annotations
 
-import datetime
-import ipaddress
 import itertools
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import NamedTuple
 
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import padding
+from tests.wire.certificates import forge as f
+from tests.wire.certificates.forge import BOTH, DAY, Issued, authority, make, names
 
-from tests.wire.certificates.forge import (
-    ANY,
-    CLIENT,
-    CODE,
-    DAY,
-    NOW,
-    SERVER,
-    Made,
-    authority,
-    issuer_always,
-    key_usage,
-    make,
-    names,
-    numbered_zero,
-    signed_with_sha1,
-    version_one,
-    version_one_of,
-)
-
-SAN = x509.SubjectAlternativeName
-YEAR_9999 = datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC) - NOW
-BOTH = x509.ExtendedKeyUsage([SERVER, CLIENT])
-LEAF = x509.BasicConstraints(ca=False, path_length=None)
-NETSCAPE_TYPE = x509.ObjectIdentifier("2.16.840.1.113730.1.1")
-OWN_EXTENSION = x509.ObjectIdentifier("1.3.6.1.4.1.99999.1")
+HERE = names()
 _numbers = itertools.count(1)
+PRIVATE, POLICY, OTHER_POLICY = (f"1.3.6.1.4.1.99999.{number}" for number in (1, 2, 3))
+PRINCIPAL = f.tagged(0xA0, f.oid("1.3.6.1.4.1.311.20.2.3"), f.tagged(0xA0, b"\x0c\x07a@b.lan"))
+DIRECTORY = f.tagged(0xA4, f.distinguished_name(f.attribute(f.ORGANIZATION, "other")))
 
-Shown = tuple[Made, list[Made]]
-"""A certificate, and the authorities to be trusted."""
+
+class Sample(NamedTuple):
+    """What a peer sends, and what the other side trusts."""
+
+    sent: Issued
+    trusted: list[Issued]
 
 
 @dataclass(frozen=True)
 class Case:
     title: str
-    make: Callable[[], Shown]
-    client: bool = True  # taken by Go's etcd 3.5.1 as a client's certificate
-    server: bool = True  # taken by its client as a server's, at "localhost"
-    is_server_here: bool = False  # taken by our client, and not by Go's
-    since: str = ""  # the release of Go that first refuses it
+    make: Callable[[], Sample]
+    client: bool = True  # accepted as a client's certificate
+    server: bool = True  # accepted as the certificate of the server "localhost"
+    only: str = ""  # the one release of etcd that accepts it, if they differ
+    client_here: bool | None = None  # our verdicts, if they differ from `client` and `server`
+    server_here: bool | None = None
 
-
-def ca(**how: object) -> Made:
-    return authority(f"authority {next(_numbers)}", **how)
-
-
-def principal_name() -> x509.SubjectAlternativeName:
-    """As certificates of a Windows domain have it, and no host."""
-    name = b"\x0c\x07a@b.lan"  # UTF8String
-    return SAN([x509.OtherName(x509.ObjectIdentifier("1.3.6.1.4.1.311.20.2.3"), name)])
-
-
-def leaf(
-    *extensions: x509.ExtensionType, san: bool = True, name: str = "leaf", **how: object
-) -> Callable[[], Shown]:
-    """A certificate of an ordinary authority."""
-
-    def shown() -> Shown:
-        root = ca()
-        return make(name, root, *([names()] if san else []), *extensions, **how), [root]
-
-    return shown
-
-
-def below(**how: object) -> Callable[[], Shown]:
-    """An ordinary certificate of an authority that is made so."""
-
-    def shown() -> Shown:
-        root = ca(**how)
-        return make("leaf", root, names(), BOTH), [root]
-
-    return shown
-
-
-def bare_authority(*extensions: x509.ExtensionType) -> Callable[[], Shown]:
-    """An ordinary certificate of an authority with these extensions alone."""
-
-    def shown() -> Shown:
-        root = make(f"authority {next(_numbers)}", None, *extensions)
-        return make("leaf", root, names(), BOTH), [root]
-
-    return shown
-
-
-def renewed(same_key_id: bool) -> Callable[[], Shown]:
-    """Of an authority that was renewed with its old key after it had signed the certificate."""
-
-    def shown() -> Shown:
-        name = f"authority {next(_numbers)}"
-        key_ids = [x509.SubjectKeyIdentifier(one) for one in (b"first", b"second")]
-        old = authority(name, None, key_ids[0])
-        new = authority(name, None, key_ids[0 if same_key_id else 1], key=old.key)
-        always = issuer_always(old)
-        key_id = x509.AuthorityKeyIdentifier(
-            b"first", always.authority_cert_issuer, always.authority_cert_serial_number
+    def verdicts(self, release: str = "") -> tuple[bool, bool]:
+        """As a client's and as a server's: in a release such as "3.5", or else in trioetcd."""
+        if release:
+            is_known = self.only in ("", min(release[:3], "3.6"))
+            return self.client and is_known, self.server and is_known
+        return (
+            self.client if self.client_here is None else self.client_here,
+            self.server if self.server_here is None else self.server_here,
         )
-        return make("leaf", old, names(), BOTH, key_id), [new]
-
-    return shown
 
 
-def intermediate(sent: bool, trusted: str, **how: object) -> Callable[[], Shown]:
-    """`trusted`: "root", "both", or "intermediate" alone."""
-
-    def shown() -> Shown:
-        root = ca(**{key: value for key, value in how.items() if key == "path_length"})
-        middle = authority(
-            f"intermediate {next(_numbers)}",
-            root,
-            **{key: value for key, value in how.items() if key != "path_length"},
-        )
-        one = make("leaf", middle, names(), BOTH)
-        roots = {"root": [root], "both": [root, middle], "intermediate": [middle]}
-        return one.with_others(middle) if sent else one, roots[trusted]
-
-    return shown
+def rejected(title: str, sample: Callable[[], Sample]) -> Case:
+    return Case(title, sample, client=False, server=False)
 
 
-def renewed_intermediate(same_key_id: bool) -> Callable[[], Shown]:
-    """The new one stands in the certificate's file."""
-
-    def shown() -> Shown:
-        root, name = ca(), f"intermediate {next(_numbers)}"
-        key_ids = [x509.SubjectKeyIdentifier(one) for one in (b"first", b"second")]
-        old = authority(name, root, key_ids[0])
-        new = authority(name, root, key_ids[0 if same_key_id else 1], key=old.key)
-        always = issuer_always(old)
-        key_id = x509.AuthorityKeyIdentifier(
-            b"first", always.authority_cert_issuer, always.authority_cert_serial_number
-        )
-        return make("leaf", old, names(), BOTH, key_id).with_others(new), [root]
-
-    return shown
+def hole(title: str, sample: Callable[[], Sample]) -> Case:
+    """A case that only etcd 3.5 accepts, and trioetcd does not."""
+    return Case(title, sample, only="3.5", client_here=False, server_here=False)
 
 
-def constrained(permitted: list[str] | None, excluded: list[str] | None) -> Callable[[], Shown]:
-    def tree(text: str) -> x509.GeneralName:
-        if "/" in text:
-            return x509.IPAddress(ipaddress.ip_network(text))
-        return x509.DNSName(text)
-
-    def shown() -> Shown:
-        constraints = x509.NameConstraints(
-            [tree(text) for text in permitted] if permitted else None,
-            [tree(text) for text in excluded] if excluded else None,
-        )
-        root = authority(f"authority {next(_numbers)}", None, constraints)
-        return make("leaf", root, names(), BOTH), [root]
-
-    return shown
+def ca(issuer: Issued | None = None, *extensions: bytes, **options: object) -> Issued:
+    return authority(f"CA {next(_numbers)}", issuer, *extensions, **options)
 
 
-def self_signed(*extensions: x509.ExtensionType) -> Callable[[], Shown]:
-    def shown() -> Shown:
-        one = make(f"its own authority {next(_numbers)}", None, names(), *extensions)
-        return one, [one]
+def leaf(*extensions: bytes, san: bytes = HERE, name: str | bytes = "leaf", **options: object):
+    """A certificate of an ordinary root."""
 
-    return shown
+    def sample() -> Sample:
+        root = ca(key=options.get("root_key", "P-256"))
+        own = {key: value for key, value in options.items() if key != "root_key"}
+        return Sample(make(name, root, *filter(None, [san]), *extensions, **own), [root])
 
-
-def self_signed_anew() -> Shown:
-    """With the old key; the old certificate is the one that is trusted."""
-    name = f"its own authority {next(_numbers)}"
-    old = authority(name, None, names(), BOTH)
-    return authority(name, None, names(), BOTH, key=old.key), [old]
+    return sample
 
 
-def trusted_itself() -> Shown:
-    one = make("leaf", ca(), names(), BOTH)
-    return one, [one]
+def named(*attributes: bytes):
+    return leaf(name=f.distinguished_name(*attributes))
 
 
-def foreign() -> Shown:
-    return make("leaf", ca(), names(), BOTH), []
+def root(*extensions: bytes, **options: object):
+    """An ordinary certificate of a root with exactly these extensions."""
+
+    def sample() -> Sample:
+        trusted = make(f"CA {next(_numbers)}", None, *extensions, **options)
+        return Sample(make("leaf", trusted, names(), BOTH), [trusted])
+
+    return sample
 
 
-def namesake() -> Shown:
-    """Of an authority with the name of the trusted one."""
-    root = ca()
-    stranger = authority(root.certificate.subject.get_attributes_for_oid(_CN)[0].value)
-    return make("leaf", stranger, names(), BOTH), [root]
+def below(*extensions: bytes, own=(HERE,), above=(), name="leaf", **options: object):
+    """A certificate with the extensions `own`, of an intermediate, of a root with `above`."""
+
+    def sample() -> Sample:
+        trusted = ca(None, *above)
+        middle = ca(trusted, *extensions, **options)
+        return Sample(make(name, middle, *own).with_others(middle), [trusted])
+
+    return sample
 
 
-_CN = x509.oid.NameOID.COMMON_NAME
+def constrained(permitted=(), excluded=(), also=()):
+    """For this machine and the names `also`, below a CA with name constraints."""
+    own = [names("localhost", "127.0.0.1", *also)]
+    return below(f.name_constraints(permitted, excluded), own=own)
 
 
-def of_a_leaf() -> Shown:
-    root = ca()
-    middle = make("no authority", root, LEAF, names(), BOTH)
-    return make("leaf", middle, names(), BOTH).with_others(middle), [root]
+def arranged(sent: str, trusted: str = "root", issuer_key_id: bytes = b"first"):
+    """A certificate of `middle`, sent with some CAs of a rotation, of which some are trusted."""
+
+    def sample() -> Sample:
+        old, new = ca(), ca()
+        middle = ca(old, f.key_id(b"first"))
+
+        def again(issuer: Issued, *extensions: bytes, **options: object) -> Issued:
+            return authority(middle.subject, issuer, *extensions, key=middle.key, **options)
+
+        cas = {
+            "root": old,
+            "new-root": new,
+            "link": authority(new.subject, old, key=new.key),
+            "back-link": authority(old.subject, new, key=old.key),
+            "middle": middle,
+            "crossed": again(new, ends=400 * DAY),
+            "renewed": again(old, f.key_id(b"first")),
+            "new-id": again(old, f.key_id(b"second")),
+            "future": again(old, begins=7 * DAY, ends=400 * DAY),
+            "expired": again(old, begins=-9 * DAY, ends=-DAY),
+            "limited": again(old, f.name_constraints(["example.org"]), ends=400 * DAY),
+            "namesake": authority(middle.subject, old),
+            "malformed": ca(old, f.extension("2.5.29.37", b"\x04\x00")),
+        }
+        always = middle if issuer_key_id == b"first" else None
+        own = make("leaf", middle, names(), f.issuer_key_id(issuer_key_id, always))
+        others = (cas[name] for name in sent.split())
+        return Sample(own.with_others(*others), [cas[name] for name in trusted.split()])
+
+    return sample
 
 
-def cross_signed() -> Shown:
-    """The new authority's certificate of the old one, which alone is trusted."""
-    old, new = ca(), ca()
-    crossed = authority(
-        new.certificate.subject.get_attributes_for_oid(_CN)[0].value, old, key=new.key
-    )
-    return make("leaf", new, names(), BOTH).with_others(crossed, new), [old]
+def renewed_root(key_id: bytes):
+    def sample() -> Sample:
+        old = ca(None, f.key_id(b"first"))
+        new = authority(old.subject, None, f.key_id(key_id), key=old.key)
+        return Sample(make("leaf", old, names(), f.issuer_key_id(b"first", old)), [new])
+
+    return sample
 
 
-def twice_in_the_file() -> Shown:
-    root = ca()
-    return make("leaf", root, names(), BOTH), [ca(), root, root]
+def self_signed(*extensions: bytes):
+    def sample() -> Sample:
+        own = make(f"self-signed {next(_numbers)}", None, names(), *extensions)
+        return Sample(own, [own])
+
+    return sample
 
 
-def of_version_one() -> Shown:
-    root = version_one(f"authority {next(_numbers)}")
-    return make("leaf", root, names(), BOTH), [root]
+def self_signed_and_renewed() -> Sample:
+    old = ca(None, names())
+    return Sample(authority(old.subject, None, names(), key=old.key), [old])
 
 
-def of_sha1() -> Shown:
-    root = ca()
-    return signed_with_sha1(root, "leaf"), [root]
+def trusted_itself() -> Sample:
+    own = make("leaf", ca(), names())
+    return Sample(own, [own])
 
 
-def of_number_zero() -> Shown:
-    root = ca()
-    return numbered_zero(root, "leaf"), [root]
+def of_a_namesake() -> Sample:
+    trusted = ca()
+    return Sample(make("leaf", authority(trusted.subject), names()), [trusted])
 
 
-def signed_with_pss() -> Shown:
-    root = ca(key="2048")
-    how = padding.PSS(padding.MGF1(hashes.SHA256()), padding.PSS.DIGEST_LENGTH)
-    return make("leaf", root, names(), BOTH, rsa_padding=how), [root]
+def of_a_leaf() -> Sample:
+    trusted = ca()
+    middle = make("no CA", trusted, f.basic_constraints(False), names())
+    return Sample(make("leaf", middle, names()).with_others(middle), [trusted])
 
 
-def itself_of_version_one() -> Shown:
-    root = ca()
-    return version_one_of(root, "leaf"), [root]
+def too_deep() -> Sample:
+    trusted = ca(path_length=0)
+    middle = ca(trusted)
+    return Sample(make("leaf", middle, names()).with_others(middle), [trusted])
 
 
-CASES = [
+CA = f.basic_constraints()
+PAST = {"begins": -9 * DAY, "ends": -DAY}
+LOCAL = ["localhost", "127.0.0.0/8"]
+REQUIRE_POLICY = f.policy_constraints(require=0)
+FALLBACK = {"server": False, "server_here": True}
+
+USAGES = [
     Case("server and client authentication", leaf(BOTH)),
     Case("no extended key usage", leaf()),
-    Case("any extended key usage", leaf(x509.ExtendedKeyUsage([ANY]))),
-    Case("client authentication alone", leaf(x509.ExtendedKeyUsage([CLIENT])), server=False),
-    Case("server authentication alone", leaf(x509.ExtendedKeyUsage([SERVER])), client=False),
-    Case("code signing alone", leaf(x509.ExtendedKeyUsage([CODE])), client=False, server=False),
-    Case(
-        "key usage: keyEncipherment, dataEncipherment; RSA",
-        leaf(BOTH, key_usage("key_encipherment", "data_encipherment"), key="2048"),
-    ),
-    Case("key usage: keyEncipherment; EC", leaf(BOTH, key_usage("key_encipherment"))),
-    Case("key usage: keyAgreement; EC", leaf(BOTH, key_usage("key_agreement"))),
-    Case("key usage: contentCommitment", leaf(BOTH, key_usage("content_commitment"))),
-    Case("key usage: keyCertSign alone", leaf(BOTH, key_usage("key_cert_sign"))),
-    Case(
-        "Netscape's certificate type: server",
-        leaf(x509.UnrecognizedExtension(NETSCAPE_TYPE, b"\x03\x02\x06\x40")),
-    ),
-    Case("RSA, 1,024 bits", leaf(BOTH, key="1024")),
-    Case("P-521", leaf(BOTH, key="P-521")),
-    Case("Ed25519", leaf(BOTH, key="Ed25519")),
-    Case("signed with SHA-1", of_sha1, since="1.18"),
-    Case("an authority of RSA, 1,024 bits", below(key="1024")),
-    Case("an authority of Ed25519", below(key="Ed25519")),
-    Case(
-        "no names but a common name",
-        leaf(BOTH, san=False, name="localhost"),
-        server=False,
-        is_server_here=True,
-    ),
-    Case("names of other hosts", leaf(BOTH, names("a.example.org"), san=False), server=False),
-    Case("version 1, as openssl makes without -extfile", itself_of_version_one, server=False),
-    Case("no subject, and its names are critical", leaf(BOTH, name="", critical=(SAN,))),
-    Case("a Windows user's principal name", leaf(BOTH, principal_name(), san=False), server=False),
-    Case("serial number 0", of_number_zero),
-    Case("ends in 9999", leaf(BOTH, ends=YEAR_9999)),
-    Case("signed with RSASSA-PSS", signed_with_pss),
-    Case("a private extension", leaf(x509.UnrecognizedExtension(OWN_EXTENSION, b"\x05\x00"))),
-    Case(
-        "a private extension that is critical",
-        leaf(
-            x509.UnrecognizedExtension(OWN_EXTENSION, b"\x05\x00"),
-            critical=(x509.UnrecognizedExtension,),
-        ),
-        client=False,
-        server=False,
-    ),
-    Case("the authority was renewed; issuer:always", renewed(same_key_id=True)),
-    Case("the authority was renewed with another key id", renewed(same_key_id=False)),
-    Case("self-signed and trusted", self_signed(LEAF, BOTH)),
-    Case("self-signed and trusted, without basic constraints", self_signed()),
-    Case("self-signed and renewed; the old one is trusted", self_signed_anew, since="1.19"),
-    Case("trusted itself, and not its authority", trusted_itself),
-    Case("the authority is in the file twice, among others", twice_in_the_file),
-    Case("the authority is of version 1", of_version_one),
-    Case(
-        "the authority has no basic constraints",
-        bare_authority(x509.SubjectKeyIdentifier(b"1")),
-        client=False,
-        server=False,
-    ),
-    Case(
-        "the authority has a key usage without keyCertSign",
-        bare_authority(x509.BasicConstraints(True, None), key_usage("digital_signature")),
-        client=False,
-        server=False,
-    ),
-    Case("the authority has path length 0", below(path_length=0)),
-    Case(
-        "the authority is for server authentication alone",
-        bare_authority(x509.BasicConstraints(True, None), x509.ExtendedKeyUsage([SERVER])),
-        client=False,
-    ),
-    Case("intermediate in its file", intermediate(True, "root")),
-    Case("intermediate missing", intermediate(False, "root"), client=False, server=False),
-    Case("intermediate among the trusted", intermediate(False, "both")),
-    Case("the intermediate alone is trusted", intermediate(False, "intermediate")),
-    Case(
-        "intermediate below path length 0",
-        intermediate(True, "root", path_length=0),
-        client=False,
-        server=False,
-    ),
-    Case(
-        "intermediate expired",
-        intermediate(True, "root", begins=-9 * DAY, ends=-DAY),
-        client=False,
-        server=False,
-    ),
-    Case("intermediate renewed; issuer:always", renewed_intermediate(same_key_id=True)),
-    Case("intermediate renewed with another key id", renewed_intermediate(same_key_id=False)),
-    Case("cross-signed", cross_signed),
-    Case("name constraints that permit it", constrained(["localhost", "127.0.0.0/8"], None)),
-    Case(
-        "name constraints that do not permit it",
-        constrained(["example.org"], None),
-        client=False,
-        server=False,
-    ),
-    Case(
-        "name constraints that exclude it",
-        constrained(None, ["127.0.0.0/8"]),
-        client=False,
-        server=False,
-    ),
-    Case("expired", leaf(BOTH, begins=-9 * DAY, ends=-DAY), client=False, server=False),
-    Case("not yet valid", leaf(BOTH, begins=DAY), client=False, server=False),
-    Case("the authority expired", below(begins=-9 * DAY, ends=-DAY), client=False, server=False),
-    Case("of an authority that is not trusted", foreign, client=False, server=False),
-    Case("of a namesake of the authority", namesake, client=False, server=False),
-    Case("signed by a certificate that is no authority's", of_a_leaf, client=False, server=False),
+    Case("empty extended key usage", leaf(f.usages())),
+    Case("any extended key usage", leaf(f.usages(f.ANY_USAGE))),
+    Case("client authentication alone", leaf(f.usages(f.CLIENT)), server=False),
+    Case("server authentication alone", leaf(f.usages(f.SERVER)), client=False),
+    rejected("code signing alone", leaf(f.usages(f.CODE))),
+    Case("a root for server authentication alone", root(CA, f.usages(f.SERVER)), client=False),
+    Case("keyEncipherment; RSA", leaf(f.key_usage(f.KEY_ENCIPHERMENT), key="RSA-2048")),
+    Case("keyEncipherment; EC", leaf(f.key_usage(f.KEY_ENCIPHERMENT))),
+    Case("keyAgreement; EC", leaf(f.key_usage(f.AGREEMENT))),
+    Case("contentCommitment", leaf(f.key_usage(f.COMMITMENT))),
+    Case("keyCertSign alone", leaf(f.key_usage(f.CERT_SIGN))),
+    Case("digitalSignature and encipherOnly", leaf(f.key_usage(f.SIGNATURE, f.ENCIPHER_ONLY))),
+    Case("key usage without a bit", leaf(f.key_usage())),
+    Case("Netscape's type: server", leaf(f.extension("2.16.840.1.113730.1.1", b"\3\2\6\x40"))),
 ]
+KEYS = [
+    Case("RSA, 768 bits", leaf(key="RSA-768"), only="3.5"),
+    Case("RSA, 1,024 bits", leaf(key="RSA-1024")),
+    Case("P-384", leaf(key="P-384")),
+    Case("P-521", leaf(key="P-521")),
+    Case("Ed25519", leaf(key="Ed25519")),
+    rejected("Ed448", leaf(key="Ed448")),
+    rejected("a compressed point", leaf(compressed=True)),
+    Case("a root of RSA, 768 bits", root(CA, key="RSA-768"), only="3.5"),
+    Case("a root of RSA, 1,024 bits", root(CA, key="RSA-1024")),
+    Case("a root of P-224", root(CA, key="P-224")),
+    Case("a root of Ed25519", root(CA, key="Ed25519")),
+    rejected("a root of Ed448", root(CA, key="Ed448")),
+    rejected("an intermediate of secp256k1", below(key="secp256k1")),
+    rejected("an intermediate of brainpool", below(key="brainpool")),
+    Case("signed with SHA-1", leaf(digest="SHA1"), only="3.5"),
+    Case("an intermediate signed with SHA-1", below(digest="SHA1"), only="3.5"),
+    Case("a root signed with SHA-1", root(CA, digest="SHA1")),
+    rejected("signed with SHA-224", leaf(digest="SHA224")),
+    Case("signed with RSASSA-PSS", leaf(root_key="RSA-2048", salt=32)),
+    rejected("RSASSA-PSS with a short salt", leaf(root_key="RSA-2048", salt=20)),
+    Case("ECDSA with NULL parameters", leaf(parameters=f.NULL)),
+]
+NAMES = [
+    Case("no names but a common name", leaf(san=b"", name="localhost"), **FALLBACK),
+    Case(
+        "a common name and an address", leaf(san=names("127.0.0.1"), name="localhost"), server=False
+    ),
+    Case("a common name and a URI", leaf(san=names("uri:a://b/c"), name="localhost"), server=False),
+    Case("names of other hosts", leaf(san=names("a.example.org", "127.0.0.1")), server=False),
+    Case("a name in capitals", leaf(san=names("LOCALHOST", "127.0.0.1"))),
+    Case("a name with a NUL", leaf(san=names("localhost\0.a.org", "127.0.0.1")), server=False),
+    Case("a name with a final dot", leaf(san=names("localhost.", "127.0.0.1")), server=False),
+    Case("no subject, and critical names", leaf(san=names(critical=True), name=f.sequence())),
+    Case("a Windows user's principal name", leaf(san=names(PRINCIPAL)), server=False),
+    rejected("a critical principal name", leaf(san=names(PRINCIPAL, critical=True))),
+    rejected("a name that is not ASCII", leaf(san=names("localhost", "bücher.example"))),
+    rejected("an address of five bytes", leaf(san=names("localhost", f.tagged(0x87, bytes(5))))),
+    rejected("a URI with a bad port", leaf(san=names("localhost", "uri:https://a:b/"))),
+    Case("* in a PrintableString", named(f.attribute(f.CN, "*.example.org", f.PRINTABLE))),
+    Case("& in a PrintableString", named(f.attribute(f.ORGANIZATION, "A & B", f.PRINTABLE))),
+    rejected("_ in a PrintableString", named(f.attribute(f.CN, "a_b", f.PRINTABLE))),
+    Case("Latin-1 in a T61String", named(f.attribute(f.CN, b"M\xfcnchen", f.T61))),
+    Case("a BMPString", named(f.attribute(f.CN, "ü".encode("utf-16-be"), f.BMP))),
+    Case("a set that is not sorted", named(f.attribute(f.CN, "long") + f.attribute(f.CN, "a"))),
+    Case("a country of three letters", named(f.attribute("2.5.4.6", "USA", f.PRINTABLE))),
+]
+ENCODINGS = [
+    Case("version 1", leaf(san=b"", version=1), server=False),
+    Case("serial number 0", leaf(serial=0)),
+    Case("a serial number of 30 bytes", leaf(serial=1 << 235)),
+    Case("a negative serial number", leaf(serial=-128), only="3.5"),
+    Case("expires in 9999", leaf(ends=f.tagged(0x18, b"99991231235959Z"))),
+    Case("a root's time without seconds", root(CA, begins=f.tagged(0x17, b"2001010000Z"))),
+    Case("a time with a zone", leaf(begins=f.tagged(0x17, b"200101000000+0100"))),
+    rejected("a time with a fraction", leaf(begins=f.tagged(0x18, b"20200101000000.5Z"))),
+    Case("CA:FALSE with a path length", leaf(f.basic_constraints(False, 0))),
+    Case("CA:FALSE written out", leaf(f.extension("2.5.29.19", f.sequence(f.FALSE)))),
+    Case("critical:FALSE written out", leaf(f.extension("2.5.29.19", f.sequence(), f.FALSE))),
+    rejected("TRUE written as 1", leaf(f.extension("2.5.29.19", f.sequence(), b"\1\1\1"))),
+    rejected("a padded length", leaf(f.extension("2.5.29.19", b"\x30\x81\x00"))),
+    Case("an empty issuerAltName", leaf(f.extension("2.5.29.18", f.sequence()))),
+    Case("a private extension", leaf(f.extension(PRIVATE, b"anything"))),
+    rejected("a critical private extension", leaf(f.extension(PRIVATE, f.NULL, True))),
+    rejected("an extension with a huge number", leaf(f.extension(f"2.25.{1 << 100}", f.NULL))),
+    Case("a critical key id", leaf(f.key_id(b"id", critical=True)), only="3.5"),
+    hole("an extension twice", leaf(*[f.extension(PRIVATE, f.NULL)] * 2)),
+]
+CHAINS = [
+    Case("the root was renewed", renewed_root(b"first")),
+    Case("the root was renewed with another key id", renewed_root(b"second")),
+    Case("self-signed and trusted", self_signed(f.basic_constraints(False), BOTH)),
+    Case("self-signed and trusted, without basic constraints", self_signed()),
+    Case("self-signed and renewed; the old one is trusted", self_signed_and_renewed, only="3.5"),
+    Case("trusted itself, and not its CA", trusted_itself),
+    Case("a root of version 1", root(version=1)),
+    rejected("a root without basic constraints", root(f.key_id(b"1"))),
+    rejected("a root without keyCertSign", root(CA, f.key_usage(f.SIGNATURE))),
+    Case("a root with path length 0", root(f.basic_constraints(True, 0))),
+    rejected("an intermediate below path length 0", too_deep),
+    Case("the root is in the file twice", arranged("middle", "new-root root root")),
+    Case("intermediate sent", arranged("middle")),
+    rejected("intermediate missing", arranged("")),
+    Case("intermediate among the trusted", arranged("", "root middle")),
+    Case("the intermediate alone is trusted", arranged("", "middle")),
+    rejected("intermediate expired", arranged("expired")),
+    Case("intermediate renewed", arranged("renewed")),
+    Case("intermediate renewed with another key id", arranged("new-id")),
+    Case("an issuer's key id that none has", arranged("middle", issuer_key_id=b"other")),
+    Case("intermediate next to its future renewal", arranged("future middle")),
+    Case("intermediate next to its expired predecessor", arranged("expired middle")),
+    Case("intermediate next to a constrained renewal", arranged("limited middle")),
+    Case("intermediate next to a namesake", arranged("namesake middle")),
+    Case("intermediate signed by both roots", arranged("crossed middle")),
+    Case("rollover with a link certificate", arranged("crossed new-root link")),
+    Case("roots that sign each other", arranged("back-link link crossed root", "root")),
+    rejected("an unused certificate that is malformed", arranged("middle malformed")),
+    rejected("expired", leaf(**PAST)),
+    rejected("not yet valid", leaf(begins=DAY)),
+    rejected("the root has expired", root(CA, **PAST)),
+    rejected("of a root that is not trusted", arranged("middle root", "new-root")),
+    rejected("of a namesake of the root", of_a_namesake),
+    rejected("signed by a certificate that is no CA", of_a_leaf),
+]
+CONSTRAINTS = [
+    Case("name constraints that permit it", constrained(LOCAL)),
+    rejected("name constraints that do not permit it", constrained(["example.org"])),
+    rejected("name constraints that exclude it", constrained(excluded=["127.0.0.0/8"])),
+    Case("a network with host bits", constrained(["127.0.0.9/8"])),
+    hole("a wildcard over an excluded name", constrained((), ["a.b.org"], also=["*.b.org"])),
+    hole(
+        "an intermediate's own name is not permitted",
+        below(names("a.org"), above=[f.name_constraints(LOCAL)]),
+    ),
+    Case("a URN below constraints", constrained(LOCAL, also=["uri:urn:a"]), only="3.5"),
+    rejected("a URN below constraints on URIs", constrained((), ["uri:a"], also=["uri:urn:a"])),
+    rejected("an email without @, below constraints", constrained(LOCAL, also=["email:a"])),
+    rejected("critical constraints on directory names", constrained([DIRECTORY])),
+    Case(
+        "optional constraints on directory names",
+        below(f.name_constraints([DIRECTORY], critical=False)),
+    ),
+    Case(
+        "a common name within the constraints",
+        below(f.name_constraints(LOCAL), own=(), name="localhost"),
+        **FALLBACK,
+    ),
+    Case(
+        "a common name outside the constraints",
+        below(f.name_constraints(["example.org"]), own=(), name="localhost"),
+        server=False,
+    ),
+    Case("critical inhibitAnyPolicy", below(f.inhibit_any_policy(0)), only="3.6"),
+    Case(
+        "a required policy",
+        below(REQUIRE_POLICY, f.policies(POLICY), own=[names(), f.policies(POLICY)]),
+        only="3.6",
+    ),
+    Case(
+        "a required policy that is mapped",
+        below(
+            *(REQUIRE_POLICY, f.policies(POLICY), f.policy_mapping(POLICY, OTHER_POLICY)),
+            own=[names(), f.policies(OTHER_POLICY)],
+        ),
+        only="3.6",
+    ),
+    rejected("a required policy is missing", below(REQUIRE_POLICY, f.policies(POLICY))),
+    Case(
+        "a policy is missing; the requirement is not critical",
+        below(f.policy_constraints(require=0, critical=False)),
+        only="3.5",
+    ),
+    rejected("SHA-1 and critical inhibitAnyPolicy", below(f.inhibit_any_policy(0), digest="SHA1")),
+]
+CASES = USAGES + KEYS + NAMES + ENCODINGS + CHAINS + CONSTRAINTS

@@ -6,14 +6,13 @@ import json
 import subprocess
 from pathlib import Path
 
-from cryptography import x509
-
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
 from tests.wire.certificates.forge import (
-    CLIENT,
-    SERVER,
+    BOTH,
+    DATA_ENCIPHERMENT,
+    KEY_ENCIPHERMENT,
     authority,
-    issuer_always,
+    issuer_key_id,
     key_usage,
     make,
     names,
@@ -28,13 +27,13 @@ def test_members_clients_and_the_gateway_accept_them(tmp_path: Path):
         "etcd",
         old,
         names(),
-        key_usage("key_encipherment", "data_encipherment"),
-        x509.ExtendedKeyUsage([SERVER, CLIENT]),
-        issuer_always(old),
-        key="2048",
+        key_usage(KEY_ENCIPHERMENT, DATA_ENCIPHERMENT),
+        BOTH,
+        issuer_key_id(b"id", old),
+        key="RSA-2048",
     )
     own.write(tmp_path, "etcd")
-    write_certificates(tmp_path / "ca.pem", [authority("cluster", key=old.key).certificate])
+    write_certificates(tmp_path / "ca.pem", [authority("cluster", key=old.key)])
     cluster = Trio(tmp_path, "https", certificates=tmp_path)
     files = [
         f"--{kind}{flag}={tmp_path}/{file}"

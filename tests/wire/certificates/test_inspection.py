@@ -1,28 +1,30 @@
-"""`certs check FILE…` says what the judgement will say, and what to change."""
+"""`certs check FILE…` predicts the verdict on a certificate, and says what to change."""
 
 from __future__ import annotations
 
 import datetime
 
 import pytest
-from cryptography.hazmat.primitives.serialization import Encoding
 
 from tests.wire.certificates.cases import CASES, Case
-from tests.wire.certificates.forge import Made, authority, key_pem, make, names
+from tests.wire.certificates.forge import DAY, NOW, Issued, authority, key_pem, make, names
 from trioetcd.cli.util.certificate_files import Inspection
-from trioetcd.wire.certificates.remedies import called
 
+# Their verdicts depend on the host, or on which of the given CAs are trusted or sent.
 NOT_OF_THE_CERTIFICATE = {
     "names of other hosts",
-    "of an authority that is not trusted",
-    "the authority has no basic constraints",
-    "self-signed and renewed; the old one is trusted",  # both are taken for authorities
+    "a common name and an address",
+    "a name with a NUL",
+    "a name with a final dot",
+    "of a root that is not trusted",
+    "a root without basic constraints",
+    "self-signed and renewed; the old one is trusted",
+    "an unused certificate that is malformed",
 }
 
 
-def pem(*made: Made) -> bytes:
-    certificates = [one for each in made for one in (each.certificate, *each.others)]
-    return b"".join(one.public_bytes(Encoding.PEM) for one in certificates)
+def pem(*issued: Issued) -> bytes:
+    return b"".join(one.pem for one in issued)
 
 
 def block(label: str) -> bytes:
@@ -39,19 +41,26 @@ def inspect(files: dict[str, bytes], days: int = 1) -> Inspection:
     ids=lambda case: case.title,
 )
 def test_inspection_agrees_with_verification(case: Case):
-    shown, trusted = case.make()
-    found = inspect({"leaf.pem": pem(shown), "ca.pem": pem(*trusted)})
-    name = called(shown.certificate)
-    [line] = [
-        line
-        for line in (*found.good, *found.wrong)
-        if line.startswith(f"leaf.pem: {name}: ") and " a CA, " not in line
-    ]
-    uses = line.partition(", until")[0]
-    assert ("clients" in uses, "servers" in uses) == (case.client, case.server)
-    assert (line in found.wrong) is (not case.client and not case.server)
+    sent, trusted = case.make()
+    others = pem(*sent.others, *trusted)
+    found = inspect({"leaf.pem": pem(sent.with_others()), "ca.pem": others})
+    [line] = [line for line in (*found.good, *found.wrong) if line.startswith("leaf.pem")]
     if line in found.wrong:
-        assert "`trioetcd util certs " in line
+        assert case.verdicts() == (False, False)
+        assert "`trioetcd util certs " in line or "malformed" in line
+    else:
+        uses = line.partition(", until")[0]
+        assert ("clients" in uses, "servers" in uses) == (case.client, case.server)
+
+
+def test_sha1_and_small_keys_are_warnings():
+    root = authority("root", key="RSA-768", digest="SHA1")
+    found = inspect({"leaf.pem": pem(make("leaf", root, digest="SHA1")), "ca.pem": pem(root)})
+    assert found.wrong == []
+    assert found.warnings == [
+        "leaf.pem: leaf: the signature is made with SHA-1, which etcd 3.6 rejects",
+        "ca.pem: root: the RSA key has 768 bits, which etcd 3.6 rejects",
+    ]
 
 
 def test_an_authority_that_cannot_sign_is_named():
@@ -72,10 +81,10 @@ def test_files_are_named_for_what_they_are():
         "other.key": key_pem(other.key),
         "request": block("CERTIFICATE REQUEST"),
         "crl": block("X509 CRL"),
-        "der": one.certificate.public_bytes(Encoding.DER),
+        "der": one.der,
     }
     found = inspect(files)
-    day = f"{one.certificate.not_valid_after_utc:%Y-%m-%d}"
+    day = f"{NOW + 365 * DAY:%Y-%m-%d}"
     assert found.good == [
         f"ca.pem: root: a CA, until {day}",
         f"both.pem: one: for servers and clients, until {day}",

@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives import serialization
 
 from tests.wire.ca_files import Authority
 from tests.wire.certificates.forge import authority
+from trioetcd.wire.certificates.certificate import certificates_in
 from trioetcd.wire.certificates.pem import flaw_of
-from trioetcd.wire.certificates.pem_reader import certificates_in
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
 
@@ -23,6 +23,8 @@ READABLE: dict[str, Callable[[str], bytes]] = {
     "a mark of UTF-8": lambda text: b"\xef\xbb\xbf" + text.encode(),
     "CRLF": lambda text: text.replace("\n", "\r\n").encode(),
     "blanks behind": lambda text: text.replace("\n", "  \n").encode(),
+    "empty lines": lambda text: text.replace("\n", "\n\n").encode(),
+    "empty lines with CRLF and blanks": lambda text: text.replace("\n", "\r\n \r\n").encode(),
     "lines before": lambda text: f"\nsubject=CN = a\n\n{text}".encode(),
     "no last end of line": lambda text: text.rstrip().encode(),
 }
@@ -32,9 +34,9 @@ FLAWED: dict[str, tuple[Callable[[str], bytes], str]] = {
     "UTF-16": (lambda text: text.encode("utf-16"), "is saved as UTF-16"),
     "UTF-16 without a mark": (lambda text: text.encode("utf-16-be"), "is saved as UTF-16"),
     "of JSON": (lambda text: text.replace("\n", "\\n").encode(), r"has \n written out"),
-    "on one line": (lambda text: text.replace("\n", " ").encode(), "has no ends of lines"),
+    "on one line": (lambda text: text.replace("\n", " ").encode(), "has no line breaks"),
     "cut short": (lambda text: text[: len(text) // 2].encode(), "is cut short"),
-    "in double spacing": (lambda text: text.replace("\n", "\n\n").encode(), "has empty lines"),
+    "not base64": (lambda text: text.replace("\nM", "\n?").encode(), "has a block that is not"),
     "empty": (lambda text: b"\n", "is empty"),
     "DER": (lambda text: b"\x30\x82\x01\x02", "is DER, not PEM"),
     "a private key in DER": (
@@ -76,7 +78,7 @@ def rewritten(name: str, change: Callable[[str], bytes]) -> str:
 
 
 @pytest.mark.parametrize("change", READABLE.values(), ids=READABLE)
-@pytest.mark.parametrize("field", ["cert_file", "key_file"])
+@pytest.mark.parametrize("field", ["cert_file", "key_file", "trusted_ca_file"])
 def test_files_that_differ_in_their_blanks_are_used(
     settings: TLSSettings, field: str, change: Callable[[str], bytes]
 ):
@@ -111,7 +113,7 @@ def test_what_openssl_adds_to_a_certificate_does_not_matter(settings: TLSSetting
 
 @pytest.mark.parametrize("asks", [True, False], ids=["asks", "does not ask"])
 @pytest.mark.parametrize("form", ["PKCS8", "TraditionalOpenSSL"])
-@pytest.mark.parametrize("kind", ["2048", "P-256"])
+@pytest.mark.parametrize("kind", ["RSA-2048", "P-256"])
 def test_keys_are_taken_in_both_forms(tmp_path: Path, kind: str, form: str, asks: bool):
     own = authority("own", key=kind)
     cert_file, key_file = own.write(tmp_path, "own")

@@ -31,3 +31,30 @@ def _finished(context: ssl.SSLContext, settings: TLSSettings, alpn: list[str]) -
         context.maximum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(alpn)
     return context
+
+
+class StdlibPeer:
+    """The other end of a `TLSEngine`, in memory.  Errors are those of `ssl`."""
+
+    def __init__(
+        self,
+        context: ssl.SSLContext,
+        server_name: str | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> None:
+        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self.ssl = context.wrap_bio(incoming, outgoing, server_name is None, server_name, session)
+        self.feed, self.drain, self.write = incoming.write, outgoing.read, self.ssl.write
+
+    def do_handshake(self) -> bool:
+        try:
+            self.ssl.do_handshake()
+        except ssl.SSLWantReadError:
+            return False
+        return True
+
+    def read(self, limit: int) -> bytes | None:
+        try:
+            return self.ssl.read(limit)
+        except ssl.SSLWantReadError:
+            return None

@@ -1,4 +1,4 @@
-"""What every TLS engine does for the stream around it: two of them, joined in memory."""
+"""The TLS engine: a client and a server, joined in memory."""
 
 from __future__ import annotations
 
@@ -11,21 +11,21 @@ from pathlib import Path
 import pytest
 
 from tests.wire.ca_files import Authority
-from tests.wire.tls.ssl_contexts import client_context, server_context
-from trioetcd.wire.tls.engine import RECORD_BYTES, TLSEngine, TLSFailure
-from trioetcd.wire.tls.factory import TLSSettings
-from trioetcd.wire.tls.go_verification import GoVerifiedClient, GoVerifiedServer
-from trioetcd.wire.tls.stdlib_engine import StdlibEngine
+from tests.wire.tls.ssl_contexts import StdlibPeer, client_context, server_context
+from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.tls.engine import TLSEngine
+from trioetcd.wire.tls.errors import TLSFailure
+from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
+from trioetcd.wire.tls.settings import RECORD_BYTES
 
 Pair = tuple[TLSEngine, TLSEngine]
 VERSIONS = ["TLS1.2", "TLS1.3"]
 
 
 class Engines:
-    """Makes a client's and a server's engine that know each other's authority."""
+    """Makes a client's and a server's engine that trust each other's CA."""
 
-    def __init__(self, directory: Path, libraries: list[str]) -> None:
-        self._libraries = libraries
+    def __init__(self, directory: Path) -> None:
         self.authority = Authority(directory)
         server, client = self.authority.issue("server"), self.authority.issue("client")
         self.server = TLSSettings(
@@ -40,26 +40,17 @@ class Engines:
         )
 
     def pair(self, version: str = "TLS1.3", server_name: str = "localhost") -> Pair:
-        server = replace(self.server, max_version=version)
-        client_library, server_library = self._libraries
-        return (
-            GoVerifiedClient(self.client).engine(server_name)
-            if client_library == "pyOpenSSL"
-            else StdlibEngine(client_context(self.client), server_name),
-            GoVerifiedServer(server).engine()
-            if server_library == "pyOpenSSL"
-            else StdlibEngine(server_context(server)),
-        )
+        server = ServerTLS(replace(self.server, max_version=version), NullLog())
+        return ClientTLS(self.client, NullLog()).engine(server_name), server.engine()
 
 
-@pytest.fixture(params=["ssl, ssl", "ssl, pyOpenSSL", "pyOpenSSL, ssl", "pyOpenSSL, pyOpenSSL"])
-def engines(request: pytest.FixtureRequest, tmp_path: Path) -> Engines:
-    """The client's library and the server's."""
-    return Engines(tmp_path, request.param.split(", "))
+@pytest.fixture
+def engines(tmp_path: Path) -> Engines:
+    return Engines(tmp_path)
 
 
 def carry(client: TLSEngine, server: TLSEngine) -> None:
-    """Everything that either side has to say to the other."""
+    """Move the output of each side to the other."""
     client_says, server_says = client.drain(), server.drain()
     if client_says:
         server.feed(client_says)
@@ -80,15 +71,28 @@ def test_both_sides_agree_and_know_each_other(engines: Engines, version: str):
     client, server = engines.pair(version)
     join(client, server)
     assert client.alpn == server.alpn == "h2"
-    assert server.identity().dns_names == client.identity().dns_names == ("localhost",)
-    assert server.identity().ip_addresses == ("127.0.0.1",)
+    assert server.identity.dns_names == client.identity.dns_names == ("localhost",)
+    assert server.identity.ip_addresses == ("127.0.0.1",)
     assert server.peer_chain()[0] == ssl.PEM_cert_to_DER_cert(
         Path(engines.client.cert_file).read_text()
     )
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_bytes_come_as_they_were_written_however_they_are_cut(engines: Engines, version: str):
+def test_both_sides_work_with_pythons_ssl(engines: Engines, version: str):
+    client, server = engines.pair(version)
+    other_client = StdlibPeer(client_context(engines.client), "localhost")
+    other_server = StdlibPeer(server_context(replace(engines.server, max_version=version)))
+    for ours, other in ((server, other_client), (client, other_server)):
+        join(ours, other)
+        ours.write(b"ours")
+        other.write(b"theirs")
+        carry(ours, other)
+        assert (ours.read(100), other.read(100)) == (b"theirs", b"ours")
+
+
+@pytest.mark.parametrize("version", VERSIONS)
+def test_data_arrives_intact_however_the_records_are_split(engines: Engines, version: str):
     client, server = engines.pair(version)
     join(client, server)
     said = bytes(range(256)) * 256
@@ -144,7 +148,7 @@ def test_an_engine_that_is_drained_has_nothing_to_read(engines: Engines, seed: i
     assert (heard, data) == (sum(sizes), b"")
 
 
-def test_records_that_have_come_are_read_at_once(engines: Engines):
+def test_all_received_records_are_read_at_once(engines: Engines):
     client, server = engines.pair()
     join(client, server)
     client.write(bytes(3 * RECORD_BYTES))
@@ -155,7 +159,7 @@ def test_records_that_have_come_are_read_at_once(engines: Engines):
 
 @pytest.mark.parametrize("version", VERSIONS)
 def test_after_its_closing_alert_a_side_still_reads(engines: Engines, version: str):
-    """Also what had come before the closing alert was sent."""
+    """Including data that arrived before the closing alert was sent."""
     client, server = engines.pair(version)
     join(client, server)
     server.write(b"early, ")
@@ -179,7 +183,7 @@ def test_after_its_closing_alert_a_side_still_reads(engines: Engines, version: s
     [lambda sent: bytes(len(sent)), lambda sent: sent[:-1] + bytes([sent[-1] ^ 1])],
     ids=["no record", "another tag"],
 )
-def test_what_was_changed_on_the_way_is_refused_with_an_alert(
+def test_a_tampered_record_is_rejected_with_an_alert(
     engines: Engines, spoil: Callable[[bytes], bytes]
 ):
     client, server = engines.pair()

@@ -20,17 +20,8 @@ from tests.wire.tls.handshakes import (
     refusal,
     talk,
 )
-from trioetcd.wire.certificates.names import Identity
 from trioetcd.wire.support.log import NullLog
-from trioetcd.wire.tls import factory
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
-
-
-@pytest.fixture(params=[False, True], ids=["CPython", "PyPy"])
-def engine_of(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Choose the engines as on this interpreter, for connections without verification."""
-    monkeypatch.setattr(factory, "HAS_SLOW_SSL", request.param)
-
 
 # -- Certificates of clients
 
@@ -84,7 +75,6 @@ async def test_a_trusted_ca_alone_makes_certificates_required(
     assert said == "tls: client didn't provide a certificate"
 
 
-@pytest.mark.usefixtures("engine_of")
 async def test_without_ca_and_client_cert_auth_every_client_is_accepted(
     authority: Authority, settings: TLSSettings
 ):
@@ -176,30 +166,6 @@ async def test_only_allowed_hostnames_come_in(
         assert said == "client certificate authentication failed"
 
 
-@pytest.mark.parametrize(
-    ("host", "matches"),
-    [
-        ("a.example.org", True),
-        ("A.Example.ORG.", True),
-        ("w.wild.org", True),
-        ("wild.org", False),
-        ("x.w.wild.org", False),
-        ("::1", True),
-        ("[0:0:0:0:0:0:0:1]", True),
-        ("10.0.0.1", True),
-        ("10.0.0.2", False),
-        ("", False),
-    ],
-)
-def test_a_certificate_answers_to_its_names_only(host: str, matches: bool):
-    who = Identity(
-        "cn.example.org",
-        ("a.example.org", "*.wild.org", "10.0.0.2"),
-        ("10.0.0.1", "0:0:0:0:0:0:0:1"),
-    )
-    assert who.answers_to(host) is matches
-
-
 async def test_a_server_with_another_name_is_refused(authority: Authority, settings: TLSSettings):
     client = ClientTLS(client_settings(authority, authority.issue("client")), NullLog())
     async with echo_port(ServerTLS(settings, NullLog())) as echo:
@@ -208,7 +174,6 @@ async def test_a_server_with_another_name_is_refused(authority: Authority, setti
             await stream.do_handshake()
 
 
-@pytest.mark.usefixtures("engine_of")
 async def test_a_client_may_skip_the_verification(authority: Authority, settings: TLSSettings):
     pair = authority.issue("client")
     careless = TLSSettings(cert_file=pair.cert_file, key_file=pair.key_file, skip_verify=True)

@@ -23,9 +23,9 @@ from tests.wire.tls.handshakes import (
 )
 from tests.wire.tls.ssl_contexts import client_context
 from trioetcd.wire.support.log import NullLog
-from trioetcd.wire.tls.cipher_suites import SUITES
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
 from trioetcd.wire.tls.self_signed import self_signed
+from trioetcd.wire.tls.settings import SUITES
 
 NOW = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 
@@ -216,10 +216,6 @@ def test_a_key_of_another_certificate_is_refused(authority: Authority, settings:
     other = authority.issue("other")
     with pytest.raises(TLSError, match="tls: private key does not match public key"):
         ServerTLS(replace(settings, key_file=other.key_file), NullLog())
-
-
-def test_suites_of_tls_1_3_are_accepted_and_say_nothing(settings: TLSSettings):
-    ServerTLS(replace(settings, cipher_suites=("TLS_AES_128_GCM_SHA256",)), NullLog())
 
 
 # -- auto-tls

@@ -17,8 +17,8 @@ from trioetcd.wire.net.memory_network import MemoryStream, memory_stream_pair
 from trioetcd.wire.net.streams import receiver_of, sender_of
 from trioetcd.wire.port.io_loop import READ_BYTES, IOLoop, poller_for
 from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
-from trioetcd.wire.tls.failure_messages import handshake_words
 from trioetcd.wire.tls.stream import TLSStream
 
 VERSIONS = ["TLS1.2", "TLS1.3"]

@@ -12,8 +12,8 @@ from trioetcd.cli.ctl.session import TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
 from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS, TLSError
-from trioetcd.wire.tls.failure_messages import handshake_words
 from trioetcd.wire.tls.stream import TLSStream
 
 READ_BYTES = 65_536
@@ -24,7 +24,7 @@ MOST_BYTES = 64 << 20  # largest page
 class Page:
     status: int
     body: bytes
-    certificate: bytes | None = None  # the server's certificate, as DER
+    certificates: tuple[bytes, ...] = ()  # the server's own and its intermediates, in DER
     clock: float | None = None  # seconds that the server's clock is ahead of ours, rounded
 
     @property
@@ -108,18 +108,18 @@ async def _get(network: Network, access: Access, endpoint: str, target: str, acc
     if address.secure:
         settings = access.tls
         name = settings.server_name or address.host or "localhost"
-        engine = ClientTLS(settings, NullLog(), alpn="http/1.1").engine(name)
+        engine = ClientTLS(settings, NullLog()).engine(name, alpn="http/1.1")
         secure = TLSStream(stream, engine)
         async with secure:
             await secure.do_handshake()
-            [certificate, *_] = engine.peer_chain()
-            return await _exchange(secure, address.authority, target, accept, certificate)
+            certificates = tuple(engine.peer_chain())
+            return await _exchange(secure, address.authority, target, accept, certificates)
     async with stream:
-        return await _exchange(stream, address.authority, target, accept, None)
+        return await _exchange(stream, address.authority, target, accept, ())
 
 
 async def _exchange(
-    stream: trio.abc.Stream, host: str, target: str, accept: str, certificate: bytes | None
+    stream: trio.abc.Stream, host: str, target: str, accept: str, certificates: tuple[bytes, ...]
 ) -> Page:
     connection = h11.Connection(h11.CLIENT)
     headers = [("Host", host), ("Accept", accept), ("Connection", "close")]
@@ -137,7 +137,7 @@ async def _exchange(
             if len(body) > MOST_BYTES:
                 raise CommandFailed(f"{host}{target} is larger than {MOST_BYTES >> 20} MiB")
         elif isinstance(event, h11.EndOfMessage | h11.ConnectionClosed):
-            return Page(status, bytes(body), certificate, clock)
+            return Page(status, bytes(body), certificates, clock)
 
 
 def _clock(response: h11.Response) -> float | None:

@@ -8,131 +8,135 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterator, Mapping
 
-from cryptography import x509
-
-from trioetcd.wire.certificates.flaws import Flaw, flaws_for
-from trioetcd.wire.certificates.parsed_certificate import Malformed, ParsedCertificate
-from trioetcd.wire.certificates.pem import flaw_of
-from trioetcd.wire.certificates.pem_reader import Key, belong_together, certificates_in, key_in
-from trioetcd.wire.certificates.remedies import called, command_for
-from trioetcd.wire.certificates.verification import CertificateRefused, Purpose, Roots, verify_chain
+from trioetcd.wire.certificates.asn1 import Malformed
+from trioetcd.wire.certificates.certificate import KEY_CERT_SIGN, Certificate
+from trioetcd.wire.certificates.flaws import (
+    Flaw,
+    deprecation_warning,
+    flaws_for,
+    replacement_command,
+)
+from trioetcd.wire.certificates.keys import PrivateKey, private_key_in
+from trioetcd.wire.certificates.pem import certificate_blocks, flaw_of
+from trioetcd.wire.certificates.verification import (
+    CertificateRejected,
+    Purpose,
+    Roots,
+    verify_chain,
+)
 
 USES = {Purpose.SERVER: "servers", Purpose.CLIENT: "clients"}
 
 
 class Inspection:
-    """The result of a check; `good` and `wrong` are lines for the operator."""
+    """The result of a check; `good`, `warnings` and `wrong` are lines for the operator."""
 
     def __init__(self, files: Mapping[str, bytes], now: datetime.datetime, days: int) -> None:
-        """`files` maps names to contents.  Certificates that end within `days` count as wrong."""
+        """`files` maps names to contents.  A certificate that expires within `days` is wrong."""
         self.good: list[str] = []
+        self.warnings: list[str] = []
         self.wrong: list[str] = []
         self._now = now
         self._soon = now + datetime.timedelta(days=days)
-        self._authorities: list[tuple[str, x509.Certificate]] = []
-        self._leaves: list[tuple[str, x509.Certificate]] = []
-        self._keys: list[tuple[str, Key]] = []
-        for name, data in files.items():
-            if flaw := flaw_of(data, name) or self._sort(name, data):
-                self.wrong.append(f"{name} {flaw}")
-        issuers = [one for _, one in self._authorities]
-        ends = [one for one in issuers if one.subject == one.issuer]
-        self._roots = Roots(ends or issuers)
-        self._between = [one for one in issuers if one not in ends]
-        for name, one in self._authorities:
-            self._look_at_authority(name, one)
-        for name, one in self._leaves:
-            self._look_at_leaf(name, one)
-        for name, key in self._keys:
-            self._look_at_key(name, key)
+        self._cas: list[tuple[str, Certificate]] = []
+        self._leaves: list[tuple[str, Certificate]] = []
+        self._keys: list[tuple[str, PrivateKey]] = []
+        for file, data in files.items():
+            if flaw := flaw_of(data, file) or self._add_file(file, data):
+                self.wrong.append(f"{file} {flaw}")
+        self._issuers = [ca for _, ca in self._cas]
+        self._roots = Roots([ca for ca in self._issuers if ca.is_self_issued] or self._issuers)
+        for file, certificate in self._cas:
+            self._check_ca(file, certificate)
+        for file, certificate in self._leaves:
+            self._check_leaf(file, certificate)
+        for file, key in self._keys:
+            self._check_key(file, key)
 
-    def _sort(self, name: str, data: bytes) -> str:
-        """Keep the certificates and keys of a file, or a message if it cannot be used."""
-        certificates = certificates_in(data)
-        for one in certificates:
-            (self._authorities if _is_authority(one) else self._leaves).append((name, one))
+    def _add_file(self, file: str, data: bytes) -> str:
+        """Store the certificates and the key of a file; return why it cannot be used, if so."""
+        blocks, problem = certificate_blocks(data), ""
+        for der in blocks:
+            try:
+                self._add_certificate(file, Certificate(der))
+            except Malformed as error:
+                problem = f"holds a malformed certificate: {error}"
         if b"PRIVATE KEY-----" in data:
             try:
-                self._keys.append((name, key_in(data)))
+                self._keys.append((file, private_key_in(data)))
             except ValueError as error:
                 return f"cannot be used: {error}"
         elif b"CERTIFICATE REQUEST-----" in data:
             return "is a request, which a CA has yet to sign: `openssl x509 -req` does"
-        elif not certificates:
+        elif not blocks:
             return "holds neither a certificate nor a key"
-        return ""
+        return problem
 
-    def _look_at_authority(self, name: str, certificate: x509.Certificate) -> None:
-        who = f"{name}: {called(certificate)}"
-        trouble = self._of_its_time(certificate)
-        if not trouble and not ParsedCertificate(certificate).may_sign:
-            trouble = "keyUsage lacks keyCertSign, so what it signs is refused"
-        if trouble:
-            self.wrong.append(f"{who}: {trouble}: `trioetcd util certs init` makes another CA")
+    def _add_certificate(self, file: str, certificate: Certificate) -> None:
+        """Raises Malformed."""
+        certificate.parse_all()
+        is_old_root = certificate.version < 3 and certificate.is_self_issued
+        is_ca = certificate.extensions.is_ca or is_old_root
+        (self._cas if is_ca else self._leaves).append((file, certificate))
+        if warning := deprecation_warning(certificate):
+            self.warnings.append(f"{file}: {certificate.display_name}: {warning}")
+
+    def _check_ca(self, file: str, certificate: Certificate) -> None:
+        label = f"{file}: {certificate.display_name}"
+        problem = self._date_problem(certificate)
+        if not certificate.extensions.allows_key_usage(KEY_CERT_SIGN):
+            problem = problem or "keyUsage lacks keyCertSign, so what it signs is refused"
+        if certificate.public_key is None:
+            problem = problem or "the key is of a type that etcd does not support"
+        if problem:
+            self.wrong.append(f"{label}: {problem}: `trioetcd util certs init` makes another CA")
         else:
-            self.good.append(f"{who}: a CA, until {_day(certificate)}")
+            self.good.append(f"{label}: a CA, until {certificate.not_after:%Y-%m-%d}")
 
-    def _look_at_leaf(self, name: str, certificate: x509.Certificate) -> None:
-        who, command = f"{name}: {called(certificate)}", command_for(certificate)
+    def _check_leaf(self, file: str, certificate: Certificate) -> None:
+        label, command = f"{file}: {certificate.display_name}", replacement_command(certificate)
         others = (one for _, one in self._leaves if one != certificate)
         if any(one.issuer == certificate.subject for one in others):
-            trouble = "basicConstraints lacks CA:TRUE, so what it signs is refused"
-            self.wrong.append(f"{who}: {trouble}: `trioetcd util certs init` makes a CA")
+            problem = "basicConstraints lacks CA:TRUE, so what it signs is refused"
+            self.wrong.append(f"{label}: {problem}: `trioetcd util certs init` makes a CA")
             return
-        if trouble := self._of_its_time(certificate):
-            self.wrong.append(f"{who}: {trouble}: `{command}` makes another")
+        if problem := self._date_problem(certificate):
+            self.wrong.append(f"{label}: {problem}: `{command}` makes another")
             return
         flaws = {use: [*self._flaws_for(certificate, use)] for use in USES}
         uses = [USES[use] for use, found in flaws.items() if not any(one.is_fatal for one in found)]
         reasons = "; ".join(dict.fromkeys(str(flaw) for found in flaws.values() for flaw in found))
         if uses:
-            but = f" ({reasons})" if reasons else ""
-            self.good.append(f"{who}: for {' and '.join(uses)}, until {_day(certificate)}{but}")
+            until, but = f"{certificate.not_after:%Y-%m-%d}", f" ({reasons})" if reasons else ""
+            self.good.append(f"{label}: for {' and '.join(uses)}, until {until}{but}")
         else:
-            self.wrong.append(f"{who}: {reasons}: `{command}` makes a good one")
+            self.wrong.append(f"{label}: {reasons}: `{command}` makes a good one")
 
-    def _flaws_for(self, certificate: x509.Certificate, use: Purpose) -> Iterator[Flaw]:
-        """The flaws of a certificate for one use.
-
-        The issuer is checked only if there are CAs, and nothing else is wrong.
-        """
-        is_refused = False
-        for flaw in flaws_for(certificate, use, self._now):
-            is_refused |= flaw.is_fatal
-            yield flaw
-        if len(self._roots) and not is_refused:
+    def _flaws_for(self, certificate: Certificate, use: Purpose) -> Iterator[Flaw]:
+        """The issuer is checked only if there are CAs, and nothing else is wrong."""
+        flaws = list(flaws_for(certificate, use, self._now))
+        yield from flaws
+        if self._issuers and not any(flaw.is_fatal for flaw in flaws):
             try:
-                verify_chain(certificate, self._between, self._roots, self._now, use)
-            except CertificateRefused as refusal:
+                verify_chain([certificate, *self._issuers], self._roots, self._now, use)
+            except CertificateRejected as refusal:
                 yield Flaw("issuer", f"is none of these CAs: {refusal}")
 
-    def _look_at_key(self, name: str, key: Key) -> None:
-        certificates = [one for _, one in (*self._leaves, *self._authorities)]
-        owners = [called(one) for one in certificates if belong_together(one, key)]
+    def _check_key(self, file: str, key: PrivateKey) -> None:
+        certificates = [one for _, one in (*self._leaves, *self._cas)]
+        owners = [one.display_name for one in certificates if one.public_key == key.public_key()]
         if owners:
-            self.good.append(f"{name}: the key of {owners[0]}")
+            self.good.append(f"{file}: the key of {owners[0]}")
         elif certificates:
-            self.wrong.append(f"{name} holds a key of none of these certificates")
+            self.wrong.append(f"{file} holds a key of none of these certificates")
         else:
-            self.good.append(f"{name}: a key")
+            self.good.append(f"{file}: a key")
 
-    def _of_its_time(self, certificate: x509.Certificate) -> str:
-        begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-        if self._now < begins:
-            return f"notBefore is {begins:%Y-%m-%d %H:%M} UTC"
-        if ends < self._now:
-            return f"notAfter was {ends:%Y-%m-%d}"
-        left = (ends - self._now).days
-        return f"notAfter is {ends:%Y-%m-%d}, in {left} days" if ends < self._soon else ""
-
-
-def _is_authority(certificate: x509.Certificate) -> bool:
-    try:
-        facts = ParsedCertificate(certificate)
-    except Malformed:
-        return False
-    return bool(facts.is_ca) or (facts.is_old and facts.subject == facts.issuer)
-
-
-def _day(certificate: x509.Certificate) -> str:
-    return f"{certificate.not_valid_after_utc:%Y-%m-%d}"
+    def _date_problem(self, certificate: Certificate) -> str:
+        expiry = certificate.not_after
+        if self._now < certificate.not_before:
+            return f"notBefore is {certificate.not_before:%Y-%m-%d %H:%M} UTC"
+        if expiry < self._now:
+            return f"notAfter was {expiry:%Y-%m-%d}"
+        days = (expiry - self._now).days
+        return f"notAfter is {expiry:%Y-%m-%d}, in {days} days" if expiry < self._soon else ""

@@ -13,20 +13,24 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from trioetcd.wire.certificates.pem import flaw_of
+from trioetcd.wire.certificates.asn1 import Malformed
+from trioetcd.wire.certificates.certificate import Certificate, parse_certificate
+from trioetcd.wire.certificates.flaws import deprecation_warning
+from trioetcd.wire.certificates.keys import private_key_in
+from trioetcd.wire.certificates.pem import certificate_blocks, flaw_of
+from trioetcd.wire.certificates.verification import Purpose
 
-# Certificates are valid from so long before now, because clocks differ.
+# Certificates are backdated by this much, because clocks differ.
 SKEW = datetime.timedelta(hours=1)
 RSA_BITS = 3072
 PEM = serialization.Encoding.PEM
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 _LABEL = r"[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?"
-# Of a host, or of all hosts in a domain.
+# A host name, or a wildcard for a domain.
 _NAME = re.compile(rf"(?:\*\.)?{_LABEL}(?:\.{_LABEL})*\.?")
 _SERVER, _CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 
@@ -55,6 +59,7 @@ class CertificateSummary:
     begins: datetime.datetime
     ends: datetime.datetime
     serial: int
+    deprecation: str  # why etcd 3.6 rejects it; usually empty
 
     def days_left(self, now: datetime.datetime) -> int:
         return (self.ends - now).days
@@ -91,7 +96,7 @@ def issue(
         UnusableCertificate: the CA's files or a host are unusable.
     """
     issuer, issuer_key = _load(ca)
-    builder = _builder(name, issuer.subject, key, days, now)
+    builder = _builder(name, _subject_of(issuer), key, days, now)
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), True)
     builder = builder.add_extension(_key_usage(is_ca=False), critical=True)
     usages = [_SERVER, _CLIENT] if server else [_CLIENT]
@@ -129,44 +134,31 @@ def renewed(
 def inspect(pem: bytes) -> CertificateSummary:
     """Raises UnusableCertificate."""
     certificate = _certificate(pem)
-    hosts: list[str] = []
-    usages: list[str] = []
-    is_ca = False
-    for extension in certificate.extensions:
-        match extension.value:
-            case x509.SubjectAlternativeName() as names:
-                hosts = [str(one.value) for one in names]
-            case x509.ExtendedKeyUsage() as uses:
-                usages = [
-                    word for use, word in ((_SERVER, "server"), (_CLIENT, "client")) if use in uses
-                ]
-            case x509.BasicConstraints() as constraints:
-                is_ca = constraints.ca
+    usages = certificate.extensions.extended_key_usage
+    names = certificate.extensions.alt_names
     return CertificateSummary(
-        subject=_common_name(certificate.subject),
-        issuer=_common_name(certificate.issuer),
-        is_ca=is_ca,
-        hosts=tuple(hosts),
-        usages=tuple(usages),
-        begins=certificate.not_valid_before_utc,
-        ends=certificate.not_valid_after_utc,
-        serial=certificate.serial_number,
+        subject=str(certificate.subject_name),
+        issuer=str(certificate.issuer_name),
+        is_ca=bool(certificate.extensions.is_ca),
+        hosts=(*names.hosts, *names.emails, *names.uris) if names else (),
+        usages=tuple(use.name.lower() for use in Purpose if use.value in usages),
+        begins=certificate.not_before,
+        ends=certificate.not_after,
+        serial=certificate.serial,
+        deprecation=deprecation_warning(certificate),
     )
 
 
 def is_issued_by(pem: bytes, ca: bytes) -> bool:
-    """Whether the CA has signed it.  Raises UnusableCertificate."""
-    try:
-        _certificate(pem).verify_directly_issued_by(_certificate(ca))
-    except (ValueError, TypeError, InvalidSignature):
-        return False
-    return True
+    """Whether the CA has signed the certificate.  Raises UnusableCertificate."""
+    certificate, issuer = _certificate(pem), _certificate(ca)
+    return certificate.issuer == issuer.subject and certificate.is_signed_by(issuer)
 
 
 def _builder(
     subject: str, issuer: x509.Name, key: Key, days: int, now: datetime.datetime
 ) -> x509.CertificateBuilder:
-    """Raises UnusableCertificate: no certificate lasts so long."""
+    """Raises UnusableCertificate: `days` is too large."""
     try:
         ends = now + datetime.timedelta(days=days)
     except OverflowError as error:
@@ -191,13 +183,16 @@ def _named(name: str) -> x509.Name:
         raise UnusableCertificate(str(error)) from error
 
 
-def _common_name(name: x509.Name) -> str:
-    found = name.get_attributes_for_oid(NameOID.COMMON_NAME)
-    return str(found[0].value) if found else name.rfc4514_string()
+def _subject_of(ca: Certificate) -> x509.Name:
+    """Return the CA's name for `cryptography`'s builder.  Raises UnusableCertificate."""
+    try:
+        return x509.load_der_x509_certificate(ca.der).subject
+    except ValueError as error:
+        raise UnusableCertificate(f"cannot issue certificates with this CA: {error}") from error
 
 
 def _host(text: str) -> x509.GeneralName:
-    """Raises UnusableCertificate: such as a URL."""
+    """Raises UnusableCertificate: for a URL, for example."""
     try:
         return x509.IPAddress(ipaddress.ip_address(text))
     except ValueError:
@@ -224,11 +219,16 @@ def _key_pem(key: Key) -> bytes:
     return key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 
 
-def _certificate(pem: bytes) -> x509.Certificate:
+def _certificate(pem: bytes) -> Certificate:
+    """Parse the first certificate of a file.  Raises UnusableCertificate."""
+    if not (blocks := certificate_blocks(pem)):
+        raise UnusableCertificate(f"no certificate in PEM{_flaw(pem)}")
     try:
-        return x509.load_pem_x509_certificate(pem)
-    except ValueError as error:
-        raise UnusableCertificate(f"no certificate in PEM{_flaw(pem)}") from error
+        certificate = parse_certificate(blocks[0])
+        certificate.parse_all()
+    except Malformed as error:
+        raise UnusableCertificate(f"malformed certificate: {error}") from error
+    return certificate
 
 
 def _flaw(pem: bytes) -> str:
@@ -236,16 +236,16 @@ def _flaw(pem: bytes) -> str:
     return f": the file {flaw}" if flaw else ""
 
 
-def _load(pair: KeyPair) -> tuple[x509.Certificate, Key]:
+def _load(pair: KeyPair) -> tuple[Certificate, Key]:
     certificate = _certificate(pair.certificate)
     try:
-        key = serialization.load_pem_private_key(pair.key, None)
-    except (ValueError, TypeError) as error:
+        key = private_key_in(pair.key)
+    except ValueError as error:
         raise UnusableCertificate(
             f"no key in PEM, or one with a password{_flaw(pair.key)}"
         ) from error
     if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
         raise UnusableCertificate("a key that is neither ECDSA nor RSA")
-    if key.public_key() != certificate.public_key():
+    if key.public_key() != certificate.public_key:
         raise UnusableCertificate("certificate and key do not go together")
     return certificate, key

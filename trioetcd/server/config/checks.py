@@ -15,7 +15,7 @@ from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.sources import ConfigError, Given, Remark, UsageError
 from trioetcd.wire.go import BadValue, read_duration
 from trioetcd.wire.net.network import Address, BadURL, parse_url
-from trioetcd.wire.tls.cipher_suites import openssl_suites
+from trioetcd.wire.tls.settings import openssl_suites
 
 MAX_ELECTION_MS = 50_000
 MAX_USUAL_REQUEST_BYTES = 10 << 20  # larger ones are allowed, with a warning

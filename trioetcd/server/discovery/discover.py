@@ -40,7 +40,7 @@ async def discover(
         [_with_scheme(one, settings) for one in settings.endpoints],
         settings.token,
         rng,
-        tls=_tls(settings, log),
+        tls=_tls(settings, config.listen.peer_tls, log),
         dial_timeout=settings.dial_timeout,
         request_timeout=settings.request_timeout,
         user=settings.user,
@@ -67,7 +67,8 @@ def _with_scheme(endpoint: str, settings: DiscoverySettings) -> str:
     return f"http://{endpoint}" if settings.insecure_transport else f"https://{endpoint}"
 
 
-def _tls(settings: DiscoverySettings, log: Log) -> ClientTLS | None:
+def _tls(settings: DiscoverySettings, peers: TLSSettings, log: Log) -> ClientTLS | None:
+    """The service has its own certificates and CA, and the restrictions that hold for peers."""
     if not any(_with_scheme(one, settings).startswith("https") for one in settings.endpoints):
         return None
     try:
@@ -77,6 +78,12 @@ def _tls(settings: DiscoverySettings, log: Log) -> ClientTLS | None:
                 key_file=settings.key_file,
                 trusted_ca_file=settings.ca_file,
                 skip_verify=settings.insecure_skip_tls_verify,
+                crl_file=peers.crl_file,
+                allowed_cn=peers.allowed_cn,
+                allowed_hostname=peers.allowed_hostname,
+                min_version=peers.min_version,
+                max_version=peers.max_version,
+                cipher_suites=peers.cipher_suites,
             ),
             log,
         )

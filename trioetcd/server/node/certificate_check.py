@@ -1,7 +1,7 @@
-"""Warns at the start about certificates that clients or other members will probably refuse.
+"""Warns at startup about certificates that clients or other members will probably reject.
 
-With such certificates no cluster forms, and the cause shows only in other members' logs.  They are
-not refused here, because other members may trust other authorities.
+With such certificates no cluster forms, and the cause shows only in other members' logs.  The
+member starts anyway, because other members may trust other CAs.
 """
 
 from __future__ import annotations
@@ -9,14 +9,16 @@ from __future__ import annotations
 import datetime
 from collections.abc import Iterator, Sequence
 
-from cryptography import x509
-
 from trioetcd.server.config.server import ServerConfig
-from trioetcd.wire.certificates.flaws import flaws_for
-from trioetcd.wire.certificates.identity import identity_of, refusal_for
-from trioetcd.wire.certificates.pem_reader import certificates_in
-from trioetcd.wire.certificates.remedies import called, command_for
-from trioetcd.wire.certificates.verification import CertificateRefused, Purpose, Roots, verify_chain
+from trioetcd.wire.certificates.certificate import Certificate, certificates_in
+from trioetcd.wire.certificates.flaws import flaws_for, replacement_command
+from trioetcd.wire.certificates.verification import (
+    CertificateRejected,
+    Purpose,
+    Roots,
+    verify_chain,
+    verify_host,
+)
 from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.files import read_file
@@ -24,7 +26,7 @@ from trioetcd.wire.tls.files import read_file
 WARN_DAYS = 30  # before a certificate expires
 REFUSED = "certificate will be refused"
 REFUSED_BY_SOME = "certificate will be refused by some programs"
-ENDS = "certificate ends soon"
+EXPIRES = "certificate expires soon"
 NEW_AUTHORITY = "trioetcd util certs init"
 
 
@@ -50,25 +52,25 @@ def _secure_hosts(urls: Sequence[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(one.host for one in addresses if one.secure and one.host))
 
 
-def _certificates(file: str) -> list[x509.Certificate]:
+def _certificates(file: str) -> list[Certificate]:
     """The certificates in a file; none if there is no path.  Raises TLSError."""
-    return certificates_in(read_file(file)) if file else []
+    return certificates_in(read_file(file).data) if file else []
 
 
 def _warn_of_authorities(
-    file: str, found: list[x509.Certificate], now: datetime.datetime, log: Log
+    file: str, found: list[Certificate], now: datetime.datetime, log: Log
 ) -> None:
-    """Warn about authorities that expire; an expired one beside its successor is fine."""
-    ends = [one.not_valid_after_utc for one in found]
-    if ends and max(ends) < now:
-        error = f"notAfter was {max(ends):%Y-%m-%d %H:%M} UTC"
-        log.warning("nobody will be let in", file=file, error=error, remedy=NEW_AUTHORITY)
+    """Warn if all trusted CAs have expired; an expired one next to its successor is fine."""
+    expiries = [one.not_after for one in found]
+    if expiries and max(expiries) < now:
+        error = f"notAfter was {max(expiries):%Y-%m-%d %H:%M} UTC"
+        log.warning("all trusted CAs have expired", file=file, error=error, remedy=NEW_AUTHORITY)
 
 
 def _warn(
     purpose: Purpose,
     file: str,
-    trusted: list[x509.Certificate],
+    trusted: list[Certificate],
     hosts: tuple[str, ...],
     now: datetime.datetime,
     log: Log,
@@ -76,17 +78,17 @@ def _warn(
     """Warn about the first certificate in `file`; its peers trust `trusted` and expect `hosts`."""
     chain = _certificates(file)
     if not chain:
-        log.warning(REFUSED, file=file, error="the certificate cannot be understood")
+        log.warning(REFUSED, file=file, error="the certificate cannot be parsed")
         return
-    who, remedy = called(chain[0]), command_for(chain[0], hosts)
+    name, remedy = chain[0].display_name, replacement_command(chain[0], hosts)
     for message, reason in _reasons(chain, purpose, trusted, hosts, now):
-        log.warning(message, file=file, certificate=who, error=reason, remedy=remedy)
+        log.warning(message, file=file, certificate=name, error=reason, remedy=remedy)
 
 
 def _reasons(
-    chain: list[x509.Certificate],
+    chain: list[Certificate],
     purpose: Purpose,
-    trusted: list[x509.Certificate],
+    trusted: list[Certificate],
     hosts: tuple[str, ...],
     now: datetime.datetime,
 ) -> Iterator[tuple[str, str]]:
@@ -97,13 +99,15 @@ def _reasons(
         yield (REFUSED if flaw.is_fatal else REFUSED_BY_SOME), str(flaw)
     if any(flaw.is_fatal for flaw in flaws):
         return
-    if own.not_valid_after_utc < now + datetime.timedelta(days=WARN_DAYS):
-        yield ENDS, f"notAfter is {own.not_valid_after_utc:%Y-%m-%d %H:%M} UTC"
+    if own.not_after < now + datetime.timedelta(days=WARN_DAYS):
+        yield EXPIRES, f"notAfter is {own.not_after:%Y-%m-%d %H:%M} UTC"
     if trusted:
         try:
-            verify_chain(own, chain[1:], Roots(trusted), now, purpose)
-        except CertificateRefused as refusal:
+            verify_chain(chain, Roots(trusted), now, purpose)
+        except CertificateRejected as refusal:
             yield REFUSED, str(refusal)
     for host in hosts:
-        if why := refusal_for(identity_of(own), host):
-            yield REFUSED, f"subjectAltName: {why}"
+        try:
+            verify_host([own], host)
+        except CertificateRejected as refusal:
+            yield REFUSED, f"subjectAltName: {refusal}"

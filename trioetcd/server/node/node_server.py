@@ -32,7 +32,7 @@ from trioetcd.wire.net.network import Address, RealNetwork, parse_url
 from trioetcd.wire.port.listener import Port
 from trioetcd.wire.support.invariant import invariant
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
+from trioetcd.wire.tls.factory import ClientTLS, DeprecationLog, ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:
     from trioetcd.server.config.server import ListenSettings, ServerConfig
@@ -213,14 +213,19 @@ def _read_certificates(config: ServerConfig, log: Log) -> _Certificates:
     """Read the member's certificates, and warn of their flaws.  Raises StartError."""
     listen = config.listen
     root = config.node.data_dir or Path()
-    clients = _tls(listen.client_tls, listen.client_auto_tls, root, "client", listen, log)
-    peers = _tls(listen.peer_tls, listen.peer_auto_tls, root, "peer", listen, log)
-    between = PeerTLS(peers, _client_tls(listen, peers, log))
+    deprecations = DeprecationLog(log)
+    clients = _tls(
+        listen.client_tls, listen.client_auto_tls, root, "client", listen, log, deprecations
+    )
+    peers = _tls(listen.peer_tls, listen.peer_auto_tls, root, "peer", listen, log, deprecations)
+    between = PeerTLS(peers, _client_tls(listen, peers, log, deprecations))
     _look_at_certificates(config, log)
     return _Certificates(clients, between)
 
 
-def _client_tls(listen: ListenSettings, server: ServerTLS | None, log: Log) -> ClientTLS | None:
+def _client_tls(
+    listen: ListenSettings, server: ServerTLS | None, log: Log, deprecations: DeprecationLog
+) -> ClientTLS | None:
     """For links to other members: with this member's certificate, trusting the peers' CA.
 
     Certificates made by `--peer-auto-tls` cannot be verified.
@@ -228,13 +233,21 @@ def _client_tls(listen: ListenSettings, server: ServerTLS | None, log: Log) -> C
     settings = listen.peer_tls if server is None else server.settings
     made_here = settings.cert_file != listen.peer_tls.cert_file
     try:
-        return ClientTLS(replace(settings, skip_verify=made_here or settings.skip_verify), log)
+        return ClientTLS(
+            replace(settings, skip_verify=made_here or settings.skip_verify), log, deprecations
+        )
     except TLSError as error:
         raise StartError(str(error)) from error
 
 
 def _tls(
-    settings: TLSSettings, auto: bool, root: Path, kind: str, listen: ListenSettings, log: Log
+    settings: TLSSettings,
+    auto: bool,
+    root: Path,
+    kind: str,
+    listen: ListenSettings,
+    log: Log,
+    deprecations: DeprecationLog,
 ) -> ServerTLS | None:
     """None if no certificate is configured; no URL is https then."""
     if auto and not settings.cert_file:
@@ -251,7 +264,7 @@ def _tls(
     if not settings.cert_file:
         return None
     try:
-        return ServerTLS(settings, log)
+        return ServerTLS(settings, log, deprecations)
     except TLSError as error:
         raise StartError(str(error)) from error
 

@@ -29,8 +29,8 @@ from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address, Network
 from trioetcd.wire.support.tasks import checkpoint_if_late
+from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS
-from trioetcd.wire.tls.failure_messages import handshake_words
 from trioetcd.wire.tls.stream import TLSStream
 
 MOST_GROWTH = 64  # exponent of the longest pause; thousands would overflow a float

@@ -31,7 +31,7 @@ from trioetcd.wire.http2.client_connection import ClientConnection, ClientStream
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.headers import Headers, Request, encode
 from trioetcd.wire.net.streams import receiver_of, sender_of
-from trioetcd.wire.tls.failure_messages import handshake_words
+from trioetcd.wire.tls.errors import handshake_words
 
 READ_BYTES = 256 * 1024
 FLUSH_SECONDS = 1.0  # to send GOAWAY to a server that has broken a rule

@@ -44,6 +44,7 @@ class Certificate:
     whose: str
     ends: datetime.datetime
     renew: str  # a line of `Finding.mend`
+    deprecation: str = ""  # why etcd 3.6 rejects it
 
 
 def diagnose(
@@ -304,6 +305,10 @@ def _access(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _certificates(certificates: list[Certificate], now: datetime.datetime) -> Iterator[Finding]:
     for one in certificates:
+        if one.deprecation:
+            title = f"the certificate of {one.whose} is deprecated"
+            mend = "# replace it: trioetcd util certs init, node and client make new ones"
+            yield Finding(Severity.WARNING, title, one.deprecation, (mend,))
         left = (one.ends - now).days
         if left < CERTIFICATE_DAYS:
             severity = Severity.CRITICAL if left < 0 else Severity.WARNING

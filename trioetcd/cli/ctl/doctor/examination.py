@@ -21,7 +21,7 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:
-    from cryptography.x509 import Name
+    from trioetcd.wire.certificates.certificate import Certificate as Parsed
 
 
 async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Finding], Shell]:
@@ -56,28 +56,31 @@ def _certificates(invocation: Invocation, facts: ClusterFacts) -> list[Certifica
     tls = invocation.session.access.tls
     if not tls.client_cert_file and not any(one.certificate for one in facts.members):
         return []
-    from cryptography import x509  # a slow import that only TLS needs
+    # Slow imports that only TLS needs.
+    from trioetcd.wire.certificates.certificate import certificates_in, parse_certificates
+    from trioetcd.wire.certificates.flaws import deprecation_warning
+
+    def describe(whose: str, chain: list[Parsed], renew: str, is_root: bool = False) -> Certificate:
+        warnings = ((one, deprecation_warning(one, is_root=is_root)) for one in chain)
+        deprecation = "; ".join(f"{one.display_name}: {text}" for one, text in warnings if text)
+        return Certificate(whose, chain[0].not_after, renew, deprecation)
 
     found = []
     for one in facts.members:
-        if one.certificate is not None:
-            certificate = x509.load_der_x509_certificate(one.certificate)
-            ends, renew = certificate.not_valid_after_utc, _elsewhere(certificate.subject)
-            found.append(Certificate(name_of(one), ends, renew))
-    if tls.client_cert_file:
-        pem = read_file(RealDisk(), tls.client_cert_file)
-        ends = x509.load_pem_x509_certificate(pem).not_valid_after_utc
-        found.append(Certificate("this client", ends, _here(tls.client_cert_file)))
-    if tls.trusted_ca_file:
-        for ca in x509.load_pem_x509_certificates(read_file(RealDisk(), tls.trusted_ca_file)):
-            whose, renew = f"the CA in {tls.trusted_ca_file}", "# make a new CA, and trust both"
-            found.append(Certificate(whose, ca.not_valid_after_utc, renew))
+        if one.certificate and (chain := parse_certificates([one.certificate, *one.intermediates])):
+            found.append(describe(name_of(one), chain, _elsewhere(chain[0])))
+    if file := tls.client_cert_file:
+        chain = certificates_in(read_file(RealDisk(), file))
+        found += [describe("this client", chain, _here(file))] if chain else []
+    if file := tls.trusted_ca_file:
+        for ca in certificates_in(read_file(RealDisk(), file)):
+            renew = "# make a new CA, and trust both"
+            found.append(describe(f"the CA in {file}", [ca], renew, is_root=True))
     return found
 
 
-def _elsewhere(subject: Name) -> str:
-    names = [str(one.value) for one in subject if one.rfc4514_attribute_name == "CN"]
-    name = shlex.quote(names[0]) if names else "NAME"
+def _elsewhere(certificate: Parsed) -> str:
+    name = shlex.quote(certificate.display_name)
     return f"# where the key of its CA is, or as it was made: trioetcd util certs renew {name}"
 
 

@@ -37,6 +37,7 @@ class MemberFacts:
     hash_error: str = ""  # why the hash is missing, if it was asked for
     clock: float | None = None  # seconds that the member's clock is ahead of ours, rounded
     certificate: bytes | None = None  # DER
+    intermediates: tuple[bytes, ...] = ()  # DER
 
 
 @dataclass
@@ -142,7 +143,9 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
         await _ask_alarms(session, one, facts)
     with suppress(CommandFailed):  # gRPC answers, so the member runs
         found = await fetch_page(session, one.endpoint, "/metrics")
-        one.certificate, one.clock = found.certificate, found.clock
+        one.clock = found.clock
+        if found.certificates:
+            one.certificate, one.intermediates = found.certificates[0], found.certificates[1:]
         if found.status == 200:
             one.metrics = parse(found.text)
 

@@ -134,6 +134,8 @@ def check(invocation: Invocation) -> None:
     ca = _read_file(invocation, f"{CA}.pem")
     wrong = []
     for name, shown in _all(invocation):
+        if shown.deprecation:
+            invocation.print(f"warning: {name}: {shown.deprecation}\n")
         left = shown.days_left(now)
         if left < days:
             words = f"has ended {-left} days ago" if left < 0 else f"ends in {left} days"
@@ -152,6 +154,8 @@ def _check_files(invocation: Invocation) -> None:
     inspection = Inspection(contents, _now(), invocation.parsed.number("days"))
     for line in inspection.good:
         invocation.print(f"{line}\n")
+    for line in inspection.warnings:
+        invocation.print(f"warning: {line}\n")
     if inspection.wrong:
         raise CommandFailed("\n       ".join(inspection.wrong))
 

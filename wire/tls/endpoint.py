@@ -1,0 +1,278 @@
+"""Our end of TLS connections: an OpenSSL context from the settings, and the checks of the peer.
+
+Incoming and outgoing connections share this code, so every restriction applies in both directions.
+Certificate, CAs and revocation list are reloaded independently, when a handshake needs them.
+Source: etcd client/pkg/transport listener.go (TLSInfo) and listener_tls.go (checkCRL).
+"""
+
+from __future__ import annotations
+
+import datetime
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import cached_property, partial
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from OpenSSL import SSL, crypto
+
+from trioetcd.wire.certificates.asn1 import Malformed
+from trioetcd.wire.certificates.certificate import DIGITAL_SIGNATURE, Certificate, parse_certificate
+from trioetcd.wire.certificates.names import Identity
+from trioetcd.wire.certificates.verification import (
+    UNKNOWN_AUTHORITY,
+    CertificateRejected,
+    Deprecation,
+    Purpose,
+    Roots,
+    deprecations_of,
+    verify_chain,
+)
+from trioetcd.wire.support.log import Log
+from trioetcd.wire.tls.engine import TLSEngine, defer_verification
+from trioetcd.wire.tls.errors import BAD_CERTIFICATE, UNKNOWN_CA, PeerRefused, TLSError
+from trioetcd.wire.tls.files import (
+    File,
+    KeyPair,
+    Reloading,
+    parse_key_pair,
+    parse_revocations,
+    parse_roots,
+    system_roots,
+)
+from trioetcd.wire.tls.settings import (
+    ALPN,
+    DEFAULT_SUITES,
+    TLSSettings,
+    check_allowed,
+    openssl_suites,
+)
+
+MAX_PEER_CERTIFICATES = 128  # limits the CPU time that a stranger can cause
+MAX_CA_NAME_BYTES = 60_000  # the list of acceptable CAs must fit a 16-bit length
+KEPT_OLD = "kept old certificates"
+CRL_UNUSABLE = "rejecting all certificates until the revocation list is usable"
+
+_VERSIONS = {"TLS1.2": SSL.TLS1_2_VERSION, "TLS1.3": SSL.TLS1_3_VERSION}
+
+
+class Endpoint:
+    """Makes the engines of one port, or of one client."""
+
+    def __init__(
+        self,
+        settings: TLSSettings,
+        log: Log,
+        warn: Callable[[Sequence[Deprecation]], None],
+        *,
+        is_server: bool,
+    ) -> None:
+        """Raises TLSError."""
+        self._settings, self._warn, self._is_server = settings, warn, is_server
+        self._validates_chain = (
+            settings.requires_client_certificate if is_server else not settings.skip_verify
+        )
+        is_restricted = settings.allowed_cn or settings.allowed_hostname or settings.crl_file
+        self._checks_peer = self._validates_chain or (not is_server and bool(is_restricted))
+        self._key_pair: Reloading[KeyPair] | None = None
+        self._roots: Reloading[Roots] | None = None
+        self._revoked: Reloading[frozenset[int]] | None = None
+        own = (settings.cert_file, settings.key_file) if is_server else settings.shown_to_servers
+        if any(own) and not all(own):
+            given = f"[key: {own[1]}, cert: {own[0]}]"
+            raise TLSError(f"KeyFile and CertFile must both be present{given}")
+        if any(own):
+            self._key_pair = Reloading(own, self._parse_key_pair, log, KEPT_OLD)
+        if settings.trusted_ca_file and self._validates_chain:
+            self._roots = Reloading([settings.trusted_ca_file], parse_roots, log, KEPT_OLD)
+        if settings.crl_file and self._checks_peer:
+            self._revoked = Reloading([settings.crl_file], parse_revocations, log, CRL_UNUSABLE)
+        self._context_inputs = self._refresh()
+        self._context = self._make_context(*self._context_inputs)
+
+    def engine(self, server_name: str | None = None, alpn: str = "h2") -> TLSEngine:
+        """Make the engine of a new connection.  Only clients pass the arguments."""
+        if (inputs := self._refresh()) != self._context_inputs:
+            self._context_inputs, self._context = inputs, self._make_context(*inputs)
+        verify = partial(self._verify, server_name) if self._checks_peer else None
+        return TLSEngine(self._context, verify, server_name, alpn)
+
+    # -- The context
+
+    def _refresh(self) -> tuple[KeyPair | None, Roots | None]:
+        key_pair = None if self._key_pair is None else self._key_pair.refresh()
+        return key_pair, None if self._roots is None else self._roots.refresh()
+
+    def _parse_key_pair(self, cert_file: File, key_file: File) -> KeyPair:
+        """Return a pair that OpenSSL is known to accept.  Raises TLSError."""
+        key_pair = parse_key_pair(cert_file, key_file)
+        try:
+            self._make_context(key_pair, None)
+        except crypto.Error as error:
+            raise TLSError(f"x509: malformed certificate in {cert_file.name}") from error
+        except SSL.Error as error:
+            if "mismatch" in str(error) or "no certificate assigned" in str(error):
+                raise TLSError("tls: private key does not match public key") from error
+            names = f"{cert_file.name} with {key_file.name}"
+            raise TLSError(f"tls: cannot use {names}: {error}") from error
+        self._warn(_own_deprecations(key_pair))
+        return key_pair
+
+    def _make_context(self, key_pair: KeyPair | None, roots: Roots | None) -> SSL.Context:
+        """Raises TLSError, and pyOpenSSL's errors for an unusable key pair."""
+        context = SSL.Context(SSL.TLS_SERVER_METHOD if self._is_server else SSL.TLS_CLIENT_METHOD)
+        # At security level 1, OpenSSL refuses to send a certificate with SHA-1 or a small key.
+        level = 0 if key_pair is not None and _own_deprecations(key_pair) else 1
+        _restrict_protocol(context, self._settings, level)
+        # Peers are verified once, in a full handshake: no resumption, no renegotiation.
+        context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
+        context.set_options(SSL.OP_NO_TICKET | SSL.OP_NO_RENEGOTIATION)
+        if self._checks_peer:
+            defer_verification(context, is_server=self._is_server)
+        if key_pair is not None:
+            _use_key_pair(context, key_pair, is_server=self._is_server)
+        if self._is_server:
+            context.set_options(SSL.OP_CIPHER_SERVER_PREFERENCE)
+            context.set_alpn_select_callback(_choose_protocol)
+            if roots is not None:
+                _name_acceptable_cas(context, roots)
+        return context
+
+    # -- The peer
+
+    def _verify(self, server_name: str | None, chain: list[bytes]) -> Identity:
+        """A `PeerVerifier`."""
+        if not 0 < len(chain) <= MAX_PEER_CERTIFICATES:
+            limit = f"the limit is {MAX_PEER_CERTIFICATES}"
+            raise PeerRefused(f"tls: the peer has sent {len(chain)} certificates; {limit}")
+        try:
+            sent = [parse_certificate(der) for der in chain]
+            deprecations = self._validate(sent, server_name) if self._validates_chain else []
+            identity = sent[0].identity
+        except Malformed as error:
+            raise PeerRefused(f"tls: failed to parse certificate: x509: {error}") from error
+        check_allowed(self._settings, identity)
+        self._check_revocations(sent)
+        self._warn(deprecations)
+        return identity
+
+    def _validate(self, sent: list[Certificate], server_name: str | None) -> list[Deprecation]:
+        """Raises PeerRefused."""
+        roots = self._system_roots if self._roots is None else self._roots.value
+        purpose = Purpose.CLIENT if self._is_server else Purpose.SERVER
+        now = datetime.datetime.now(datetime.UTC)
+        try:
+            return verify_chain(sent, roots, now, purpose, server_name).deprecations
+        except CertificateRejected as error:
+            alert = UNKNOWN_CA if str(error).startswith(UNKNOWN_AUTHORITY) else BAD_CERTIFICATE
+            raise PeerRefused(f"tls: failed to verify certificate: {error}", alert) from error
+
+    @cached_property
+    def _system_roots(self) -> Roots:
+        """Loaded on first use: there are over a hundred."""
+        return system_roots()
+
+    def _check_revocations(self, sent: list[Certificate]) -> None:
+        """Raises PeerRefused."""
+        if self._revoked is None:
+            return
+        serials = self._revoked.refresh()
+        for certificate in sent:
+            if abs(certificate.serial) in serials:
+                raise PeerRefused(f"transport: certificate serial {certificate.serial:x} revoked")
+        if self._revoked.error:  # as in etcd: the unreadable list may name any certificate
+            raise PeerRefused(self._revoked.error)
+
+
+def _own_deprecations(key_pair: KeyPair) -> list[Deprecation]:
+    found = []
+    for der in key_pair.chain:
+        with suppress(Malformed):  # peers will reject it and say why
+            certificate = parse_certificate(der)
+            found += deprecations_of(certificate, is_root=certificate.is_self_issued)
+    return found
+
+
+def _restrict_protocol(context: SSL.Context, settings: TLSSettings, security_level: int) -> None:
+    """Set the TLS versions and cipher suites.  Raises TLSError."""
+    try:
+        suites = openssl_suites(settings.cipher_suites)
+    except ValueError as error:
+        raise TLSError(str(error)) from error
+    unusable = TLSError(f"no usable cipher suite in {','.join(settings.cipher_suites)}")
+    min_version = settings.min_version or "TLS1.2"
+    if settings.cipher_suites and not suites:  # only suites of TLS 1.3 are named
+        if settings.max_version == "TLS1.2":
+            raise unusable
+        min_version = "TLS1.3"
+    context.set_min_proto_version(_VERSIONS[min_version])
+    if settings.max_version:
+        context.set_max_proto_version(_VERSIONS[settings.max_version])
+    try:
+        context.set_cipher_list(f"{suites or DEFAULT_SUITES}:@SECLEVEL={security_level}".encode())
+    except SSL.Error as error:
+        raise unusable from error
+
+
+def _use_key_pair(context: SSL.Context, key_pair: KeyPair, *, is_server: bool) -> None:
+    own, *intermediates = (
+        crypto.load_certificate(crypto.FILETYPE_ASN1, der) for der in key_pair.chain
+    )
+    if is_server and _is_ecdsa_without_digital_signature(key_pair):
+        _add_decoy_certificate(context)
+    with _allowing_x509_objects():
+        context.use_certificate(own)
+        for intermediate in intermediates:
+            context.add_extra_chain_cert(intermediate)
+    context.use_privatekey(key_pair.key)
+    context.check_privatekey()
+
+
+def _is_ecdsa_without_digital_signature(key_pair: KeyPair) -> bool:
+    with suppress(Malformed):
+        usage = parse_certificate(key_pair.chain[0]).extensions.key_usage
+        is_ecdsa = isinstance(key_pair.key, ec.EllipticCurvePrivateKey)
+        return is_ecdsa and usage is not None and DIGITAL_SIGNATURE not in usage
+    return False
+
+
+def _add_decoy_certificate(context: SSL.Context) -> None:
+    """Make OpenSSL serve an ECDSA certificate whose key usage lacks digitalSignature.
+
+    etcd ignores the key usage, and its 3.5 clients use TLS 1.2, where OpenSSL checks it unless the
+    server also has an Ed25519 certificate.  Clients still get the ECDSA one, which is preferred.
+    Source: OpenSSL ssl/ssl_lib.c (ssl_set_masks), ssl/t1_lib.c (tls_choose_sigalg).
+    """
+    key = ed25519.Ed25519PrivateKey.generate()
+    name = x509.Name.from_rfc4514_string("CN=not meant to be seen")
+    validity = datetime.datetime(2000, 1, 1), datetime.datetime(2049, 12, 31)
+    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, *validity)
+    context.use_certificate(builder.sign(key, None))
+    context.use_privatekey(key)
+
+
+def _name_acceptable_cas(context: SSL.Context, roots: Roots) -> None:
+    """Send the trusted CAs' names, by which a client chooses among its certificates."""
+    cas = roots.one_per_name()
+    if sum(2 + len(ca.subject) for ca in cas) > MAX_CA_NAME_BYTES:
+        return  # without a list, clients may send any certificate
+    with _allowing_x509_objects():
+        for ca in cas:
+            with suppress(crypto.Error):  # OpenSSL cannot parse it
+                context.add_client_ca(crypto.load_certificate(crypto.FILETYPE_ASN1, ca.der))
+
+
+@contextmanager
+def _allowing_x509_objects() -> Iterator[None]:
+    """pyOpenSSL prefers `cryptography`'s certificates, whose parser rejects some of etcd's."""
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Passing pyOpenSSL X509", DeprecationWarning)
+        yield
+
+
+def _choose_protocol(_: SSL.Connection, offered: list[bytes]) -> bytes:
+    """Choose the first of our protocols that the client offers."""
+    ours = (name.encode() for name in ALPN)
+    none: bytes = SSL.NO_OVERLAPPING_PROTOCOLS  # type: ignore[assignment]
+    return next((name for name in ours if name in offered), none)
