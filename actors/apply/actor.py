@@ -32,8 +32,7 @@ from trioetcd.actors.backend.buckets import CONF_STATE, META
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, Reply
 from trioetcd.actors.lease.table import LeaseChanges
-from trioetcd.actors.mvcc.compaction import BackgroundCompaction, is_due
-from trioetcd.actors.mvcc.compaction_times import CompactionTimes
+from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes, is_due
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun

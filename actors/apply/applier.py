@@ -32,14 +32,12 @@ from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.cluster.versions import has_rules_of_3_5
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
-from trioetcd.actors.mvcc.flat_txn import run_flat_txn
+from trioetcd.actors.mvcc.checks import has_put
+from trioetcd.actors.mvcc.flat_txn import FlatTxn, decode_txn, run_flat_txn
 from trioetcd.actors.mvcc.incremental_txn import apply_txn, check_puts
-from trioetcd.actors.mvcc.put_decoder import decode_run, find_put
-from trioetcd.actors.mvcc.put_runs import apply_put_run
-from trioetcd.actors.mvcc.size_estimate import has_put
+from trioetcd.actors.mvcc.put_runs import apply_put_run, decode_run, find_put
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices, run_to_end
 from trioetcd.actors.mvcc.store import Answer, Store
-from trioetcd.actors.mvcc.txn_decoder import FlatTxn, decode_txn
 from trioetcd.actors.raft.types import Entry, Result
 from trioetcd.wire.errors import Compacted, Corrupt, EtcdError, FutureRevision, NoSpace
 from trioetcd.wire.pb import etcdserverpb, membershippb

@@ -26,9 +26,9 @@ from trioetcd.wire.support.invariant import invariant
 from trioetcd.wire.support.long_steps import long_steps
 
 INBOX_CALLS = 16
-SLICE_ROWS = 1000  # written between two turns of the event loop, in less than a millisecond
-SLICE_BYTES = 4 << 20  # of values written between two turns, plus one row: 2 ms
-FREED_ROWS = 10_000  # freed between two turns of the event loop: 1 to 2 ms
+SLICE_ROWS = 1000  # written in one step, in less than a millisecond
+SLICE_BYTES = 4 << 20  # of values written in one step, plus one row: 2 ms
+FREED_ROWS = 10_000  # freed in one step: 1 to 2 ms
 # After a commit, a part of the pages that a slow snapshot reads is copied: several times as much as
 # was written, but not so much that the next commit waits too long.
 COPY_FACTOR = 4

@@ -173,7 +173,7 @@ def _readable(bucket: str, row: Row) -> Row:
 
 
 def check_revision(row: bytes) -> None:
-    """Raises ValueError if a row key of bucket KEY is not as in `mvcc/revision.py`."""
+    """Raises ValueError if a row key of bucket KEY is not as in `mvcc/rows.py`."""
     if not _is_revision(row):
         is_negative = _is_revision(bytes(byte & 0x7F for byte in row))
         raise ValueError("a negative revision" if is_negative else "not a revision")

@@ -16,8 +16,7 @@ from trioetcd.actors.backend.buckets import KEY, META, STORAGE_VERSION
 from trioetcd.actors.bolt.pages import Row
 from trioetcd.actors.bolt.reader import BoltReader, ByteSource
 from trioetcd.actors.bolt.snapshot_contents import check_keys
-from trioetcd.actors.mvcc.keyvalue import key_of
-from trioetcd.actors.mvcc.revision import is_tombstone, parse_row_key
+from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
 
 DIGEST_BYTES = 32
 SECTOR_BYTES = 512  # every page size is a multiple of it; otherwise the file has a digest

@@ -19,7 +19,7 @@ from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
 from trioetcd.actors.lease.queue import LeaseQueue
 from trioetcd.actors.lease.schedule import NEVER
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID, LeaseTable
-from trioetcd.actors.mvcc.sliced_sort import SORTED_ITEMS, sort_in_slices
+from trioetcd.actors.mvcc.step_limits import SORTED_ITEMS, sort_in_slices
 from trioetcd.wire.errors import (
     EtcdError,
     LeaderChanged,

@@ -1,8 +1,8 @@
-"""Change feed: the newest changes of the store, kept until the watch hub reads them.
+"""Changes for watchers: the newest ones from a feed in memory, and older ones from the rows.
 
-The store adds events, and the hub drains them.  The feed has a limit in bytes.  A hub that is
-further behind, or has been restarted, reads the rest from the rows, like a watcher that starts at
-an old revision.
+The store adds events to the feed, and the watch hub drains them.  The feed has a limit in bytes.  A
+hub that is further behind, or has been restarted, reads the rest from the rows, like a watcher that
+starts at an old revision.
 """
 
 from __future__ import annotations
@@ -11,8 +11,13 @@ from bisect import bisect_right
 from operator import attrgetter
 from typing import NamedTuple
 
+from trioetcd.actors.backend.backend import Backend, may_be_cut
+from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.mvcc.index import KeyIndex
+from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key, row_key, tombstone_key
+
 LIMIT_BYTES = 32 << 20
-EVENT_BYTES = 200  # memory of one event, beside its key and value
+EVENT_BYTES = 200  # memory of one event, in addition to its key and value
 
 
 class Event(NamedTuple):
@@ -40,12 +45,12 @@ class ChangeFeed:
         self._bytes = 0
 
     def activate(self, revision: int) -> None:
-        """Begin to keep changes after `revision`, the store's present one."""
+        """Begin to keep changes after `revision`, the store's current one."""
         self.is_active = True
         self._reset(max(revision, self.unpublished) + 1)
 
     def skip_to(self, revision: int) -> None:
-        """Drop all events up to `revision`, the store's present one.
+        """Drop all events up to `revision`, the store's current one.
 
         Used when the store was replaced, or when the hub does not need these changes.
         """
@@ -68,7 +73,7 @@ class ChangeFeed:
     def drain(self, revision: int) -> tuple[int, list[Event]]:
         """Return the first revision that is complete here, and the events up to `revision`.
 
-        `revision` is the store's present one.  The feed continues after it.
+        `revision` is the store's current one.  The feed continues after it.
         """
         start, events = self.start, self.events
         if self.unpublished:
@@ -85,3 +90,55 @@ class ChangeFeed:
 
 
 _main = attrgetter("main")
+
+
+# -- History
+#
+# A scan of all changes costs the same for one watcher as for hundreds.  But a single transaction
+# may have changed a million keys, so the changes of a few keys are looked up in the index instead.
+
+FEW_KEYS = 1000  # that are looked up in the index, in less than a millisecond
+FEW_CHANGES = 16  # of those keys; for more, one pass over all rows that watchers share is cheaper
+FEW_BYTES = 1 << 20  # of those changes, read in one step; their previous values may have as many
+
+
+def changes_between(
+    rows: Backend, first: int, last: int, limit: int, sub: int, max_bytes: int
+) -> list[Event]:
+    """Return the earliest changes with first <= main <= last; see `Store.events`."""
+    found = rows.scan(KEY, row_key(first, sub), row_key(last + 1, 0), limit, max_bytes)
+    if may_be_cut(found, limit, max_bytes):
+        main = parse_row_key(found[-1][0])[0]
+        found = [row for row in found if parse_row_key(row[0])[0] != main] or found
+    events = []
+    for row, keyvalue in found:
+        main, _, sub = parse_row_key(row)
+        events.append(Event(main, sub, key_of(keyvalue), keyvalue, is_tombstone(row)))
+    return events
+
+
+def changes_of(
+    index: KeyIndex, rows: Backend, key: bytes, end: bytes | None, first: int, last: int
+) -> list[Event] | None:
+    """Return changes of one key or range, found in the index; see `Store.events_of`."""
+    keys = [key]
+    if end != b"":
+        if index.count_all(key, end) > FEW_KEYS:
+            return None
+        keys = index.changed_since(first, index.all_keys(key, end, FEW_KEYS))
+    found: list[tuple[int, int, bool, bytes]] = []
+    for each in keys:
+        entries = index.changes(each, first, last, FEW_CHANGES + 1)
+        found += [(*entry, each) for entry in entries]
+        if len(found) > FEW_CHANGES:
+            return None
+    events: list[Event] = []
+    size = 0
+    for main, sub, is_deletion, changed in sorted(found):
+        if size >= FEW_BYTES and main != events[-1].main:
+            break
+        keyvalue = rows.row(tombstone_key(main, sub) if is_deletion else row_key(main, sub))
+        assert keyvalue is not None
+        events.append(Event(main, sub, changed, keyvalue, is_deletion))
+        size += len(keyvalue)
+    return events

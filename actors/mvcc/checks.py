@@ -1,7 +1,7 @@
-"""Checks of KV requests before they are proposed.
+"""Validates KV requests before they are proposed, and estimates their cost for the quota.
 
-The order of the checks is etcd's, because a client is told the first fault of several.
-Source: etcd server/etcdserver/api/v3rpc/key.go.
+The order of the checks is etcd's, because a client gets only the first of several errors.
+Source: etcd server/etcdserver/api/v3rpc/key.go, server/storage/quota.go.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ from collections.abc import Iterator, Sequence
 from itertools import count
 from typing import Any
 
-from trioetcd.actors.mvcc.size_estimate import cost_of_put
 from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
 from trioetcd.wire.errors import (
     DuplicateKey,
@@ -27,7 +26,7 @@ from trioetcd.wire.errors import (
 from trioetcd.wire.pb import etcdserverpb
 
 DEFAULT_MAX_TXN_OPS = 128
-SLICE_OPERATIONS = 250  # of a transaction, checked between two turns of the event loop: 1 to 3 ms
+SLICE_OPERATIONS = 250  # of a transaction, checked in one step: 1 to 3 ms
 RUN_OPERATIONS = 25  # checked before the number of operations is compared with SLICE_OPERATIONS
 SLICE_RUNS = SLICE_OPERATIONS // RUN_OPERATIONS
 _ORDERS, _TARGETS = range(3), range(5)  # valid values of the enums SortOrder and SortTarget
@@ -86,7 +85,7 @@ _Count = Iterator[int]
 
 
 def check_txn(request: etcdserverpb.TxnRequest, max_ops: int = DEFAULT_MAX_TXN_OPS) -> TxnFacts:
-    """Do the same as `check_txn_incrementally`, in one step."""
+    """Like `check_txn_incrementally`, in one step."""
     return run_to_end(check_txn_incrementally(request, max_ops))
 
 
@@ -96,14 +95,14 @@ def check_txn_incrementally(
     """Check everything about a transaction that does not depend on the store.
 
     Each access to a field of a message makes an object, so the other facts that the caller needs
-    are gathered on the way: the cost of the more expensive branch (see `cost_of_put`; 0 if neither
-    has a put), whether both branches have only ranges (a nested transaction counts as a write), and
-    whether these ranges are serializable.
+    are collected in the same pass: the cost of the more expensive branch (see `cost_of_put`; 0 if
+    neither has a put), whether both branches have only ranges (a nested transaction counts as a
+    write), and whether these ranges are serializable.
     """
-    looked = count(1)
-    then, otherwise = yield from _check_operations(request, max_ops, looked)
-    yield from _check_overlaps(then[2], looked)
-    yield from _check_overlaps(otherwise[2], looked)
+    checked = count(1)
+    then, otherwise = yield from _check_operations(request, max_ops, checked)
+    yield from _check_overlaps(then[2], checked)
+    yield from _check_overlaps(otherwise[2], checked)
     return _facts(then, otherwise)
 
 
@@ -129,14 +128,14 @@ def _operations(
 
 def _check_plain(operations: _Operations) -> _Branch:
     """Check operations up to the first nested transaction."""
-    cost, is_serializable, looked = 0, True, 0
+    cost, is_serializable, checked = 0, True, 0
     writes: list[_Write] = []
     for operation in operations:
         kind = operation.WhichOneof("request")
         subrequest: Any
         if kind == "request_txn":
             break
-        looked += 1
+        checked += 1
         if kind == "request_range":
             subrequest = operation.request_range
             check_range(subrequest)
@@ -153,22 +152,22 @@ def _check_plain(operations: _Operations) -> _Branch:
         else:
             raise KeyNotFound  # what etcd answers to an empty operation
         writes.append((kind, subrequest))
-    return cost, is_serializable, writes, looked
+    return cost, is_serializable, writes, checked
 
 
 def _check_operations(
-    request: etcdserverpb.TxnRequest, max_ops: int, looked: _Count
+    request: etcdserverpb.TxnRequest, max_ops: int, checked: _Count
 ) -> Slices[tuple[_Branch, _Branch]]:
-    success, failure, most = _operations(request, max_ops)
-    then = yield from _check_branch(success, most, looked)
-    return then, (yield from _check_branch(failure, most, looked))
+    success, failure, nested_max = _operations(request, max_ops)
+    then = yield from _check_branch(success, nested_max, checked)
+    return then, (yield from _check_branch(failure, nested_max, checked))
 
 
-def _check_branch(operations: _Operations, max_ops: int, looked: _Count) -> Slices[_Branch]:
+def _check_branch(operations: _Operations, max_ops: int, checked: _Count) -> Slices[_Branch]:
     cost, is_serializable, at = 0, True, 0
     writes: list[_Write] = []
     while at < len(operations):
-        if not next(looked) % SLICE_RUNS:
+        if not next(checked) % SLICE_RUNS:
             yield
         plain = _check_plain(operations[at : at + RUN_OPERATIONS])
         cost += plain[0]
@@ -176,7 +175,7 @@ def _check_branch(operations: _Operations, max_ops: int, looked: _Count) -> Slic
         writes += plain[2]
         at += plain[3]
         if plain[3] < RUN_OPERATIONS and at < len(operations):
-            branches = yield from _check_operations(operations[at].request_txn, max_ops, looked)
+            branches = yield from _check_operations(operations[at].request_txn, max_ops, checked)
             cost += max(branches[0][0], branches[1][0])
             writes.append(("request_txn", branches))
             at += 1
@@ -205,7 +204,7 @@ class _DeletedIntervals:
 
 
 def _check_overlaps(
-    writes: list[_Write], looked: _Count
+    writes: list[_Write], checked: _Count
 ) -> Slices[tuple[set[bytes], _DeletedIntervals]]:
     """Refuse two puts to one key, and a put to a key that a deletion covers.
 
@@ -216,14 +215,14 @@ def _check_overlaps(
     deleted = _DeletedIntervals()
     for kind, subrequest in writes:
         if kind == "request_delete_range":
-            if not next(looked) % SLICE_OPERATIONS:
+            if not next(checked) % SLICE_OPERATIONS:
                 yield
             deleted.add(*_interval(subrequest))
     for kind, subrequest in writes:
         if kind == "request_txn":
             nested = []
             for branch in subrequest:
-                nested.append((yield from _check_overlaps(branch[2], looked)))
+                nested.append((yield from _check_overlaps(branch[2], checked)))
                 yield from _refuse_shared_keys(nested[-1][0], puts, deleted)
             # The smaller set goes into the larger one, so nesting does not copy keys repeatedly.
             for more_puts, more_deleted in nested:
@@ -233,13 +232,13 @@ def _check_overlaps(
                 if len(more_deleted.starts) > len(deleted.starts):
                     deleted, more_deleted = more_deleted, deleted
                 for start, stop in zip(more_deleted.starts, more_deleted.stops, strict=True):
-                    if not next(looked) % SLICE_OPERATIONS:
+                    if not next(checked) % SLICE_OPERATIONS:
                         yield
                     deleted.add(start, stop)
     own: set[bytes] = set()  # puts of this transaction, without nested ones
     for kind, subrequest in writes:
         if kind == "request_put":
-            if not next(looked) % SLICE_OPERATIONS:
+            if not next(checked) % SLICE_OPERATIONS:
                 yield
             key = subrequest.key
             if key in own:
@@ -254,7 +253,7 @@ def _interval(request: etcdserverpb.DeleteRangeRequest) -> tuple[bytes, bytes]:
     if not request.range_end:
         return request.key, request.key + b"\0"
     # A NUL end deletes to the end of the key space, and yet counts as an empty interval here.
-    # etcd's interval tree takes it for the key NUL.
+    # etcd's interval tree treats it as the key NUL.
     return request.key, request.range_end
 
 
@@ -290,4 +289,28 @@ def has_filters(request: etcdserverpb.RangeRequest) -> bool:
         or request.max_mod_revision
         or request.min_create_revision
         or request.max_create_revision
+    )
+
+
+# -- The backend bytes that a request costs, by etcd's formula
+
+LEASE_BYTES = 64  # of one lease
+KEY_BYTES = 256  # of one revision, in addition to its key and value
+DEFAULT_BYTES = 2 * 1024**3
+
+
+def cost_of_put(request: etcdserverpb.PutRequest) -> int:
+    return KEY_BYTES + len(request.key) + len(request.value)
+
+
+def has_put(request: etcdserverpb.TxnRequest, *, nested: bool = True) -> bool:
+    """Return whether a transaction has a put in any branch, and so may use disk space.
+
+    `nested`: those of transactions inside it count.
+    """
+    return any(
+        operation.HasField("request_put")
+        or (nested and operation.HasField("request_txn") and has_put(operation.request_txn))
+        for branch in (request.success, request.failure)
+        for operation in branch
     )

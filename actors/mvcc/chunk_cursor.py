@@ -1,8 +1,8 @@
 """Chunk cursor: reads one range as several responses, for RangeStream.
 
 The number of keys in a chunk is etcd's.  etcd uses the bytes of a chunk only to choose the number
-of keys in the next one.  Large values behind small ones can thus make a message that gRPC clients
-refuse.  Here a chunk ends before that, and a larger row has a chunk of its own.
+of keys in the next one.  Large values after small ones can thus make a message that gRPC clients
+reject.  Here a chunk ends before that, and a larger row has a chunk of its own.
 Source: etcd 3.7.1 server/etcdserver/v3_server.go (rangeStream, adjustChunkLimit).
 """
 
@@ -23,7 +23,7 @@ from trioetcd.actors.mvcc.ranges import (
     revisions_at,
     stripper,
 )
-from trioetcd.actors.mvcc.revision import row_keys
+from trioetcd.actors.mvcc.rows import row_keys
 from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import decode, encode
@@ -42,7 +42,7 @@ class ChunkCursor:
     """One range in key order, read in chunks at a fixed revision.
 
     For each chunk, call `step` until it returns False, then `take_chunk`.  `is_last` tells whether
-    it was the last one.  The revision is pinned and must be closed as that of a RangeCursor.
+    it was the last one.  The revision is pinned and the cursor must be closed, like a RangeCursor.
     """
 
     def __init__(self, request: _Range, store: ReadableStore, target_bytes: int) -> None:
@@ -69,9 +69,9 @@ class ChunkCursor:
         self._remaining = request.limit if request.limit > 0 else NO_LIMIT  # rows until the limit
         self._found: list[bytes] = []  # row keys that have not been read, the next one last
         self._ahead: deque[bytes] = deque()  # rows that have been read and belong to a later chunk
-        self._chunk: list[bytes] = []  # rows of the present chunk
+        self._chunk: list[bytes] = []  # rows of the current chunk
         self._size = 0  # bytes of `_chunk`
-        self._most_keys = FIRST_KEYS  # in the present chunk
+        self._max_keys = FIRST_KEYS  # in the current chunk
         self._target_bytes = target_bytes
         self._taken = 0  # rows in earlier chunks
 
@@ -108,13 +108,13 @@ class ChunkCursor:
         """
         chunk, ahead = self._chunk, self._ahead
         size = self._size + sum(map(len, ahead))
-        if len(chunk) + len(ahead) <= self._most_keys and size <= CHUNK_BYTES:  # usual
+        if len(chunk) + len(ahead) <= self._max_keys and size <= CHUNK_BYTES:  # usual
             chunk += ahead
             self._size = size
             ahead.clear()
         while ahead:
             size = self._size + len(ahead[0])
-            if chunk and (len(chunk) >= self._most_keys or size > CHUNK_BYTES):
+            if chunk and (len(chunk) >= self._max_keys or size > CHUNK_BYTES):
                 return True
             chunk.append(ahead.popleft())
             self._size = size
@@ -151,9 +151,9 @@ class ChunkCursor:
         chunk, size = self._chunk, self._size
         self._taken += len(chunk)
         if size < self._target_bytes // 2:
-            self._most_keys *= 2
+            self._max_keys *= 2
         elif size > self._target_bytes * 2:
-            self._most_keys = max(1, self._most_keys // 2)
+            self._max_keys = max(1, self._max_keys // 2)
         self._chunk, self._size = [], 0
         if self.is_last:
             count = self._counter.count

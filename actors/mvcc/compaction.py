@@ -3,8 +3,8 @@
 `Store.apply_compaction` only raises the compact revision, below which nothing can be read.  The
 rows below it are removed later, so that a compaction of a million keys does not delay other
 requests.  The index tells which rows these are; keys with a single live revision need not be
-examined.  A crash loses nothing: the compact revision is stored, and the next start removes what is
-left.
+examined.  A crash loses nothing: the compact revision is stored, and the next startup removes what
+is left.
 Source: etcd server/storage/mvcc/kvstore_compaction.go.
 """
 
@@ -13,11 +13,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META
-from trioetcd.actors.mvcc.compaction_times import CompactionTimes
 from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.mvcc.pins import Pins
-from trioetcd.actors.mvcc.revision import row_key, tombstone_key
+from trioetcd.actors.mvcc.rows import row_key, tombstone_key
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.wire.support.histogram import Histogram, doubling
 
 
 class Compaction:
@@ -99,11 +99,11 @@ class BackgroundCompaction:
             self._hash.keep()
             self._hash = None
         began, removed = self._clock(), self._running.removed
-        goes_on = self._running.step(work)
+        has_more = self._running.step(work)
         now = self._clock()
         self._times.steps.note(1000 * (now - began))
         self._times.removed += self._running.removed - removed
-        if not goes_on:
+        if not has_more:
             self._times.runs.note(1000 * (now - self._since))
             self._times.finished_at = now
             self._times.ended(self._running.revision, now - self._since)
@@ -113,3 +113,16 @@ class BackgroundCompaction:
     def abandon(self) -> None:
         """Drop the compaction, because the store was replaced and does not have those rows."""
         self._running = self._hash = self._store.previous_compaction = None
+
+
+class CompactionTimes:
+    """Measurements of all compactions since startup."""
+
+    def __init__(self) -> None:
+        self.steps = Histogram(doubling(1, 13))  # milliseconds of each step
+        self.runs = Histogram(doubling(100, 14))  # milliseconds from the first step to the last
+        self.indexed = Histogram(doubling(0.5, 14))  # milliseconds to list the keys to compact
+        self.removed = 0  # rows
+        self.finished_at: float | None = None  # Trio time
+        self.begun: Callable[[int], None] = lambda _: None  # called with the revision
+        self.ended: Callable[[int, float], None] = lambda *_: None  # also with its seconds

@@ -1,32 +1,167 @@
-"""Checks and executes flat transactions, which `txn_decoder.py` has decoded.
+"""Flat transactions: decodes them from their bytes into tuples, validates and executes them.
 
-The results are those of `checks.py` and `txn.py`, where all other transactions are handled.
+A flat transaction has no nested ones, and compares single keys.  Nearly all are flat.  Decoding
+tuples takes a third of the time of reading the fields of messages.  Only an operation with options,
+such as a range of several keys, becomes a message.
+
+The results equal those of `checks.py` and `txn.py`, which handle all other transactions.
+Source: etcd api/etcdserverpb/rpc.proto; protobuf encoding guide.
 """
 
 from __future__ import annotations
 
-from trioetcd.actors.mvcc.checks import TxnFacts, check_put, check_range
-from trioetcd.actors.mvcc.comparisons import holds_for_key
+from typing import Any
+
+from google.protobuf.message import DecodeError
+
+from trioetcd.actors.mvcc.checks import (
+    KEY_BYTES,
+    SLICE_OPERATIONS,
+    TxnFacts,
+    check_put,
+    check_range,
+)
 from trioetcd.actors.mvcc.ranges import NO_LIMIT
-from trioetcd.actors.mvcc.size_estimate import KEY_BYTES
 from trioetcd.actors.mvcc.step_limits import StepLimitExceeded
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.actors.mvcc.txn import (
     SUCCEEDED,
+    VALUE,
     add_response,
     check_operation,
     count_operations,
     cursor_in_txn,
+    holds_for_key,
     response_header,
 )
-from trioetcd.actors.mvcc.txn_decoder import FlatTxn, Operation
 from trioetcd.wire.errors import Compacted, FutureRevision, LeaseNotFound
+from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb.varint import decode_length, decode_signed
+
+# -- Decoding
+
+Comparison = tuple[int, int, bytes, int | bytes]
+"""The fields of a Compare: result, target, key, and what the target is compared with."""
+
+Operation = tuple[str, bytes, bytes, int, Any]
+"""The field in RequestOp, the key, the value and the lease of a put, and the request.
+
+The request is None if it has only these fields.
+"""
+
+FlatTxn = tuple[list[Comparison], list[Operation], list[Operation]]
+"""The fields of a TxnRequest: compare, success, failure."""
+
+_KINDS: dict[int, tuple[str, Any]] = {  # by the tag of the field in RequestOp
+    0x0A: ("request_range", etcdserverpb.RangeRequest),
+    0x12: ("request_put", etcdserverpb.PutRequest),
+    0x1A: ("request_delete_range", etcdserverpb.DeleteRangeRequest),
+}
+# Tags of Compare's fields version = 4, create_revision = 5, mod_revision = 6, value = 7, lease = 8:
+# what a target is compared with.
+_GIVEN = (0x20, 0x28, 0x30, 0x3A, 0x40)
+
+
+def decode_txn(data: bytes) -> FlatTxn | None:
+    """Decode a TxnRequest if it is flat, not long, and read by every parser in the same way."""
+    comparisons: list[Comparison] = []
+    success: list[Operation] = []
+    failure: list[Operation] = []
+    at, size = 0, len(data)
+    try:
+        for _ in range(SLICE_OPERATIONS):
+            if at == size:
+                return comparisons, success, failure
+            field, length, start = data[at], data[at + 1], at + 2
+            if length > 0x7F:
+                length, start = decode_length(data, at + 1)
+            at = start + length
+            # compare = 1, success = 2, failure = 3.
+            if field == 0x12:
+                success.append(_operation(data, start, at))
+            elif field == 0x0A:
+                comparisons.append(_comparison(data, start, at))
+            elif field == 0x1A:
+                failure.append(_operation(data, start, at))
+            else:
+                return None
+    except (IndexError, KeyError, ValueError, DecodeError):
+        pass
+    return None
+
+
+def _comparison(data: bytes, at: int, end: int) -> Comparison:
+    """Decode the Compare data[at:end]."""
+    # result = 1, target = 2, key = 3; zeros are left out.
+    result = target = 0
+    if data[at] == 0x08:
+        result, at = data[at + 1], at + 2
+    if data[at] == 0x10:
+        target, at = data[at + 1], at + 2
+    length, start = data[at + 1], at + 2
+    if length > 0x7F:
+        length, start = decode_length(data, at + 1)
+    stop = start + length
+    if data[at] != 0x1A or not length or result > 0x7F or data[stop] != _GIVEN[target]:
+        raise ValueError("not flat")
+    key = data[start:stop]
+    given: int | bytes
+    if target == VALUE:
+        length, start = decode_length(data, stop + 1)
+        stop = start + length
+        given = data[start:stop]
+    else:
+        given, stop = decode_signed(data, stop + 1)
+    if stop != end:
+        raise ValueError("not flat")
+    return result, target, key, given
+
+
+def _operation(data: bytes, at: int, end: int) -> Operation:
+    """Decode the RequestOp data[at:end]."""
+    kind, message = _KINDS[data[at]]
+    length, start = data[at + 1], at + 2
+    if length > 0x7F:
+        length, start = decode_length(data, at + 1)
+    if start + length != end or data[start] != 0x0A:  # key = 1
+        raise ValueError("not flat")
+    length, at = data[start + 1], start + 2
+    if length > 0x7F:
+        length, at = decode_length(data, start + 1)
+    stop = at + length
+    key, value, lease = data[at:stop], b"", 0
+    if kind == "request_put" and stop != end:
+        if data[stop] == 0x12:  # value = 2
+            length, at = decode_length(data, stop + 1)
+            stop = at + length
+            value = data[at:stop]
+        if stop != end and data[stop] == 0x18:  # lease = 3
+            lease, stop = decode_signed(data, stop + 1)
+    if not key:
+        raise ValueError("no key")
+    return kind, key, value, lease, None if stop == end else _parse(message, data[start:end])
+
+
+def _parse(kind: Any, data: bytes) -> Any:
+    """Parse a request with options.
+
+    Raises:
+        DecodeError, ValueError: some parser rejects it, or it has unknown fields.
+    """
+    request = kind.FromString(data)
+    request.DiscardUnknownFields()
+    if request.SerializeToString() != data:
+        raise ValueError("not in canonical form")
+    return request
+
+
+# -- Validating and executing
 
 
 def check_flat_txn(txn: FlatTxn, max_ops: int) -> TxnFacts | None:
-    """Return the result of `check_txn`, or None if that has to be asked.
+    """Return the result of `check_txn`, or None if the caller must call that instead.
 
-    It is asked about too many operations, and about writes of a branch that may overlap.
+    That is the case with too many operations, and with writes of a branch that may overlap.
     """
     comparisons, success, failure = txn
     if len(comparisons) > max_ops or len(success) > max_ops or len(failure) > max_ops:
@@ -57,7 +192,7 @@ def check_flat_txn(txn: FlatTxn, max_ops: int) -> TxnFacts | None:
 
 
 def run_flat_txn(store: Store, txn: FlatTxn) -> Answer | None:
-    """Do the same as `run_txn`.
+    """Like `run_txn`.
 
     Returns None if the transaction is too large for one step, or has a range that cannot be read.
     Nothing was changed or counted then, and `apply_txn` has to be called.
@@ -79,10 +214,10 @@ def run_flat_txn(store: Store, txn: FlatTxn) -> Answer | None:
     except (StepLimitExceeded, Compacted, FutureRevision):
         counts.ranges = before
         return None
-    looked, after = counts.ranges - before, counts.operations
+    lookups, after = counts.ranges - before, counts.operations
     _execute(store, operations, pieces)
     is_read = not store.changes and all(kind == "request_range" for kind, *_ in (*txn[1], *txn[2]))
-    count_operations(counts, looked, counts.operations - after, is_read)
+    count_operations(counts, lookups, counts.operations - after, is_read)
     store.end_revision()
     return store.revision, b"".join(pieces)
 

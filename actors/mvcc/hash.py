@@ -16,34 +16,33 @@ import google_crc32c
 
 from trioetcd.actors.backend.backend import may_be_cut
 from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.mvcc.keyvalue import key_of
-from trioetcd.actors.mvcc.revision import is_tombstone, parse_row_key
+from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.wire.errors import Compacted, FutureRevision
 
-SLICE_ROWS = 2000  # hashed between two turns of the event loop
+SLICE_ROWS = 2000  # hashed in one step
 KEPT_HASHES = 10  # of the latest compactions; etcd's number
 
 
 class KVHash:
     """A hash that is computed in slices: call `step` until it returns False, then read `value`.
 
-    Writes may go on meanwhile.  The caller must keep compaction from removing rows.  If the store
-    is replaced by a snapshot from the leader, the hash starts again.
+    Writes may continue meanwhile.  The caller must keep compaction from removing rows.  If the
+    store is replaced by a snapshot from the leader, the hash starts again.
     """
 
     def __init__(self, store: Store, revision: int = 0) -> None:
         """Start a hash at `revision`.
 
-        0 stands for the present revision, also when the hash starts again.
+        0 stands for the current revision, also when the hash starts again.
 
         Raises:
             Compacted, FutureRevision: the revision cannot be hashed.
         """
         if revision > store.revision:
             raise FutureRevision
-        self._asked = revision
+        self._requested = revision
         self._store = store
         self._begin()
 
@@ -73,7 +72,7 @@ class KVHash:
 
     def _begin(self) -> None:
         store = self._store
-        self.revision = self._asked or store.revision
+        self.revision = self._requested or store.revision
         if 0 < self.revision < store.compact_revision:
             raise Compacted
         self.compact_revision = store.compact_revision

@@ -13,7 +13,6 @@ from itertools import count as counted
 from typing import TypeVar
 
 from trioetcd.actors.mvcc.checks import SLICE_OPERATIONS
-from trioetcd.actors.mvcc.comparisons import holds_incrementally
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, ReadableStore, RowReader
@@ -28,6 +27,7 @@ from trioetcd.actors.mvcc.txn import (
     count_operations,
     cursor_in_txn,
     execute,
+    holds_incrementally,
     only_reads,
     run_txn,
 )
@@ -56,14 +56,14 @@ def apply_txn(store: Store, request: etcdserverpb.TxnRequest) -> Answer:
 
 
 def run_txn_incrementally(store: Store, request: etcdserverpb.TxnRequest) -> Slices[Answer]:
-    """Do the same as `run_txn`, in slices, while an entry is applied."""
-    path, looked = yield from _choose(store, store, request)
+    """Like `run_txn`, in slices, while an entry is applied."""
+    path, lookups = yield from _choose(store, store, request)
     before = store.counts.operations
     pieces: list[bytes] = []
     store.begin_unpublished()
     yield from _execute(store, path, store.revision, pieces, counted(1))
     is_read = not store.changes and only_reads(request)
-    count_operations(store.counts, looked, store.counts.operations - before, is_read)
+    count_operations(store.counts, lookups, store.counts.operations - before, is_read)
     store.publish()
     return store.revision, b"".join(pieces)
 
@@ -98,7 +98,7 @@ def _choose(
 def _without_limit(store: Store, work: Slices[T]) -> Slices[T]:
     """Run `work` with no limit of keys.
 
-    Between its slices the store's limit holds for other requests.
+    Between its slices the store's limit applies to other requests.
     """
     while True:
         limit, store.step_keys = store.step_keys, NO_LIMIT
@@ -117,9 +117,9 @@ def _path(
     source: ReadableStore,
     request: etcdserverpb.TxnRequest,
     results: ComparisonResults,
-    looked: Iterator[int],
+    operation_numbers: Iterator[int],
 ) -> Slices[Path]:
-    """Do the same as `choose_path`, by the state of `source`."""
+    """Like `choose_path`, by the state of `source`."""
     succeeded = True
     for compare in request.compare[:]:
         store.counts.ranges += 1
@@ -131,11 +131,13 @@ def _path(
             break
     steps: list[Step] = []
     for operation in request.success[:] if succeeded else request.failure[:]:
-        if not next(looked) % SLICE_OPERATIONS:
+        if not next(operation_numbers) % SLICE_OPERATIONS:
             yield
         kind = operation.WhichOneof("request")
         if kind == "request_txn":
-            nested = yield from _path(store, source, operation.request_txn, results, looked)
+            nested = yield from _path(
+                store, source, operation.request_txn, results, operation_numbers
+            )
             steps.append((kind, nested))
         else:
             subrequest = getattr(operation, kind) if kind else None
@@ -147,7 +149,7 @@ def _path(
 def _execute(
     store: Store, path: Path, base_revision: int, pieces: list[bytes], done: Iterator[int]
 ) -> Slices[None]:
-    """Do the same as `execute`, in slices: ranges may be long, and puts may be many."""
+    """Like `execute`, in slices: ranges may be long, and puts may be many."""
     succeeded, steps = path
     if succeeded:
         pieces.append(SUCCEEDED)
@@ -291,7 +293,7 @@ class TxnCursor:
     def _read(
         self, store: Store, snapshot: _StoreAtRevision, request: etcdserverpb.TxnRequest
     ) -> Slices[None]:
-        path, looked = yield from _choose(store, snapshot, request)
+        path, lookups = yield from _choose(store, snapshot, request)
         cursors = [RangeCursor(subrequest, snapshot) for _, subrequest in path[1]]
         self.size = sum(cursor.size for cursor in cursors)
         for cursor in cursors:
@@ -301,7 +303,7 @@ class TxnCursor:
         for step, cursor in zip(path[1], cursors, strict=True):
             done = _CompletedOperation(store, 0, cursor.body)
             execute(done, (False, [step]), self.current, pieces, _CompletedOperation.read)
-        count_operations(store.counts, looked, len(cursors), is_read=True)
+        count_operations(store.counts, lookups, len(cursors), is_read=True)
         self.body = b"".join(pieces)
 
 

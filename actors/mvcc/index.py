@@ -1,16 +1,16 @@
 """Key index: the revisions of every key, in memory and in key order.
 
-A put creates a key, further puts change it, and a deletion ends it; the next put creates it anew.
-Most keys have one revision.  So the newest revision is a tuple of numbers, and older ones are
-packed into bytes, only for keys that have them.  The garbage collector examines neither, which
+A put creates a key, further puts change it, and a deletion removes it; the next put creates it
+again. Most keys have one revision.  So the newest revision is a tuple of numbers, and older ones
+are packed into bytes, only for keys that have them.  The garbage collector examines neither, which
 keeps its pauses short with a million keys.
 
 Live keys are in one ordered list.  Deleted keys that have not been compacted are in another.  The
-size of a range thus takes two searches, and reads of the present revision never meet a deleted key.
-A key that is new in a list first waits beside it.  Sorting a batch in costs less than inserting
-keys one by one, and a key that soon leaves again costs nothing.
+size of a range thus takes two searches, and reads of the current revision never see a deleted key.
+New keys are buffered before they join a list: merging a batch costs less than inserting keys one by
+one, and a key that is soon deleted again costs nothing.
 
-Pure.  Rebuilt at start by one scan of the rows.
+Pure.  Rebuilt at startup by one scan of the rows.
 Source: etcd server/storage/mvcc/index.go, key_index.go.
 """
 
@@ -23,8 +23,7 @@ from itertools import islice
 
 from sortedcontainers import SortedList
 
-from trioetcd.actors.mvcc.sliced_sort import sort_in_slices
-from trioetcd.actors.mvcc.step_limits import Slices
+from trioetcd.actors.mvcc.step_limits import Slices, sort_in_slices
 
 Record = tuple[int, int, int, int]
 """The newest revision of a key: main, sub, create revision, version.  Version 0 means deleted."""
@@ -32,7 +31,7 @@ Record = tuple[int, int, int, int]
 KeyRevision = tuple[int, int, bool]
 """One revision of a key: main, sub, and whether it is a deletion."""
 
-UNSORTED_KEYS = 1000  # most keys that wait to be sorted into a list: 1 to 2 ms
+UNSORTED_KEYS = 1000  # buffered before they are merged into a list: 1 to 2 ms
 _PAST = struct.Struct("=qq")  # an older revision: main, and sub * 2, plus 1 for a deletion
 _pack, _unpack_from, _PAST_BYTES = _PAST.pack, _PAST.unpack_from, _PAST.size
 
@@ -92,7 +91,7 @@ class _KeySet:
         return self._ordered
 
     def between(self, start: bytes, stop: bytes | None) -> Iterator[bytes]:
-        """Iterate over the keys in [start, stop), in order.  Ends with the next change."""
+        """Iterate over the keys in [start, stop), in order.  Invalid after a change."""
         if stop is not None and stop <= start:
             return iter(())
         found: Iterator[bytes] = self.in_order().irange(start, stop, inclusive=(True, False))
@@ -190,7 +189,7 @@ class KeyIndex:
         self._dead = _KeySet(key for key, record in self._newest.items() if not record[3])
 
     def sort_keys_incrementally(self) -> Slices[None]:
-        """Do the same as `sort_keys`, in slices."""
+        """Like `sort_keys`, in slices."""
         keys = list(self._newest)
         newest = self._newest
         for share in sort_in_slices(keys, keys):
@@ -199,14 +198,14 @@ class KeyIndex:
                 self._dead.update([key for key in share if not newest[key][3]])
             yield
 
-    # -- Reads of the present revision
+    # -- Reads of the current revision
 
     def count(self, start: bytes, stop: bytes | None) -> int:
         """Return the number of live keys in [start, stop)."""
         return self._live.count(start, stop)
 
     def keys(self, start: bytes, stop: bytes | None) -> Iterator[bytes]:
-        """Iterate over the live keys in [start, stop), in order.  Ends with the next change."""
+        """Iterate over the live keys in [start, stop), in order.  Invalid after a change."""
         return self._live.between(start, stop)
 
     def records(self, keys: list[bytes]) -> list[Record]:
@@ -271,7 +270,7 @@ class KeyIndex:
     # -- Compaction
 
     def compactable(self) -> list[bytes]:
-        """Return the keys that a compaction must examine: those with a past, and the deleted.
+        """Return the keys that a compaction must examine: those with older revisions or deleted.
 
         A key may be listed twice.
         """

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 
 class Pin:
-    """One reader's claim on a revision."""
+    """Keeps the rows of a revision for one reader."""
 
     __slots__ = ("_pins", "revision")
 

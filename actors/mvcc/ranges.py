@@ -16,23 +16,22 @@ from trioetcd.actors.backend.row_cache import RowCache, frame_rows, row_prefix, 
 from trioetcd.actors.mvcc.checks import has_filters, is_key_order
 from trioetcd.actors.mvcc.index import KeyIndex, KeyRevision
 from trioetcd.actors.mvcc.pins import Pin, Pins
-from trioetcd.actors.mvcc.revision import row_keys
-from trioetcd.actors.mvcc.sliced_sort import SORTED_ITEMS, sort_in_slices
-from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
+from trioetcd.actors.mvcc.rows import row_keys
+from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, SORTED_ITEMS, sort_in_slices
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 from trioetcd.wire.pb.varint import encode
 from trioetcd.wire.support.invariant import invariant
 
-SLICE_KEYS = 1000  # read between two turns of the event loop: a few milliseconds
+SLICE_KEYS = 1000  # read in one step: a few milliseconds
 NO_LIMIT = 1 << 62
-LARGE_ROW_BYTES = 2048  # from here on, a piece of its own costs less than a copy
+LARGE_ROW_BYTES = 2048  # larger rows are cheaper to send separately than to join
 
 _Range = etcdserverpb.RangeRequest
 
 
 class RowReader(Protocol):
-    """The backend, as far as reading goes."""
+    """The part of the backend that reads use."""
 
     def row(self, revision: bytes) -> bytes | None: ...
 
@@ -45,7 +44,7 @@ class RowReader(Protocol):
 
 
 class ReadableStore(Protocol):
-    """The store, as far as reading goes."""
+    """The part of the store that reads use."""
 
     @property
     def index(self) -> KeyIndex: ...
@@ -130,7 +129,7 @@ class RangeCursor:
         self._count_only = request.count_only
         self._response = _ResponseBody(request, store)
         # If the index can count the live keys, the range need not be read to its end. It cannot if
-        # it has unpublished changes, which are newer than the present revision.
+        # it has unpublished changes, which are newer than the current revision.
         self._counted = index.last <= self.revision == current and self._single is None
         self._count = index.count(self._start, self._stop) if self._counted else 0
         self._unread: Sequence[tuple[int, ...]] = ()  # found, but too large for the last step
@@ -245,7 +244,7 @@ class RangeCursor:
     def _add_rows(self, entries: Sequence[tuple[int, ...]]) -> int:
         """Add the first rows to the response, as many as one step may read.  Returns how many.
 
-        A long range, which has a pin, would drive everything else from the cache.
+        A long range, which has a pin, would evict everything else from the cache.
         """
         listed = self._rows.listed if self._pin is None else None
         if listed is not None and listed.has_any(entries):
@@ -260,7 +259,7 @@ class RangeCursor:
 
     def _read(self, entries: Sequence[tuple[int, ...]], max_bytes: int) -> list[bytes]:
         kvs = self._rows.rows_up_to(row_keys(entries), max_bytes)
-        # An empty row makes only the first test fail, which takes a quarter of the second's time.
+        # `all` is four times as fast as `in`, but an empty row is false, too.
         is_complete = all(kvs) or None not in kvs
         invariant(is_complete, "a revision of the index has no row", entries=entries)
         return cast("list[bytes]", kvs)
@@ -279,7 +278,7 @@ class _ResponseBody:
     """The body of a RangeResponse: rows are encoded as they come, and sorted at the end."""
 
     _slices: Iterator[list[bytes]] | None = None  # while many rows are sorted
-    _left = 0  # rows that may still be added from `_slices`
+    _rows_left = 0  # rows that may still be added from `_slices`
 
     def __init__(self, request: _Range, store: ReadableStore) -> None:
         self._limit = request.limit if request.limit > 0 else NO_LIMIT
@@ -307,7 +306,7 @@ class _ResponseBody:
         return NO_LIMIT if self._filter is not None else self._max_rows - self._matched
 
     def add_framed(self, rows: list[bytes], size: int) -> None:
-        """Add the next rows as `add` does.  They have their prefixes, and `size` bytes."""
+        """Like `add`, for framed rows of `size` bytes in total."""
         if self._is_plain:
             self._matched += len(rows)
             if size >= LARGE_ROW_BYTES * len(rows):
@@ -361,12 +360,12 @@ class _ResponseBody:
                 self.pieces = [pieces[at] for at in order[: self._limit]]
                 return False
             self._slices = sort_in_slices(pieces, self._order, descending=self._descending)
-            self.pieces, self._left = [], self._limit
+            self.pieces, self._rows_left = [], self._limit
         share = next(self._slices, None)
-        if share is None or not self._left:
+        if share is None or not self._rows_left:
             return False
-        share = share[: self._left]
-        self._left -= len(share)
+        share = share[: self._rows_left]
+        self._rows_left -= len(share)
         self.pieces.append(b"".join(share))
         return True
 
@@ -383,9 +382,9 @@ _SORT_KEYS: dict[int, Callable[[mvccpb.KeyValue], Any]] = {
 
 
 def _filter_of(request: _Range) -> Callable[[bytes], bool]:
-    most = 1 << 63
-    mods = range(request.min_mod_revision, (request.max_mod_revision or most) + 1)
-    creates = range(request.min_create_revision, (request.max_create_revision or most) + 1)
+    no_max = 1 << 63
+    mods = range(request.min_mod_revision, (request.max_mod_revision or no_max) + 1)
+    creates = range(request.min_create_revision, (request.max_create_revision or no_max) + 1)
 
     def passes(kv: bytes) -> bool:
         parsed = _parse(kv)

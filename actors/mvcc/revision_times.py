@@ -25,7 +25,7 @@ class RevisionTimes:
     """Revisions by time.  Invariant: times grow strictly, and revisions do not decrease."""
 
     def __init__(self, unix_seconds: float, revision: int) -> None:
-        """Start with the store's present revision.  Earlier ones are not known."""
+        """Start with the store's current revision.  Earlier ones are not known."""
         self._seconds = array("q", [int(unix_seconds)])
         self._revisions = array("q", [revision])
 
@@ -35,7 +35,7 @@ class RevisionTimes:
         return self._seconds[0]
 
     def note(self, unix_seconds: float, revision: int) -> None:
-        """Record the store's revision.  A clock that was set back counts as standing still."""
+        """Record the store's revision.  A clock that was set back is treated as stopped."""
         if unix_seconds < self._seconds[-1] + 1:
             self._revisions[-1] = revision
             return
@@ -46,10 +46,10 @@ class RevisionTimes:
 
     def at(self, unix_seconds: float) -> KnownRevision | None:
         """Return the revision at the end of a second, or None if it lies before the first entry."""
-        place = bisect_right(self._seconds, int(unix_seconds)) - 1
-        if place < 0:
+        position = bisect_right(self._seconds, int(unix_seconds)) - 1
+        if position < 0:
             return None
-        return KnownRevision(self._revisions[place], self._seconds[place])
+        return KnownRevision(self._revisions[position], self._seconds[position])
 
     def _thin_out(self) -> None:
         half = len(self._seconds) // 2

@@ -1,4 +1,4 @@
-"""Step limits: work that is too large for one turn of the event loop is done in slices.
+"""Step limits: work that is too large for one step of the event loop is done in slices.
 
 The rule for every part of a member: no step of the event loop takes longer than 20 ms at 1,000,000
 keys.  A step whose length grows with the request, or with the contents of the store, is cut into
@@ -10,8 +10,9 @@ Incremental work is a generator.  It yields after each slice and returns its res
 
 from __future__ import annotations
 
-from collections.abc import Generator
-from typing import TypeAlias, TypeVar
+from bisect import bisect_left, bisect_right
+from collections.abc import Generator, Iterator, Sequence
+from typing import Any, TypeAlias, TypeVar
 
 SLICE_BYTES = 4 << 20  # of rows that one step reads, however few they are: 1 to 2 ms
 
@@ -42,3 +43,41 @@ def run_to_end(work: Slices[T]) -> T:
         except StopIteration as end:
             result: T = end.value
             return result
+
+
+# -- Sorting in slices
+
+
+SORTED_ITEMS = 1000  # sorted in one step: less than a millisecond
+SAMPLES_PER_SLICE = 16  # of SORTED_ITEMS: enough for slices of similar sizes
+DISTRIBUTED_ITEMS = 5000  # assigned to slices in one step: 2 ms
+
+
+def sort_in_slices(
+    items: Sequence[T], values: Sequence[Any], *, descending: bool = False
+) -> Iterator[list[T]]:
+    """Yield `items` in the order of their `values`, in slices.
+
+    The first slices are empty, while items are assigned.  Equal values stay in their given order,
+    also when `descending`.
+
+    This is a sample sort: a sample of the values decides where to cut, so that most slices have
+    about SORTED_ITEMS items, and each slice is sorted by itself.  Sorting a million rows in one
+    call takes over a second and blocks the event loop, even on a thread, because it holds the GIL.
+    """
+    sample = sorted(values[:: SORTED_ITEMS // SAMPLES_PER_SLICE])
+    cuts = sorted(set(sample[SAMPLES_PER_SLICE::SAMPLES_PER_SLICE]))
+    # Even slices lie between two cuts and are sorted. Odd slices hold the items that equal a cut,
+    # which are in order already, since many items may have one value.
+    shares: list[list[int]] = [[] for _ in range(2 * len(cuts) + 1)]
+    for start in range(0, len(items), DISTRIBUTED_ITEMS):
+        for at, value in enumerate(values[start : start + DISTRIBUTED_ITEMS], start):
+            shares[bisect_left(cuts, value) + bisect_right(cuts, value)].append(at)
+        yield []
+    numbers = range(len(shares))
+    for number in reversed(numbers) if descending else numbers:
+        share = shares[number]
+        if not number % 2:
+            share.sort(key=values.__getitem__, reverse=descending)
+        for start in range(0, len(share), SORTED_ITEMS):
+            yield [items[at] for at in share[start : start + SORTED_ITEMS]]

@@ -6,7 +6,7 @@ response's bytes without that header.
 
 A request that is too large for one step raises NeedsIncrementalRun, whose `work` does the same in
 slices, with reads in between.  The work writes to the index and to the rows at the revision after
-the present one.  Readers do not see its changes, because they read at `revision`, which moves on
+the current one.  Readers do not see its changes, because they read at `revision`, which advances
 only at the end (`begin_unpublished`, `publish`).
 
 Transactions are in `txn.py` and `incremental_txn.py`, which call the methods of this store.
@@ -16,34 +16,34 @@ Source: etcd server/storage/mvcc/kvstore.go, kvstore_txn.go.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.backend.buckets import META, SCHEDULED_COMPACTION
-from trioetcd.actors.mvcc.change_feed import ChangeFeed, Event
-from trioetcd.actors.mvcc.history import changes_between, changes_of
+from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META, SCHEDULED_COMPACTION
+from trioetcd.actors.mvcc.change_feed import ChangeFeed, Event, changes_between, changes_of
 from trioetcd.actors.mvcc.index import KeyIndex
-from trioetcd.actors.mvcc.key_leases import KeyLeases
-from trioetcd.actors.mvcc.keyvalue import encode_put, encode_tombstone
-from trioetcd.actors.mvcc.operation_counts import OperationCounts
 from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, bounds
-from trioetcd.actors.mvcc.restoration import StoredState, read_state
-from trioetcd.actors.mvcc.revision import (
+from trioetcd.actors.mvcc.rows import (
     FIRST_REVISION,
     NEVER_COMPACTED,
+    encode_put,
+    encode_tombstone,
+    is_tombstone,
+    parse_row_key,
     row_key,
     row_keys,
     tombstone_key,
 )
-from trioetcd.actors.mvcc.sliced_sort import sort_in_slices
 from trioetcd.actors.mvcc.step_limits import (
     SLICE_BYTES,
     NeedsIncrementalRun,
     Slices,
     StepLimitExceeded,
     run_to_end,
+    sort_in_slices,
 )
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb, mvccpb
@@ -51,7 +51,7 @@ from trioetcd.wire.pb.varint import encode, encode_length
 
 Answer = tuple[int, bytes]
 
-DELETED_KEYS = 500  # deleted between two turns of the event loop: a few milliseconds
+DELETED_KEYS = 500  # deleted in one step: a few milliseconds
 
 
 class Hash(NamedTuple):
@@ -60,6 +60,9 @@ class Hash(NamedTuple):
     value: int
     revision: int
     compact_revision: int
+
+
+RESTORED_ROWS = 5000  # read and indexed in one step: about 8 ms
 
 
 class Store:
@@ -78,13 +81,13 @@ class Store:
         self.revision = FIRST_REVISION
         self.compact_revision = NEVER_COMPACTED  # revisions below it cannot be read
         self.finished_compaction = NEVER_COMPACTED  # rows below it have been removed
-        # The compact revision before the present one; None if that came with the database.
+        # The compact revision before the current one; None if that came with the database.
         self.previous_compaction: int | None = None
         self.compaction_hashes: dict[int, Hash] = {}  # by revision; see `hash.py`
-        self.changes = 0  # in the present step; the next change gets this sub-revision
+        self.changes = 0  # in the current step; the next change gets this sub-revision
         self.has_unpublished = False  # the index is ahead of `revision`; see `begin_unpublished`
         self.step_keys = NO_LIMIT  # keys that one step may read; beyond it, StepLimitExceeded
-        self.charged_keys = 0  # keys that the present transaction reads
+        self.charged_keys = 0  # keys that the current transaction reads
         self.counts = OperationCounts()
         self.keys_only_has_lease = True  # False: as in etcd 3.7; see `ranges.stripper`
 
@@ -165,7 +168,7 @@ class Store:
         self.end_revision()
 
     def delete_keys_incrementally(self, keys: Sequence[bytes]) -> Slices[None]:
-        """Do the same as `delete_keys`, in slices.  The caller ends it with `publish`."""
+        """Like `delete_keys`, in slices.  The caller then calls `publish`."""
         self.begin_unpublished()
         for sorted_keys in sort_in_slices(keys, keys):
             yield
@@ -182,9 +185,9 @@ class Store:
         return RangeCursor(request, self, immediate_keys)
 
     def read_key(self, key: bytes) -> bytes:
-        """Return the body of a RangeResponse for one key at the present revision, without options.
+        """Return the body of a RangeResponse for one key at the current revision, without options.
 
-        This is the commonest read, so it does not use a cursor.
+        This is the most common read, so it does not use a cursor.
         """
         record = self.index.get(key)
         if record is None or not record[3]:
@@ -232,7 +235,7 @@ class Store:
     # -- Parts of a revision, which `end_revision` closes
 
     def put(self, key: bytes, value: bytes, lease: int) -> None:
-        """Put a key as part of the present revision."""
+        """Put a key as part of the current revision."""
         main, sub = self.revision + 1, self.changes
         self.changes = sub + 1
         create, version = self.index.put(key, main, sub)
@@ -295,7 +298,7 @@ class Store:
         return b"\x10" + encode(len(keys)) + previous if keys else b""
 
     def delete_range_incrementally(self, request: etcdserverpb.DeleteRangeRequest) -> Slices[bytes]:
-        """Do the same as `delete_range`, in slices."""
+        """Like `delete_range`, in slices."""
         if not request.range_end:
             return self.delete_range(request)
         start, stop = bounds(request.key, request.range_end)
@@ -354,7 +357,7 @@ class Store:
             self.leases.detach(lease, key)
 
     def end_revision(self) -> None:
-        """Close the present step.  If it changed something, the store has a new revision."""
+        """Close the current step.  If it changed something, the store has a new revision."""
         if self.changes:
             self.revision += 1
             self.changes = 0
@@ -362,7 +365,7 @@ class Store:
     # -- Revisions that take several steps
 
     def charge(self, keys: int) -> None:
-        """Count `keys` that the present transaction is about to read.
+        """Count `keys` that the current transaction is about to read.
 
         Raises:
             StepLimitExceeded: the transaction would read more than one step may.
@@ -372,9 +375,10 @@ class Store:
             raise StepLimitExceeded
 
     def begin_unpublished(self) -> None:
-        """Keep all changes from readers until `publish`.
+        """Hide all changes from readers until `publish`.
 
-        Until then the backend must not commit, because the unpublished rows stand among the others.
+        Until then the backend must not commit, because the unpublished rows are mixed with the
+        others.
         """
         self.has_unpublished = True
         self.feed.unpublished = self.revision + 1
@@ -387,20 +391,14 @@ class Store:
         self.feed.unpublished = 0
         self.leases.publish()
 
-    def withdraw(self, revision: int, compact_revision: int) -> None:
-        """Hide all that has followed these from readers, for good.  Nothing may be changed then."""
-        self.revision, self.compact_revision = revision, compact_revision
-        self.has_unpublished = True
-        self.feed.unpublished = revision + 1
-
-    # -- Starting
+    # -- Startup
 
     def restore(self, found: StoredState | None = None) -> None:
         """Replace everything in memory by the backend's state.
 
         `found` is that state if it has been read already.
         """
-        found = found or run_to_end(read_state(self.backend, is_alone=True))
+        found = found or run_to_end(read_state(self.backend, in_one_step=True))
         self.index = found.index
         self.revision = found.revision
         self.compact_revision = found.compact_revision
@@ -411,3 +409,112 @@ class Store:
         for key, lease in found.leased.items():
             if self.leases.exists(lease):
                 self.leases.attach(lease, key)
+
+
+class KeyLeases(Protocol):
+    """The part of the lease table that the store uses: which key is attached to which lease."""
+
+    def lease_of(self, key: bytes) -> int:
+        """Return the lease of a key, or 0 if the key is attached to none."""
+        ...
+
+    def exists(self, lease_id: int) -> bool: ...
+
+    def attach(self, lease_id: int, key: bytes) -> None: ...
+
+    def detach(self, lease_id: int, key: bytes) -> None: ...
+
+    def detach_all(self, keys: list[bytes]) -> None:
+        """Detach those of the keys that are attached to a lease."""
+        ...
+
+    def begin_unpublished(self) -> None:
+        """Hide attachments and detachments from readers until `publish`."""
+        ...
+
+    def publish(self) -> None: ...
+
+
+@dataclass(slots=True)
+class OperationCounts:
+    """Number of operations done, by etcd's rules.
+
+    A read counts as a range if a comparison or `prev_kv` causes it.  Single puts and ranges outside
+    of transactions are counted elsewhere.
+    """
+
+    puts: int = 0  # in transactions
+    ranges: int = 0  # in transactions, or through the log
+    deletes: int = 0
+    transactions: int = 0  # that had more than one operation
+
+    @property
+    def operations(self) -> int:
+        return self.puts + self.ranges + self.deletes
+
+
+# -- Rebuilding the store from its rows.  Source: etcd server/storage/mvcc/kvstore.go (restore).
+
+
+@dataclass(slots=True)
+class StoredState:
+    """Result of `read_state`.  The attributes have the same meaning as those of `Store`."""
+
+    index: KeyIndex = field(default_factory=KeyIndex)
+    revision: int = FIRST_REVISION
+    compact_revision: int = NEVER_COMPACTED
+    finished_compaction: int = NEVER_COMPACTED
+    leased: dict[bytes, int] = field(default_factory=dict)  # key -> lease, maybe revoked
+
+
+def read_state(rows: Backend, *, in_one_step: bool = False) -> Slices[StoredState]:
+    """Read everything that `rows` has, in slices, since the old state may be served meanwhile.
+
+    With `in_one_step` the keys are sorted at once, which saves about a second for each million but
+    blocks the event loop.
+    """
+    found = StoredState()
+    scheduled = rows.get(META, SCHEDULED_COMPACTION)
+    finished = rows.get(META, FINISHED_COMPACTION)
+    if finished is not None:
+        found.finished_compaction = parse_row_key(finished)[0]
+    if scheduled is not None:
+        found.compact_revision = parse_row_key(scheduled)[0]
+    found.compact_revision = max(found.compact_revision, found.finished_compaction)
+    start = b""
+    newest = FIRST_REVISION
+    while some := rows.scan(KEY, start, None, RESTORED_ROWS, SLICE_BYTES):
+        found.index.restore(_parse_rows(some, found.leased))
+        newest = parse_row_key(some[-1][0])[0]
+        start = some[-1][0] + b"\0"
+        yield
+    if in_one_step:
+        found.index.sort_keys()
+    else:
+        yield from found.index.sort_keys_incrementally()
+    # After a compaction, the newest row may be older than the store's revision.
+    found.revision = max(newest, found.compact_revision, FIRST_REVISION)
+    return found
+
+
+def _parse_rows(
+    rows: list[tuple[bytes, bytes]], leased: dict[bytes, int]
+) -> Iterable[tuple[bytes, int, int, int, int]]:
+    """Parse rows for `KeyIndex.restore`, and keep the last lease of each key in `leased`."""
+    parse = mvccpb.KeyValue.FromString
+    for row, keyvalue in rows:
+        main, _, sub = parse_row_key(row)
+        parsed = parse(keyvalue)
+        key = parsed.key
+        if is_tombstone(row):
+            leased.pop(key, None)
+            yield key, main, sub, 0, 0
+            continue
+        lease = parsed.lease
+        if lease:
+            leased[key] = lease
+        elif leased:
+            leased.pop(key, None)
+        # `etcdutl snapshot restore --bump-revision` writes a put with an empty KeyValue at the new
+        # revision. It is not a deletion, so it needs a version.
+        yield key, main, sub, parsed.create_revision, parsed.version or 1

@@ -19,8 +19,7 @@ from dataclasses import dataclass, field
 from itertools import islice
 from typing import Protocol
 
-from trioetcd.actors.mvcc.change_feed import Event
-from trioetcd.actors.mvcc.history import FEW_BYTES
+from trioetcd.actors.mvcc.change_feed import FEW_BYTES, Event
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.watch.key_interest import Interest, Interests, Previous
 from trioetcd.actors.watch.watcher import State, Watcher

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from trioetcd.actors.mvcc.change_feed import Event
-from trioetcd.actors.mvcc.keyvalue import is_created_at
+from trioetcd.actors.mvcc.rows import is_created_at
 from trioetcd.actors.watch.encoding import encode_event
 from trioetcd.actors.watch.intervals import IntervalTree
 from trioetcd.actors.watch.watcher import NO_DELETIONS, NO_PUTS, WITH_PREVIOUS, Watcher

@@ -42,7 +42,8 @@ from tests.sim.member import FaultyMember
 from tests.sim.rpc import ROOT, enable_auth
 from tests.sim.workload import KEYS, Client
 from trioetcd.actors.apply import actor as apply
-from trioetcd.actors.mvcc import comparisons, incremental_txn, store
+from trioetcd.actors.mvcc import incremental_txn, store
+from trioetcd.actors.mvcc import txn as comparisons
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings

@@ -81,3 +81,32 @@ def decode(data: bytes, at: int) -> tuple[int, int]:
     if n >> 64:
         raise ValueError(f"number at {at} is longer than 64 bits")
     return n, end + 1
+
+
+def decode_length(data: bytes, at: int) -> tuple[int, int]:
+    """Decode the length at `at`, of up to three bytes; return it and its end.
+
+    Where a length mostly has one byte, callers read that themselves: a call takes twice as long.
+
+    Raises:
+        ValueError: it has more bytes.  Some of protobuf's parsers refuse more than five.
+    """
+    low = data[at]
+    if low < 0x80:
+        return low, at + 1
+    middle = data[at + 1]
+    if middle < 0x80:
+        return low & 0x7F | middle << 7, at + 2
+    high = data[at + 2]
+    if high > 0x7F:
+        raise ValueError(f"length at {at} has more than three bytes")
+    return low & 0x7F | (middle & 0x7F) << 7 | high << 14, at + 3
+
+
+def decode_signed(data: bytes, at: int) -> tuple[int, int]:
+    """Decode the int64 at `at`; return it and its end."""
+    number = data[at]
+    if number < 0x80:
+        return number, at + 1
+    number, end = decode(data, at)
+    return number - (1 << 64) if number >> 63 else number, end

@@ -10,10 +10,9 @@ from trioetcd.actors.apply.actor import SLICE_ENTRIES
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, KEY, META
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.mvcc.keyvalue import encode_put
-from trioetcd.actors.mvcc.restoration import RESTORED_ROWS
-from trioetcd.actors.mvcc.revision import parse_row_key, row_key
+from trioetcd.actors.mvcc.rows import encode_put, parse_row_key, row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
+from trioetcd.actors.mvcc.store import RESTORED_ROWS
 from trioetcd.actors.raft.core.log import Log
 from trioetcd.actors.raft.types import (
     ConfState,
@@ -76,7 +75,7 @@ async def test_others_go_on_while_a_long_entry_is_applied_and_see_nothing_of_it(
     """Each of them was one step, for which all other tasks waited."""
     monkeypatch.setattr("trioetcd.actors.apply.actor.SLICE_KEYS", 5)
     monkeypatch.setattr("trioetcd.actors.mvcc.store.DELETED_KEYS", 1)
-    monkeypatch.setattr("trioetcd.actors.mvcc.comparisons.SLICE_KEYS", 1)
+    monkeypatch.setattr("trioetcd.actors.mvcc.txn.SLICE_KEYS", 1)
     keys = 200
     answers = []
     async with open_node(NodeSettings()) as node, node.client() as client:

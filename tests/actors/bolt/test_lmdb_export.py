@@ -14,7 +14,7 @@ from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backend.lmdb_environment import LMDBSnapshot
 from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.writer import BoltWriter
-from trioetcd.actors.mvcc.revision import row_key, tombstone_key
+from trioetcd.actors.mvcc.rows import row_key, tombstone_key
 
 ROWS = 3000
 

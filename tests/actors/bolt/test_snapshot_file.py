@@ -16,8 +16,7 @@ from trioetcd.actors.bolt.snapshot_file import (
     open_database,
     status_of,
 )
-from trioetcd.actors.mvcc.keyvalue import encode_put, encode_tombstone
-from trioetcd.actors.mvcc.revision import row_key, tombstone_key
+from trioetcd.actors.mvcc.rows import encode_put, encode_tombstone, row_key, tombstone_key
 from trioetcd.wire.pb import leasepb
 
 FLIPS = 1000

@@ -8,8 +8,13 @@ import time
 import pytest
 
 from tests.actors.mvcc.transactions import Delete, Put, Range, Request, Txn, deep, txn, wide
-from trioetcd.actors.mvcc.checks import SLICE_OPERATIONS, check_txn, check_txn_incrementally
-from trioetcd.actors.mvcc.size_estimate import cost_of_put, has_put
+from trioetcd.actors.mvcc.checks import (
+    SLICE_OPERATIONS,
+    check_txn,
+    check_txn_incrementally,
+    cost_of_put,
+    has_put,
+)
 from trioetcd.wire.errors import DuplicateKey, TooManyOperations
 from trioetcd.wire.pb import etcdserverpb
 

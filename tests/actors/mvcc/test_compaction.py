@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.actors.mvcc.stores import clean, compact, delete, new_store, put, reopened
 from trioetcd.actors.mvcc.compaction import Compaction, is_due
-from trioetcd.actors.mvcc.revision import row_key
+from trioetcd.actors.mvcc.rows import row_key
 from trioetcd.wire.pb import mvccpb
 
 

@@ -12,10 +12,15 @@ from hypothesis import strategies as st
 from tests.actors.mvcc.stores import FakeLeases, compact, new_store, put
 from tests.actors.mvcc.transactions import operation
 from trioetcd.actors.mvcc.checks import SLICE_OPERATIONS, TxnFacts, check_txn
-from trioetcd.actors.mvcc.flat_txn import check_flat_txn, run_flat_txn
+from trioetcd.actors.mvcc.flat_txn import (
+    FlatTxn,
+    Operation,
+    check_flat_txn,
+    decode_txn,
+    run_flat_txn,
+)
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.mvcc.txn import run_txn
-from trioetcd.actors.mvcc.txn_decoder import FlatTxn, Operation, decode_txn
 from trioetcd.wire.errors import Compacted, EtcdError, FutureRevision
 from trioetcd.wire.pb import etcdserverpb
 

@@ -8,7 +8,7 @@ from tests.actors.mvcc.stores import clean, compact, hash_of, new_store, put, re
 from trioetcd.actors.backend.buckets import KEY, META, SCHEDULED_COMPACTION
 from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.mvcc.incremental_txn import apply_txn
-from trioetcd.actors.mvcc.revision import row_key
+from trioetcd.actors.mvcc.rows import row_key
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from trioetcd.actors.mvcc.keyvalue import encode_put, is_created_at
+from trioetcd.actors.mvcc.rows import encode_put, is_created_at
 
 
 @pytest.mark.parametrize("key", [b"k", b"\x10\x02", b"k" * 128, b"k" * 20_000], ids=len)

@@ -8,8 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.actors.mvcc.stores import commit, delete, new_store, put
-from trioetcd.actors.mvcc.compaction import BackgroundCompaction, is_due
-from trioetcd.actors.mvcc.compaction_times import CompactionTimes
+from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes, is_due
 from trioetcd.actors.mvcc.incremental_txn import Cursor, TxnCursor, apply_txn
 from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor
@@ -81,20 +80,21 @@ def test_a_compaction_right_after_the_start_removes_no_pinned_rows(begin: Begin)
 @BEGINNINGS
 def test_the_pin_is_released_once_however_the_cursor_ends(begin: Begin):
     store = filled()
-    given_back = []
-    store.pins.released = lambda: given_back.append(len(store.pins))
     read(begin(store, 5))
+    assert len(store.pins) == 0
     never_started, broken_off, kept = begin(store, 5), begin(store, 5), begin(store, 5)
     broken_off.step()
+    pins = []
     for cursor in (never_started, broken_off, never_started, broken_off):
         cursor.close()
-    assert given_back == [0, 2, 1]
+        pins.append(len(store.pins))
+    assert pins == [1, 1, 1, 1]  # that of `kept`
     with pytest.raises(InvariantBroken):
         never_started.step()
     read(kept)
     kept.close()
     assert not kept.step()
-    assert given_back == [0, 2, 1, 0]
+    assert len(store.pins) == 0
 
 
 @BEGINNINGS

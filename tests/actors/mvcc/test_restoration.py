@@ -7,8 +7,8 @@ import pytest
 from tests.actors.mvcc.stores import commit, new_store, put
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.mvcc import index
-from trioetcd.actors.mvcc.restoration import RESTORED_ROWS, read_state
-from trioetcd.actors.mvcc.sliced_sort import SORTED_ITEMS
+from trioetcd.actors.mvcc.step_limits import SORTED_ITEMS
+from trioetcd.actors.mvcc.store import RESTORED_ROWS, read_state
 from trioetcd.wire.pb import etcdserverpb
 
 KEYS = 30_000

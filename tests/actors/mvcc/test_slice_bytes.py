@@ -11,9 +11,8 @@ from trioetcd.actors.backend.engine import MemoryEngine, Row
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.mvcc.ranges import RangeCursor
-from trioetcd.actors.mvcc.restoration import read_state
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun
-from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.mvcc.store import Store, read_state
 from trioetcd.wire.pb import etcdserverpb as pb
 
 LARGE = b"v" * (SLICE_BYTES // 16)

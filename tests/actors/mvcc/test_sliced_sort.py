@@ -8,7 +8,7 @@ import pytest
 
 from tests.actors.mvcc.stores import delete, new_store, put
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
-from trioetcd.actors.mvcc.sliced_sort import sort_in_slices
+from trioetcd.actors.mvcc.step_limits import sort_in_slices
 from trioetcd.wire.pb import etcdserverpb
 
 

@@ -134,7 +134,7 @@ def seen(store: Store, questions: list[pb.RangeRequest], txn: pb.TxnRequest) -> 
 def test_incremental_work_has_the_same_result_and_is_unpublished_until_its_end(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("trioetcd.actors.mvcc.comparisons.SLICE_KEYS", 2)
+    monkeypatch.setattr("trioetcd.actors.mvcc.txn.SLICE_KEYS", 2)
     monkeypatch.setattr("trioetcd.actors.mvcc.store.DELETED_KEYS", 2)
     monkeypatch.setattr("trioetcd.actors.mvcc.incremental_txn.SLICE_OPERATIONS", 2)
     monkeypatch.setattr(RangeCursor.step, "__defaults__", (2,))

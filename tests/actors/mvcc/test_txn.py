@@ -9,9 +9,9 @@ import pytest
 
 from tests.actors.mvcc.stores import compact, get, new_store, put
 from trioetcd.actors.mvcc.incremental_txn import TxnCursor, apply_txn, run_txn_incrementally
-from trioetcd.actors.mvcc.operation_counts import OperationCounts
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import run_to_end
+from trioetcd.actors.mvcc.store import OperationCounts
 from trioetcd.wire.errors import Compacted, EtcdError, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb
 

@@ -68,8 +68,12 @@ class Run:
         monkeypatch.setattr(
             "trioetcd.actors.watch.catchup.LOOKED_UP_WATCHERS", self.rng.choice([1, 50])
         )
-        monkeypatch.setattr("trioetcd.actors.mvcc.history.FEW_KEYS", self.rng.choice([0, 2, 1000]))
-        monkeypatch.setattr("trioetcd.actors.mvcc.history.FEW_CHANGES", self.rng.choice([0, 2, 16]))
+        monkeypatch.setattr(
+            "trioetcd.actors.mvcc.change_feed.FEW_KEYS", self.rng.choice([0, 2, 1000])
+        )
+        monkeypatch.setattr(
+            "trioetcd.actors.mvcc.change_feed.FEW_CHANGES", self.rng.choice([0, 2, 16])
+        )
         self.world = World(fragment_bytes=self.rng.choice([60, 1 << 30]))
         self.history: list[Change] = []
         self.now_values: dict[bytes, bytes] = {}

@@ -14,8 +14,7 @@ from tests.server.node.caller import Caller
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.writer import BoltWriter
-from trioetcd.actors.mvcc.keyvalue import encode_put
-from trioetcd.actors.mvcc.revision import row_key
+from trioetcd.actors.mvcc.rows import encode_put, row_key
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.main import main
 from trioetcd.cli.util import read_progress

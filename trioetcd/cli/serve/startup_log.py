@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import google_crc32c
 
 from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
-from trioetcd.actors.mvcc.size_estimate import DEFAULT_BYTES
+from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.cli.log_output import LineLog
 from trioetcd.server.config.server import ServerConfig
 from trioetcd.wire.go import show_duration

@@ -45,7 +45,7 @@ from trioetcd.actors.backend.buckets import (
 from trioetcd.actors.backend.engine import Engine, MemoryEngine, Row
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.mvcc.compaction import Compaction, is_due
-from trioetcd.actors.mvcc.revision import FIRST_REVISION, is_tombstone, parse_row_key
+from trioetcd.actors.mvcc.rows import FIRST_REVISION, is_tombstone, parse_row_key
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import ConfState, Entry, EntryType, Snapshot, conf_change_of
 from trioetcd.actors.snapshot import files

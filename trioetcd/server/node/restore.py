@@ -33,7 +33,7 @@ from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, check_digest, op
 from trioetcd.actors.cluster.initial_cluster import check_bootstrap, parse_initial_cluster
 from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_json, format_id, member_id
 from trioetcd.actors.cluster.urls import check_urls
-from trioetcd.actors.mvcc.revision import FIRST_REVISION, parse_row_key, row_key
+from trioetcd.actors.mvcc.rows import FIRST_REVISION, parse_row_key, row_key
 from trioetcd.actors.raft.types import ConfState, HardState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.transfer import store_all, store_rows

@@ -11,9 +11,8 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CLUSTER, LEASE, MEMBERS, MEMBERS_REMOVED
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membership
 from trioetcd.actors.lease.table import LeaseTable, min_ttl
-from trioetcd.actors.mvcc.restoration import StoredState, read_state
 from trioetcd.actors.mvcc.step_limits import Slices
-from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.mvcc.store import Store, StoredState, read_state
 from trioetcd.server.node.auth_log import AuthLog
 from trioetcd.wire.support.log import Log, NullLog
 

@@ -10,8 +10,8 @@ from trioetcd.actors.apply.actor import ApplyActor
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.buckets import FINISHED_COMPACTION
 from trioetcd.actors.backend.engine import Engine
+from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.actors.mvcc.compaction import is_due
-from trioetcd.actors.mvcc.size_estimate import DEFAULT_BYTES
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.server.node.recovery import Storage

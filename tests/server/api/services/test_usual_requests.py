@@ -8,8 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from trioetcd.actors.mvcc.checks import check_put, check_range
-from trioetcd.actors.mvcc.size_estimate import cost_of_put
+from trioetcd.actors.mvcc.checks import check_put, check_range, cost_of_put
 from trioetcd.server.api.services.usual_requests import (
     cost_of_usual_put,
     key_of_usual_range,

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from trioetcd.actors.kernel import ActorStopped, Reply
-from trioetcd.actors.mvcc.size_estimate import DEFAULT_BYTES
+from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.wire.errors import NoSpace
 from trioetcd.wire.support.histogram import Histogram
 

@@ -26,15 +26,14 @@ from trioetcd.actors.mvcc.checks import (
     check_put,
     check_range,
     check_txn_incrementally,
+    cost_of_put,
 )
-from trioetcd.actors.mvcc.flat_txn import check_flat_txn, run_flat_txn
+from trioetcd.actors.mvcc.flat_txn import FlatTxn, check_flat_txn, decode_txn, run_flat_txn
 from trioetcd.actors.mvcc.incremental_txn import Cursor, TxnCursor, apply_txn
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
-from trioetcd.actors.mvcc.size_estimate import cost_of_put
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.actors.mvcc.txn_decoder import FlatTxn, decode_txn
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, READ_ONLY_TXN, ReadIndexWait
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog

@@ -17,7 +17,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.lease.actor import Lessor, TimeLeft
 from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.lease.table import NO_LEASE, LeaseID
-from trioetcd.actors.mvcc.size_estimate import LEASE_BYTES
+from trioetcd.actors.mvcc.checks import LEASE_BYTES
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.quota import Quota

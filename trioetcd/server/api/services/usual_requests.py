@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from trioetcd.actors.mvcc.put_decoder import decode_run, find_put
-from trioetcd.actors.mvcc.size_estimate import KEY_BYTES
+from trioetcd.actors.mvcc.checks import KEY_BYTES
+from trioetcd.actors.mvcc.put_runs import decode_run, find_put
 
 _ONE_ROW = b"\x18\x01"  # of a RangeRequest: limit = 3, which is 1
 

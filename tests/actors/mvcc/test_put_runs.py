@@ -1,10 +1,15 @@
-"""The fields of a put are found where protobuf finds them."""
+"""Plain puts are decoded as by protobuf, and a run of them is applied as one put after another."""
 
 from __future__ import annotations
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
-from trioetcd.actors.mvcc.put_decoder import decode_run, find_put
+from tests.actors.mvcc.stores import delete, new_store, put
+from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.mvcc.put_runs import apply_put_run, decode_run, find_put
+from trioetcd.actors.mvcc.store import Store
 from trioetcd.wire.pb import etcdserverpb
 
 Put = etcdserverpb.PutRequest
@@ -60,3 +65,38 @@ def test_other_bytes_belong_to_a_run_only_if_they_mean_the_same(size: int):
         for other in (payload[:at], *changed):
             for key, value in zip(*decode_run([other]), strict=True):
                 assert Put(key=key, value=value) == Put.FromString(other)
+
+
+KEYS = st.sampled_from([b"a", b"b", b"leased", b"deleted", b"k" * 127])
+VALUES = st.sampled_from([1, 127, 128, 16383]).map(bytes)
+
+
+def prepared_store(is_watched: bool) -> Store:
+    """A store whose next revisions need a second varint byte."""
+    store = new_store()
+    for _ in range(122):
+        put(store, b"leased", lease=7)
+    put(store, b"deleted")
+    delete(store, b"deleted")
+    if is_watched:
+        store.feed.activate(store.revision)
+    return store
+
+
+def state_of(store: Store) -> object:
+    records = [
+        (key, store.index.changes(key, 0, 1000, 1000)) for key in store.index.keys(b"", None)
+    ]
+    rows = store.backend.scan(KEY), store.backend.pending_rows, store.backend.pending_bytes
+    return store.revision, records, rows, store.leases.by_key, store.feed.events, store.counts
+
+
+@settings(max_examples=50, deadline=None)
+@given(st.lists(st.tuples(KEYS, VALUES), min_size=1, max_size=12), st.booleans())
+def test_a_run_does_what_the_general_code_does(puts: list[tuple[bytes, bytes]], is_watched: bool):
+    requests = [Put(key=key, value=value) for key, value in puts]
+    general, batched = prepared_store(is_watched), prepared_store(is_watched)
+    expected = [general.apply_put(request) for request in requests]
+    keys, values = decode_run(request.SerializeToString() for request in requests)
+    assert apply_put_run(batched, keys, values) == expected
+    assert state_of(batched) == state_of(general)

@@ -1,0 +1,97 @@
+"""The rows of bucket KEY: a revision as the key, and an encoded KeyValue as the value.
+
+A revision is (main, sub): main counts the transactions that changed something, and sub the changes
+within one.  The row key is etcd's: both numbers in big-endian form with `_` between them, followed
+by `t` for a deletion.  Rows are therefore sorted by revision.
+
+KeyValues are encoded by hand, which is faster than the generated class.  Field numbers: key 1,
+create_revision 2, mod_revision 3, version 4, value 5, lease 6.  Fields are in that order and zero
+fields are left out, because the hash of the key space depends on the exact bytes.
+Source: etcd server/storage/mvcc/revision.go, api/mvccpb/kv.proto.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterable
+from typing import cast
+
+from trioetcd.wire.pb import mvccpb
+from trioetcd.wire.pb.varint import decode, encode, encode_length, encode_signed
+
+_ROW = struct.Struct(">Q1sQ")
+
+FIRST_REVISION = 1  # of an empty store
+NEVER_COMPACTED = -1
+
+ROW_BYTES = _ROW.size
+TOMBSTONE_BYTES = _ROW.size + 1
+
+_pack = _ROW.pack
+
+
+def row_key(main: int, sub: int) -> bytes:
+    """Return the row key of a put."""
+    return _pack(main, b"_", sub)
+
+
+def row_keys(revisions: Iterable[tuple[int, ...]]) -> list[bytes]:
+    """Return the row key of each revision, which is a tuple that begins with main and sub."""
+    return [_pack(each[0], b"_", each[1]) for each in revisions]
+
+
+def tombstone_key(main: int, sub: int) -> bytes:
+    """Return the row key of a deletion."""
+    return _pack(main, b"_", sub) + b"t"
+
+
+parse_row_key = cast("Callable[[bytes], tuple[int, bytes, int]]", _ROW.unpack_from)
+"""Return (main, b"_", sub) of the row key of a put or a deletion."""
+
+
+def is_tombstone(row: bytes) -> bool:
+    return len(row) == TOMBSTONE_BYTES
+
+
+# -- Values
+
+_join = b"".join
+
+
+def encode_put(key: bytes, value: bytes, create: int, mod: int, version: int, lease: int) -> bytes:
+    """Return the stored form of a put."""
+    mod_bytes = encode(mod)
+    create_bytes = mod_bytes if create == mod else encode(create)
+    size, version_bytes = encode_length(len(key)), encode(version)
+    # Two complete tuples, because concatenating tuples costs as much as the join.
+    if value:
+        row = _join(
+            (b"\x0a", size, key, b"\x10", create_bytes, b"\x18", mod_bytes, b"\x20", version_bytes,
+             b"\x2a", encode_length(len(value)), value)
+        )  # fmt: skip
+    else:
+        row = _join(
+            (b"\x0a", size, key, b"\x10", create_bytes, b"\x18", mod_bytes, b"\x20", version_bytes)
+        )
+    return row + b"\x30" + encode_signed(lease) if lease else row
+
+
+def encode_tombstone(key: bytes) -> bytes:
+    """Return the stored form of a deletion: field 1, the key, and nothing else."""
+    return b"\x0a" + encode(len(key)) + key
+
+
+def is_created_at(keyvalue: bytes, key: bytes, revision: int) -> bool:
+    """Return whether a stored KeyValue, which has this key, has this create revision."""
+    after_key = 1 + len(encode_length(len(key))) + len(key)
+    return keyvalue.startswith(b"\x10" + encode(revision), after_key)
+
+
+def key_of(keyvalue: bytes) -> bytes:
+    """Return the key of a stored KeyValue without parsing the value."""
+    if keyvalue[:1] != b"\x0a":  # no field 1: an empty put; see `store._parse_rows`
+        return mvccpb.KeyValue.FromString(keyvalue).key
+    size, at = keyvalue[1], 2
+    if size > 0x7F:
+        size, at = decode(keyvalue, 1)
+    return keyvalue[at : at + size]
