@@ -6,7 +6,7 @@ import gc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from trioetcd.wire.support.long_steps import LongSteps, long_steps
+from trioetcd.wire.support.timing import LongSteps, long_steps
 
 # For `gc.set_threshold`.  With thousands of busy connections, a full collection stops the event
 # loop for up to a second, so it waits for a million new objects (100 MB).  Collections of the

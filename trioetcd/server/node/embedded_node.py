@@ -19,7 +19,6 @@ from trioetcd.server.node.ports import Answers, make_port
 from trioetcd.server.node.recovery import StartError
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
-from trioetcd.wire.support.tasks import outer_nursery
 from trioetcd.wire.tls.factory import ServerTLS
 
 if TYPE_CHECKING:
@@ -133,10 +132,11 @@ async def accepting(
         node.parts.unix_seconds,
         refuse_body=access.refuse_body,
     )
-    async with outer_nursery() as nursery:
-        for place in places:
-            port = make_port(place.listeners, answers, tls if place.secure else None, node.log)
-            await nursery.start(port.run)
+    ports = [
+        make_port(place.listeners, answers, tls if place.secure else None, node.log)
+        for place in places
+    ]
+    async with node.transport.serving("client-port", ports):
         yield
 
 

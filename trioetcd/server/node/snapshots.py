@@ -15,7 +15,7 @@ from trioetcd.actors.backend.engine import Engine, Row, Snapshot
 from trioetcd.actors.raft.types import SnapshotMetadata
 from trioetcd.actors.snapshot.files import SnapshotBroken
 from trioetcd.actors.snapshot.transfer import RowWriter, chunks, metadata_of
-from trioetcd.wire.support.histogram import Histogram
+from trioetcd.wire.support.timing import Histogram
 
 
 class BackendSource:
