@@ -52,7 +52,7 @@ from trioetcd.actors.raft.types import (
     data_bytes,
 )
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.support.long_steps import long_steps
+from trioetcd.wire.support.timing import long_steps
 
 INBOX_CALLS = 256
 SLICE_ENTRIES = 500  # entries applied in one step, which takes a few milliseconds

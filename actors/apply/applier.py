@@ -43,7 +43,7 @@ from trioetcd.wire.errors import Compacted, Corrupt, EtcdError, FutureRevision, 
 from trioetcd.wire.pb import etcdserverpb, membershippb
 from trioetcd.wire.pb.lenient_parser import parse
 from trioetcd.wire.pb.varint import encode, encode_signed
-from trioetcd.wire.support.histogram import Histogram, doubling
+from trioetcd.wire.support.timing import Histogram, doubling
 
 DOWNGRADE_VERSION_TEST = 9900  # a field of etcd 3.6's own tests; it changes nothing
 PUT, TXN = FIELDS["put"], FIELDS["txn"]

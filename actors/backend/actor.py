@@ -21,9 +21,8 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import MapFull, Snapshot
 from trioetcd.actors.kernel import Call, Inbox, Notice, Worker
 from trioetcd.wire.errors import Refused, Status
-from trioetcd.wire.support.histogram import Histogram, doubling
 from trioetcd.wire.support.invariant import invariant
-from trioetcd.wire.support.long_steps import long_steps
+from trioetcd.wire.support.timing import Histogram, doubling, long_steps
 
 INBOX_CALLS = 16
 SLICE_ROWS = 1000  # written in one step, in less than a millisecond

@@ -17,7 +17,7 @@ from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.rows import row_key, tombstone_key
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.wire.support.histogram import Histogram, doubling
+from trioetcd.wire.support.timing import Histogram, doubling
 
 
 class Compaction:

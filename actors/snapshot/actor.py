@@ -25,7 +25,7 @@ from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import Segment
-from trioetcd.wire.support.histogram import Histogram
+from trioetcd.wire.support.timing import Histogram
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,9 +28,8 @@ from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.wire.go import show_duration
-from trioetcd.wire.support.histogram import Histogram
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.long_steps import long_steps
+from trioetcd.wire.support.timing import Histogram, long_steps
 
 INBOX_CALLS = 16
 SLOW_SYNC = 1.0  # an fdatasync of more seconds is logged; etcd's value

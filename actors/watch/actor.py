@@ -19,7 +19,7 @@ from trioetcd.actors.watch.hub import FRAGMENT_BYTES, WatchableStore, WatchSet
 from trioetcd.actors.watch.progress_schedule import ProgressSchedule
 from trioetcd.actors.watch.watcher import ResponseSink, Stream
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.support.long_steps import long_steps
+from trioetcd.wire.support.timing import long_steps
 
 INBOX_CALLS = 256
 

@@ -55,8 +55,8 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
         "server/api/slow_requests.py",
         "server/metrics/",
         "server/node/",
-        "wire/support/histogram.py",
-        "wire/support/long_steps.py",
+        "wire/support/timing.py",
+        "wire/support/timing.py",
     ),
     REST: ("cli/", "server/audit/", "server/config/", "server/discovery/"),
     CALLER: (

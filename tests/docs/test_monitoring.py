@@ -15,7 +15,7 @@ import yaml
 from tests.architecture.source import ROOT
 from tests.server.metrics.test_page import scrape
 from tests.server.peer.cluster import three_members
-from trioetcd.wire.support.long_steps import long_steps
+from trioetcd.wire.support.timing import long_steps
 
 ALERTS = ROOT / "docs" / "operate" / "alerts.yaml"
 DASHBOARD = ROOT / "docs" / "operate" / "dashboard.json"

@@ -48,19 +48,18 @@ class Budget:
     """A count of frames that the peer may send before it has earned more."""
 
     def __init__(self, whole: int, what: str) -> None:
+        self.spent = 0
         self._whole = whole
-        self._left = whole
         self._what = what
 
     def spend(self) -> None:
-        """Charge one frame.  Raises ConnectionFault if the budget is empty."""
-        self._left -= 1
-        if self._left < 0:
+        """Charge one frame.  Raises ConnectionFault if the budget is exhausted."""
+        self.spent += 1
+        if self.spent > self._whole:
             raise ConnectionFault(Code.ENHANCE_YOUR_CALM, f"too many {self._what}")
 
     def refill(self, count: int) -> None:
-        if self._left < self._whole:
-            self._left = min(self._whole, self._left + count)
+        self.spent = max(0, self.spent - count)
 
     def refill_share(self, share: float) -> None:
         self.refill(int(self._whole * share) + 1)
@@ -79,8 +78,8 @@ class ResetBudget:
     """
 
     def __init__(self, whole: int, open_streams: int) -> None:
-        self._flood = Budget(whole, "streams reset")
-        self._given_up = Budget(open_streams, "streams given up")
+        self.flood = Budget(whole, "streams reset")
+        self.cancelled = Budget(open_streams, "streams given up")
         self.highest = 0  # number of the newest stream; set before `peer_reset`
         self._together = 0  # streams up to this number were open at an earlier reset
         self._old = 0  # streams up to this number have been open for PATIENCE
@@ -98,23 +97,23 @@ class ResetBudget:
 
     def spend(self) -> None:
         """Charge a stream that this side has reset, for a rule that the peer has broken."""
-        self._flood.spend()
+        self.flood.spend()
 
     def peer_reset(self, stream: int) -> None:
         """Charge a stream that the peer has reset; it may have been over."""
         if stream <= max(self._old, self._together):
-            self._given_up.spend()
+            self.cancelled.spend()
         else:
             self._together = self.highest
-            self._flood.spend()
+            self.flood.spend()
 
     def refill(self, count: int) -> None:
-        self._flood.refill(count)
-        self._given_up.refill(count)
+        self.flood.refill(count)
+        self.cancelled.refill(count)
 
     def refill_share(self, share: float) -> None:
-        self._flood.refill_share(share)
-        self._given_up.refill_share(share)
+        self.flood.refill_share(share)
+        self.cancelled.refill_share(share)
 
 
 # -- Keepalive

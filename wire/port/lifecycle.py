@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from trioetcd.wire.port.io_loop import IOLoop, Poller
-from trioetcd.wire.support.tasks import background_tasks
+from trioetcd.wire.support.tasks import outer_nursery
 
 TURNS = 8  # in one pass of the event loop; each takes up to half a millisecond
 
@@ -36,21 +36,10 @@ class ConnectionLifecycle:
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Run the shared tasks until the block ends; connections need them while they drain."""
-        shield = trio.CancelScope(shield=True)
-
-        async def run(*, task_status: trio.TaskStatus[None]) -> None:
-            with shield:
-                async with background_tasks(self._grant_turns):
-                    await self.io.run(task_status=task_status)
-
-        async with background_tasks() as nursery:
-            try:
-                # Trio's `start` waits for the task to end if its caller is cancelled.
-                with trio.CancelScope(shield=True):
-                    await nursery.start(run)
-                yield
-            finally:
-                shield.cancel()
+        async with outer_nursery() as nursery:
+            nursery.start_soon(self._grant_turns)
+            await nursery.start(self.io.run)
+            yield
 
     def drain(self) -> None:
         """Begin to drain: connections accept no new calls, and close once open calls are over."""

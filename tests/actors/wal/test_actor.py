@@ -26,7 +26,7 @@ from trioetcd.actors.wal.sync_policy import AFTER_STALL_FACTOR, LOAD_CHECK_SECON
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.support.log import NullLog
-from trioetcd.wire.support.long_steps import LONG_SECONDS, long_steps
+from trioetcd.wire.support.timing import LONG_SECONDS, long_steps
 
 START = SnapshotRecord(0, 0)
 T = TypeVar("T")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from trioetcd.server.metrics.families import counter, gauge, histogram, render
-from trioetcd.wire.support.histogram import Histogram
+from trioetcd.wire.support.timing import Histogram
 
 
 def test_a_family_is_help_type_and_samples():

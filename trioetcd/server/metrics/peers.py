@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from trioetcd.server.metrics.families import Family, counter, gauge, histogram
 from trioetcd.server.peer.traffic import SnapshotTraffic, Traffic
-from trioetcd.wire.support.histogram import Histogram, doubling
+from trioetcd.wire.support.timing import Histogram, doubling
 
 if TYPE_CHECKING:
     from trioetcd.server.node.components import Components

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from trioetcd.server.metrics.families import Family, counter, gauge
-from trioetcd.wire.support.long_steps import long_steps
+from trioetcd.wire.support.timing import long_steps
 
 _PROC = Path("/proc")
 _UNLIMITED = 2.0**64 - 1  # what Go's library shows

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.server.metrics.families import Family, counter, gauge, histogram
-from trioetcd.wire.support.histogram import doubling
+from trioetcd.wire.support.timing import doubling
 
 if TYPE_CHECKING:
     from trioetcd.server.node.components import Components

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.wire.support.histogram import Histogram, doubling
+from trioetcd.wire.support.timing import Histogram, doubling
 
 MAX_KNOWN = 256  # members with counters of their own; later ones share those of member 0
 _OTHERS: NodeID = 0

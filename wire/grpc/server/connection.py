@@ -34,7 +34,7 @@ from trioetcd.wire.net.streams import LINGER_BYTES, LINGER_SECONDS, Sender, send
 from trioetcd.wire.port.io_loop import Input
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.long_steps import long_steps
+from trioetcd.wire.support.timing import long_steps
 
 BURST_BYTES = 256 * 1024  # of the send queue, in one write
 OPENING_SECONDS = 10.0  # for preface and SETTINGS; the TLS handshake has its own deadline

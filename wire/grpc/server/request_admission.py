@@ -19,7 +19,7 @@ from trioetcd.wire.errors import Refused, Status
 
 SMALL_WINDOW = 16_384  # bytes that a stream of a crowded connection begins with: one frame
 CROWDED_PART = 4  # a connection is crowded when it keeps more than capacity / CROWDED_PART
-MOST_ROOMS = 8  # more than capacity * MOST_ROOMS is kept only if the client ignores windows
+OVERDRAFT = 8  # times the capacity, for requests that need no admission
 
 NO_ROOM = Refused(
     Status.RESOURCE_EXHAUSTED, "grpc: too many bytes of incomplete requests on one connection"
@@ -44,6 +44,7 @@ class RequestAdmission:
         """`capacity` in bytes, for admitted requests; `shrink_windows` announces SMALL_WINDOW."""
         self.buffered_bytes = 0  # of requests that no handler has taken
         self._shrink_windows = shrink_windows
+        self.max_bytes = capacity * OVERDRAFT  # exceeded only if the client ignores windows
         self._capacity = capacity
         self._is_crowded = False
         self._admitted: dict[WaitingRequest, int] = {}  # with their sizes in bytes
@@ -53,7 +54,7 @@ class RequestAdmission:
     @property
     def is_full(self) -> bool:
         """Whether more is kept than a client can send that obeys its windows."""
-        return self.buffered_bytes > self._capacity * MOST_ROOMS
+        return self.buffered_bytes > self.max_bytes
 
     def add(self, count: int) -> None:
         """Count bytes that came in."""

@@ -289,7 +289,7 @@ class ServerProtocol:
             not self.is_accepting
             or responses.queued_bytes > limits.unsent_bytes
             or self.send_queue.size > limits.streamed_bytes
-            or requests.admission.is_full
+            or requests.admission.buffered_bytes > requests.admission.max_bytes
         ):
             return 0
         unary = len(responses.open) + len(requests.incomplete) + len(responses.queued)
@@ -492,8 +492,10 @@ class ServerProtocol:
 
     def refill(self, answers: int) -> None:
         """Give budgets back for so many responses sent."""
-        self._controls.refill(answers)
-        self._resets.refill(answers)
+        if self._controls.spent:
+            self._controls.refill(answers)
+        if self._resets.flood.spent or self._resets.cancelled.spent:
+            self._resets.refill(answers)
 
     def refill_share(self, share: float) -> None:
         """Give back a share of the budgets, from 0 to 1, because time has passed."""

@@ -24,7 +24,7 @@ from tests.wire.hostile.peer import (
     rst,
     window_update,
 )
-from trioetcd.wire.grpc.server.request_admission import MOST_ROOMS, SMALL_WINDOW
+from trioetcd.wire.grpc.server.request_admission import OVERDRAFT, SMALL_WINDOW
 from trioetcd.wire.grpc.server.unary_requests import PIECE_BYTES
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.limits import Limits
@@ -251,7 +251,7 @@ async def test_a_client_that_never_acknowledges_settings_is_refused_at_a_limit(
 
         refused = [response.status for response in client.peer.responses.values()]
         assert set(refused) == {8}
-        assert (200 - len(refused)) * LIMITS.stream_window < ROOM * MOST_ROOMS * 1.1
+        assert (200 - len(refused)) * LIMITS.stream_window < ROOM * OVERDRAFT * 1.1
 
 
 @pytest.mark.parametrize("first", [1, 4, 5, 6, PIECE_BYTES])

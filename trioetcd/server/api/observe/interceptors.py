@@ -25,7 +25,7 @@ from trioetcd.wire.grpc.server.service import (
     UnaryCall,
     finish,
 )
-from trioetcd.wire.support.histogram import Histogram
+from trioetcd.wire.support.timing import Histogram
 
 
 class Ended(NamedTuple):

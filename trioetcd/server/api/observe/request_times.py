@@ -14,7 +14,7 @@ from typing import Protocol
 from trioetcd.actors.apply.operation import NAMES
 from trioetcd.wire.grpc.server.service import UnaryCall
 from trioetcd.wire.pb.varint import decode
-from trioetcd.wire.support.histogram import Histogram, doubling
+from trioetcd.wire.support.timing import Histogram, doubling
 
 REQUEST_BOUNDS = doubling(0.001, 14)  # seconds; etcd's
 RANGE_BOUNDS = doubling(0.0001, 20)

@@ -12,7 +12,7 @@ from contextlib import suppress
 from trioetcd.actors.kernel import ActorStopped, Reply
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.wire.errors import NoSpace
-from trioetcd.wire.support.histogram import Histogram
+from trioetcd.wire.support.timing import Histogram
 
 ENGINE_BYTES = 9 * 4096  # size of an empty LMDB file beyond that of an empty bbolt file
 

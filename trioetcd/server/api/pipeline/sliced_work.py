@@ -8,7 +8,7 @@ from typing import TypeVar
 import trio
 
 from trioetcd.actors.mvcc.step_limits import Slices
-from trioetcd.wire.support.long_steps import long_steps
+from trioetcd.wire.support.timing import long_steps
 
 T = TypeVar("T")
 

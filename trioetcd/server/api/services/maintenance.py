@@ -46,8 +46,8 @@ from trioetcd.wire.go import show_duration
 from trioetcd.wire.grpc.server.service import Context, Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb, membershippb
 from trioetcd.wire.pb.pool import word_of
-from trioetcd.wire.support.histogram import Histogram, doubling
 from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.timing import Histogram, doubling
 from trioetcd.wire.version import STORAGE_VERSION as STORAGE_RELEASE
 
 _SERVICE = "/etcdserverpb.Maintenance"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import trio
 import trio.testing
 
-from trioetcd.wire.support.long_steps import LONG_SECONDS, long_steps
+from trioetcd.wire.support.timing import LONG_SECONDS, long_steps
 
 
 async def test_steps_are_counted_beyond_the_limit(mock_clock: trio.testing.MockClock):
