@@ -10,7 +10,7 @@ import pytest
 import trio
 from google.protobuf.message import Message
 
-from tests.interop.moving_cluster import MovingCluster, moving_cluster
+from tests.interop.moving_cluster import PREFIX, MovingCluster, moving_cluster
 from tests.interop.processes import GO, Server
 from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.net.network import Address, RealNetwork
@@ -24,6 +24,7 @@ NOT_RANGES = [(b"z", b"a"), (b"", b""), (b"", b"b"), (b"q", b"q")]
 def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[MovingCluster]:
     with moving_cluster([request.param] * 2 + ["trioetcd"], tmp_path) as (cluster, load):
         load.stop()
+        cluster.etcdctl("del", "--prefix", PREFIX)  # the load may have written before it stopped
         yield cluster
 
 
