@@ -41,6 +41,45 @@ def _take_interrupts() -> None:
 LONG = ("tests/sim/", "tests/system/", "tests/promises/")  # files of minutes each
 
 
+# These drive other programs (etcd, `trioetcd serve`, a browser) in real time.
+REALTIME = (
+    "tests/blocking/test_gevent.py",
+    "tests/blocking/test_programs.py",
+    "tests/cli/ctl/ui/test_page.py",
+    "tests/cli/serve/test_main.py",
+    "tests/docs/test_monitoring.py",
+    "tests/docs/test_operate.py",
+    "tests/docs/test_pages.py",
+    "tests/examples/test_programs.py",
+    "tests/interop/",
+    "tests/perf/",
+    "tests/promises/test_releases.py",
+    "tests/system/",
+)
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Long files first: of several processes, none is left with one of them at the end."""
+    """Mark real-time tests, and run long files first, so that none is left for the end."""
     items.sort(key=lambda item: not item.nodeid.startswith(LONG))
+    for item in items:
+        if item.nodeid.startswith(REALTIME):
+            item.add_marker(pytest.mark.realtime)
+
+
+def pytest_terminal_summary(
+    terminalreporter: pytest.TerminalReporter, config: pytest.Config
+) -> None:
+    """List the failures for scripts/test.sh, which reruns only those marked `realtime`."""
+    if not hasattr(config, "cache"):
+        return
+    failures = [
+        report for kind in ("failed", "error") for report in terminalreporter.stats.get(kind, ())
+    ]
+    realtime = {
+        report.nodeid for report in failures if "realtime" in getattr(report, "keywords", ())
+    }
+    final = {report.nodeid for report in failures} - realtime
+    for name, tests in (("realtime", realtime), ("final", final)):
+        lines = "".join(f"{test}\n" for test in sorted(tests))
+        (config.cache.mkdir("reruns") / name).write_text(lines)

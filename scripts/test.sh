@@ -18,7 +18,6 @@ ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/cl
     tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_{disk,log}.py
     tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)
-MOST_REPEATED=5 # failed tests: more are no accident
 
 install_packages() {
     local missing=()
@@ -54,19 +53,23 @@ make_environment() {
     fi
 }
 
-# Runs the tests in "$@" by the Python $1.  Files run side by side, one on each core.  What fails
-# there may have been short of processor time: a few failures are run again, alone, and named either
-# way.
+# Runs the tests in "$@" with the Python $1, one file at a time on each core.  Tests marked
+# `realtime` drive other programs in real time, and can fail on a busy machine: if only such tests
+# fail, they are named and run once more, alone.  Any other failure is final.
 run_tests() {
-    local python=$1 status=0
+    local python=$1 status=0 cache
     shift
-    "$python" -m pytest -q -n "$(nproc)" --dist loadfile --no-loadscope-reorder "$@" || status=$?
-    [ $status = 1 ] || return $status
-    local failed=.pytest_cache/v/cache/lastfailed
-    [ "$(grep -c '": true' $failed)" -le $MOST_REPEATED ] || return $status
-    echo "run again, alone:"
-    grep -o '"tests.*": true' $failed
-    "$python" -m pytest -q --last-failed "$@"
+    cache=$(mktemp -d)
+    local pytest=("$python" -m pytest -q -o "cache_dir=$cache")
+    "${pytest[@]}" -n "$(nproc)" --dist loadfile --no-loadscope-reorder "$@" || status=$?
+    if [ $status = 1 ] && [ -s "$cache/d/reruns/realtime" ] && [ ! -s "$cache/d/reruns/final" ]; then
+        echo "These real-time tests failed and run once more:"
+        cat "$cache/d/reruns/realtime"
+        status=0
+        "${pytest[@]}" "@$cache/d/reruns/realtime" || status=$?
+    fi
+    rm -r "$cache"
+    return $status
 }
 
 # Without PyPy nothing fails, except where all is tested for others.
