@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.server.api.observe.request_summary import message_words, request_of
+from trioetcd.server.api.observe.request_summary import request_of, summarize_message
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb
 
@@ -76,7 +76,7 @@ def _what(path: str, payload: bytes) -> dict[str, object]:
         return _keys(request)
     if isinstance(request, etcdserverpb.TxnRequest):
         return _transaction(request)
-    words = message_words(request)
+    words = summarize_message(request)
     return {"request": words} if words else {}
 
 

@@ -1,6 +1,6 @@
 """Corruption checks: members compare hashes of their keys.
 
-A difference raises the CORRUPT alarm; before a member serves, it refuses to start.  All members
+A difference raises the CORRUPT alarm; at startup, it makes the member exit.  All members
 hash the keys at the same revision, and were last compacted at the same revision: other hashes
 cannot be compared.
 Source: etcd server/etcdserver/corrupt.go.
@@ -29,7 +29,7 @@ HASH_SECONDS = 30.0  # for a member to compute its hash; the request timeout is 
 
 Hash = etcdserverpb.HashKVResponse
 LocalHash = Callable[[bytes], Awaitable[bytes]]
-"""This member's answer to a HashKVRequest."""
+"""This member's response to a HashKVRequest."""
 
 
 class Inconsistent(Exception):
@@ -70,10 +70,12 @@ class CorruptionChecks:
         with trio.move_on_after(self._proposals.timeout):
             await self._links.until_active()
         own, is_same = await self._hash(0), True
-        for other, theirs in (await self._ask(own.hash_revision, self._others())).items():
-            if theirs.hash == own.hash:
+        for other, remote in (
+            await self._request_hashes(own.hash_revision, self._others())
+        ).items():
+            if remote.hash == own.hash:
                 continue
-            is_comparable = theirs.compact_revision == own.compact_revision
+            is_comparable = remote.compact_revision == own.compact_revision
             kind = "hash" if is_comparable else "compact revision"
             self._log.warning(
                 f"found different {kind} values from remote peer",
@@ -82,9 +84,9 @@ class CorruptionChecks:
                 local_member_hash=own.hash,
                 remote_peer_id=f"{other:x}",
                 remote_peer_endpoints=list(self._membership.members[other].peer_urls),
-                remote_peer_revision=theirs.header.revision,
-                remote_peer_compact_revision=theirs.compact_revision,
-                remote_peer_hash=theirs.hash,
+                remote_peer_revision=remote.header.revision,
+                remote_peer_compact_revision=remote.compact_revision,
+                remote_peer_hash=remote.hash,
             )
             is_same = is_same and not is_comparable
         if not is_same:
@@ -94,7 +96,7 @@ class CorruptionChecks:
     # -- A leader's duties
 
     def every(self, seconds: float) -> Callable[[int], Awaitable[None]]:
-        """A leader's duty: compare all members at their present revision."""
+        """A leader's duty: compare all members at their current revision."""
 
         async def duty(term: int) -> None:
             while True:
@@ -131,11 +133,11 @@ class CorruptionChecks:
     async def check_now(self) -> None:
         """Raise an alarm for every member whose data differs, or whose revision is ahead.
 
-        A member may answer with a revision that this leader has yet to apply.  So the leader reads
-        its own revision again after the answers: a member that is still ahead is corrupt.
+        A member may respond with a revision that this leader has yet to apply.  So the leader reads
+        its own revision again after the responses: a member that is still ahead is corrupt.
         """
         first = await self._hash(0)
-        theirs = await self._ask(first.hash_revision, self._others())
+        remote = await self._request_hashes(first.hash_revision, self._others())
         await self._reads.current()
         again = await self._hash(0)
         same = (first.hash_revision, first.compact_revision)
@@ -144,7 +146,7 @@ class CorruptionChecks:
         if (again.hash_revision, again.compact_revision) == same and again.hash != first.hash:
             self._log.warning("found hash mismatch", hash_1=first.hash, hash_2=again.hash, **at)
             await self._alarm(self._own)
-        for other, answer in theirs.items():
+        for other, answer in remote.items():
             is_ahead = (
                 answer.header.revision > again.hash_revision
                 or answer.compact_revision > again.compact_revision
@@ -166,19 +168,19 @@ class CorruptionChecks:
                     follower_peer_id=f"{other:x}",
                 )
                 await self._alarm(other)
-        self._log.info("finished peer corruption check", number_of_peers_checked=len(theirs))
+        self._log.info("finished peer corruption check", number_of_peers_checked=len(remote))
 
     async def _check_at(self, revision: int, hashes: dict[int, Hash]) -> None:
         """Raise an alarm for members that differ from the majority, if there is a majority.
 
-        `hashes` has the answers of earlier checks of this revision.  Members that are missing were
-        not reached, or had not compacted yet; they are asked and added.
+        `hashes` has the responses from earlier checks of this revision.  Missing members were
+        not reached, or had not compacted yet; they are queried and added.
         """
         if self._own not in hashes:
             hashes[self._own] = await self._hash(revision)
         compacted = hashes[self._own].compact_revision
         missing = [member for member in self._others() if member not in hashes]
-        answers = await self._ask(revision, missing)
+        answers = await self._request_hashes(revision, missing)
         comparable = {
             member: answer
             for member, answer in answers.items()
@@ -186,7 +188,7 @@ class CorruptionChecks:
         }
         if not comparable:
             return
-        wrong = self._wrong({**hashes, **comparable})
+        wrong = self._outliers({**hashes, **comparable})
         for member in wrong:
             await self._alarm(member)
         hashes.update(comparable)
@@ -209,7 +211,7 @@ class CorruptionChecks:
                 compactRevision=compacted,
             )
 
-    def _wrong(self, hashes: Mapping[int, Hash]) -> list[int]:
+    def _outliers(self, hashes: Mapping[int, Hash]) -> list[int]:
         members = self._membership.members
         alike = {member: answer.hash for member, answer in hashes.items() if member in members}
         if len(set(alike.values())) <= 1:
@@ -228,8 +230,8 @@ class CorruptionChecks:
         request = etcdserverpb.HashKVRequest(revision=revision)
         return Hash.FromString(await self._local(request.SerializeToString()))
 
-    async def _ask(self, revision: int, members: Iterable[int]) -> Mapping[int, Hash]:
-        """The answers of all members that give one."""
+    async def _request_hashes(self, revision: int, members: Iterable[int]) -> Mapping[int, Hash]:
+        """The hashes of all members that respond."""
         request = etcdserverpb.HashKVRequest(revision=revision).SerializeToString()
         answers: dict[int, Hash] = {}
 

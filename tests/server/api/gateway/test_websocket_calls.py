@@ -14,7 +14,7 @@ from wsproto.events import CloseConnection
 from tests.wire.ports import LinesLog
 from tests.wire.websockets import ENDED, WebSocketClient
 from trioetcd.server.api.gateway.handler import Gateway
-from trioetcd.server.api.gateway.websocket_calls import MOST_PIECES, MOST_WAITING
+from trioetcd.server.api.gateway.websocket_calls import MAX_PIECES, MAX_UNREAD
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.http1.responses import LAST_WORDS_SECONDS
 from trioetcd.wire.http1.server import serve_http1
@@ -138,7 +138,7 @@ async def test_behind_a_document_that_is_none_nothing_is_read_and_the_watch_goes
 
 async def test_a_document_cannot_come_in_pieces_without_end():
     async with connected(Service()) as client:
-        await client.say(*["["] * (MOST_PIECES + 2))
+        await client.say(*["["] * (MAX_PIECES + 2))
 
         assert "too many messages" in (await result(client))["message"]
 
@@ -177,7 +177,7 @@ async def test_a_slow_client_holds_little_memory():
         await client.say(create("bWFueQ=="))  # many
         await trio.testing.wait_all_tasks_blocked()
         held = service.sent
-        await client.say(*[create()] * (2 * MOST_WAITING))
+        await client.say(*[create()] * (2 * MAX_UNREAD))
         await trio.testing.wait_all_tasks_blocked()
 
         assert service.sent == held < 1 << 20

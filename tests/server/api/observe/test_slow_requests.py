@@ -16,7 +16,7 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.server.api.observe import request_summary
-from trioetcd.server.api.observe.request_summary import MOST_CHARACTERS, words
+from trioetcd.server.api.observe.request_summary import MAX_CHARACTERS, summarize
 from trioetcd.server.api.observe.slow_requests import LINES, SlowRequestLog
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
@@ -180,20 +180,20 @@ def test_passwords_and_values_in_transactions_are_not_said():
     txn = etcdserverpb.TxnRequest(
         compare=[compare], success=[etcdserverpb.RequestOp(request_put=put)]
     )
-    said = words("/etcdserverpb.KV/Txn", txn.SerializeToString())
+    said = summarize("/etcdserverpb.KV/Txn", txn.SerializeToString())
     assert "secret" not in said
     assert 'request_put:<key:"k" value_size:6>' in said
     user = etcdserverpb.AuthUserAddRequest(name="root", password="secret")
-    said = words("/etcdserverpb.Auth/UserAdd", user.SerializeToString())
+    said = summarize("/etcdserverpb.Auth/UserAdd", user.SerializeToString())
     assert said == 'name:"root" password_size:6'
 
 
 def test_long_requests_are_cut_and_broken_ones_say_nothing():
     put = etcdserverpb.PutRequest(key=b"k" * 10_000)
-    said = words("/etcdserverpb.KV/Put", put.SerializeToString())
-    assert len(said) == MOST_CHARACTERS + 1
-    assert words("/etcdserverpb.KV/Put", b"\xff") == ""
-    assert words("/nobody/knows", b"") == ""
+    said = summarize("/etcdserverpb.KV/Put", put.SerializeToString())
+    assert len(said) == MAX_CHARACTERS + 1
+    assert summarize("/etcdserverpb.KV/Put", b"\xff") == ""
+    assert summarize("/nobody/knows", b"") == ""
 
 
 def test_of_a_long_request_no_more_is_looked_at_than_is_said(monkeypatch):
@@ -204,15 +204,15 @@ def test_of_a_long_request_no_more_is_looked_at_than_is_said(monkeypatch):
     put = etcdserverpb.RequestOp(request_put=etcdserverpb.PutRequest(key=b"k"))
     nested = etcdserverpb.RequestOp(request_txn=etcdserverpb.TxnRequest(success=[put] * 1000))
     txn = etcdserverpb.TxnRequest(success=[nested] * 10)
-    said = words("/etcdserverpb.KV/Txn", txn.SerializeToString())
+    said = summarize("/etcdserverpb.KV/Txn", txn.SerializeToString())
     assert said.startswith('success:<request_txn:<success:<request_put:<key:"k">> success:<')
-    assert len(said) == MOST_CHARACTERS + 1
-    assert len(seen) < MOST_CHARACTERS
+    assert len(said) == MAX_CHARACTERS + 1
+    assert len(seen) < MAX_CHARACTERS
 
 
 def test_a_value_without_a_name_is_said_as_its_number():
     """These words are put together where entries are applied: an error there ends the member."""
     request = etcdserverpb.AuthRoleGrantPermissionRequest(name="r")
     request.perm.MergeFromString(b"\x08\x09\x12\x01a")
-    said = words("/etcdserverpb.Auth/RoleGrantPermission", request.SerializeToString())
+    said = summarize("/etcdserverpb.Auth/RoleGrantPermission", request.SerializeToString())
     assert said == 'name:"r" perm:<permType:9 key:"a">'

@@ -10,8 +10,8 @@ from google.protobuf.message import Message
 
 from tests.server.node.caller import call_of
 from trioetcd.server.api.pipeline.request_parser import (
-    ACCEPTS_MORE,
-    MOST_FIELDS,
+    IS_LENIENT,
+    MAX_FIELDS,
     parse,
     parse_flat,
     parse_streamed,
@@ -135,10 +135,10 @@ def test_lists_of_numbers_may_be_packed_or_not():
 
 
 def test_looking_at_odd_bytes_ends_after_so_many_fields():
-    many = b"\xc0\x3e\x01" * MOST_FIELDS
+    many = b"\xc0\x3e\x01" * MAX_FIELDS
     assert parse(pb.PutRequest, call_of(many + b"\x08\x05")) == pb.PutRequest()
     call = call_of(many + b"\x8a\x80\x80\x80\x80\x00\x01a")
-    if ACCEPTS_MORE:  # as an unknown field
+    if IS_LENIENT:  # as an unknown field
         assert parse(pb.PutRequest, call) == pb.PutRequest()
         assert call.payload == b""
         return

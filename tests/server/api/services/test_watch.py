@@ -12,7 +12,7 @@ import trio.testing
 from tests.actors.watch.test_actor import Member
 from tests.actors.watch.world import shown
 from tests.server.api.streams import FakeStream
-from trioetcd.server.api.services.watch import UNSENT_BYTES, WatchService, as_go_says
+from trioetcd.server.api.services.watch import UNSENT_BYTES, WatchService, go_error_text
 from trioetcd.wire.errors import (
     AuthOldRevision,
     Canceled,
@@ -224,7 +224,7 @@ async def test_who_may_not_read_a_range_is_refused_in_his_turn(member, autojump_
     ],
 )
 def test_reasons_are_in_the_words_of_go(error, words):
-    assert as_go_says(error) == words
+    assert go_error_text(error) == words
 
 
 @pytest.mark.parametrize("revision", [-1, -2, -(1 << 63)])

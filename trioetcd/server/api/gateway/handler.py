@@ -1,7 +1,7 @@
 """The gateway's HTTP handler: POST with JSON under /v3, and under /v3beta as in etcd 3.3.
 
 Calls run the same methods as calls over gRPC.  The responses of a stream are lines, sent as they
-come; its requests are the JSON values in the body.  Clients that send more requests later use a
+arrive; its requests are the JSON values in the body.  Clients that send more requests later use a
 WebSocket.
 Source: grpc-gateway runtime (handler.go, errors.go, context.go); grpc-websocket-proxy.
 """
@@ -18,8 +18,8 @@ from trioetcd.server.api.gateway.responses import (
     JSON,
     StreamedCall,
     WaitingCall,
+    encode_response,
     refusal,
-    shown,
 )
 from trioetcd.server.api.gateway.routes import ROUTES, Route
 from trioetcd.server.api.pipeline.local_calls import call_unary
@@ -39,7 +39,7 @@ _UNITS = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 
 
 class Gateway:
-    """Answers requests whose path begins with `/v3/` or `/v3beta/`."""
+    """Serves requests whose path begins with `/v3/` or `/v3beta/`."""
 
     def __init__(self, registry: Registry, message_bytes: int = DEFAULT_MESSAGE_BYTES) -> None:
         """`message_bytes` is the largest request, as protobuf."""
@@ -67,22 +67,24 @@ class Gateway:
                 talk = WebSocketCall(method, route, context, self._encoded)
                 return HTTPResponse(websocket=talk.run, long_lived=True, stop=talk.stop)
             context = context_of(request, route)
-            if route.listens:
-                player = StreamedCall(method, route, context, self._said(route, request.body))
-                return _played(method, player)
+            if route.is_client_streaming:
+                player = StreamedCall(
+                    method, route, context, self._requests_in(route, request.body)
+                )
+                return _streamed_response(method, player)
             payload = self._encoded(route, read_first(request.body))
             if route.streams:
                 player = StreamedCall(method, route, context, [payload])
-                return _played(method, player)
+                return _streamed_response(method, player)
             if route.waits:
                 waiting = WaitingCall(method, route, context, payload)
-                return HTTPResponse(stream_body=waiting.play, long_lived=True, stop=waiting.stop)
+                return HTTPResponse(stream_body=waiting.respond, long_lived=True, stop=waiting.stop)
             answer = await call_unary(method, context, payload)
         except BadJSON as error:
             return refusal(Refused(Status.INVALID_ARGUMENT, str(error)))
         except EtcdError as error:
             return refusal(error)
-        return HTTPResponse(200, await shown(route, answer), [JSON, GRPC])
+        return HTTPResponse(200, await encode_response(route, answer), [JSON, GRPC])
 
     def refuse_body(self, limit: int) -> HTTPResponse:
         """The response to a request whose body is longer than `limit` bytes."""
@@ -96,7 +98,7 @@ class Gateway:
             raise too_large(len(data), self._message_bytes)
         return data
 
-    def _said(self, route: Route, body: bytes) -> list[bytes]:
+    def _requests_in(self, route: Route, body: bytes) -> list[bytes]:
         """The requests in a stream's body, up to the first malformed one, as in etcd."""
         said: list[bytes] = []
         try:
@@ -111,11 +113,11 @@ class Gateway:
 # -- Headers
 
 
-def _played(method: Method, player: StreamedCall) -> HTTPResponse:
-    """A stream whose requests are all in the body.  Unless it watches, it ends by itself, soon."""
+def _streamed_response(method: Method, player: StreamedCall) -> HTTPResponse:
+    """A stream whose requests are all in the body.  Except for a watch, it closes by itself."""
     if method.answers_each_message:
-        return HTTPResponse(stream_body=player.play)
-    return HTTPResponse(stream_body=player.play, long_lived=method.long_lived, stop=player.stop)
+        return HTTPResponse(stream_body=player.respond)
+    return HTTPResponse(stream_body=player.respond, long_lived=method.long_lived, stop=player.stop)
 
 
 def _without_websocket(request: HTTPRequest) -> HTTPRequest:
@@ -135,17 +137,17 @@ def context_of(request: HTTPRequest, route: Route) -> Context:
     """The call's context from the request's headers.  Raises Refused for a malformed deadline."""
     metadata: dict[str, tuple[bytes, ...]] = {}
 
-    def note(name: str, value: bytes) -> None:
+    def add(name: str, value: bytes) -> None:
         metadata[name] = (*metadata.get(name, ()), value)
 
     timeout = None
     for name, value in request.headers:
         if name in _MARKED:
-            note(f"grpcgateway-{name.decode()}", value)
+            add(f"grpcgateway-{name.decode()}", value)
         if name == b"authorization":
-            note("authorization", value)
+            add("authorization", value)
         elif name.startswith(_PASSED):
-            note(name.removeprefix(_PASSED).decode("ascii", "replace"), value)
+            add(name.removeprefix(_PASSED).decode("ascii", "replace"), value)
         elif name == b"grpc-timeout" and value:
             timeout = _seconds(value)
     # Marks a call of the gateway, for which the name in a certificate is not a user.

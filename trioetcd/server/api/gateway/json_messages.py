@@ -40,7 +40,7 @@ _BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}(?:==|[A-Za-z0-9+
 _URL_SAFE = str.maketrans("-_", "+/")
 _NEWLINES = "\r\n"
 _ENUM = "protoreflect.EnumNumber"
-# Errors show values that do not fit.
+# Error messages quote the value that has the wrong type.
 _SHOWN = {"int32", "uint32", "int64", "uint64", "uint8", _ENUM}
 _KINDS: dict[type, str] = {str: "string", list: "array", dict: "object"}
 _LIMITS = {
@@ -57,7 +57,7 @@ PIECE_MESSAGES = 500  # of one list, converted in one step
 
 
 def to_json(message: Message) -> bytes:
-    """A message as one line without blanks."""
+    """A message as one line without spaces."""
     return to_line(_plain(message))
 
 
@@ -71,7 +71,7 @@ def in_pieces(message: Message) -> Iterator[bytes]:
         yield f'{before}"{field.name}":'.encode()
         before = ","
         if field.type != FieldDescriptor.TYPE_MESSAGE:
-            show = _shower(field)
+            show = _value_encoder(field)
             yield to_line([show(one) for one in value] if field.is_repeated else show(value))
         elif field.is_repeated:
             yield from _list_in_pieces(value)
@@ -102,12 +102,12 @@ def to_line(shown: Any) -> bytes:
 def _plain(message: Message) -> dict[str, Any]:
     shown: dict[str, Any] = {}
     for field, value in message.ListFields():
-        show = _shower(field)
+        show = _value_encoder(field)
         shown[field.name] = [show(one) for one in value] if field.is_repeated else show(value)
     return shown
 
 
-def _shower(field: FieldDescriptor) -> Callable[[Any], Any]:
+def _value_encoder(field: FieldDescriptor) -> Callable[[Any], Any]:
     kind = field.type
     if kind == FieldDescriptor.TYPE_MESSAGE:
         return _plain
@@ -201,13 +201,13 @@ def _integer(value: Any, kind: str) -> int:
 
 
 def _enum(field: FieldDescriptor, value: Any) -> int:
-    """An enum's value, by name or number; a number in quotes is refused."""
+    """An enum's value, by name or number; a number in quotes is rejected."""
     if not isinstance(value, str):
         return _integer(value, _ENUM)
     assert field.enum_type is not None
     found = field.enum_type.values_by_name.get(value)
     if found is None:
-        given = json.dumps(json.dumps(value))  # in the quotes it was written with, and Go's
+        given = json.dumps(json.dumps(value))  # Go quotes the already quoted text again
         raise BadJSON(f"unknown value {given} for enum {field.enum_type.full_name}")
     return int(found.number)
 
@@ -225,7 +225,7 @@ def _bytes(value: Any) -> bytes:
         text += "=" * (-len(text) % 4)
     found = _BASE64.fullmatch(text)
     if found is None:
-        raise BadJSON(f"illegal base64 data at input byte {_first_wrong(value)}")
+        raise BadJSON(f"illegal base64 data at input byte {_first_invalid(value)}")
     return base64.b64decode(text)
 
 
@@ -237,7 +237,7 @@ def _integer_only(value: Any) -> int:
     return value
 
 
-def _first_wrong(text: str) -> int:
+def _first_invalid(text: str) -> int:
     """The position at which Go's decoder stops; newlines between the characters count.
 
     Source: Go encoding/base64 (decodeQuantum).
@@ -245,7 +245,7 @@ def _first_wrong(text: str) -> int:
     place = 0  # in a group of four characters
     for at, letter in enumerate(text):
         if letter == "=":
-            return _wrong_padding(text, at, place)
+            return _invalid_padding(text, at, place)
         if letter not in _NEWLINES:
             if not _LETTER.match(letter):
                 return at
@@ -253,7 +253,7 @@ def _first_wrong(text: str) -> int:
     return len(text) - place
 
 
-def _wrong_padding(text: str, at: int, place: int) -> int:
+def _invalid_padding(text: str, at: int, place: int) -> int:
     """The position of the error after the first `=`, which is at `place` in its group."""
     if place < 2:
         return at

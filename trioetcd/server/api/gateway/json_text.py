@@ -1,6 +1,6 @@
 """Parses JSON as Go does, with Go's error messages.
 
-Python's parser does the work.  Text that it refuses is scanned again, character by character, to
+Python's parser does the work.  Text that it rejects is scanned again, character by character, to
 find the message that Go would give.
 Source: Go encoding/json (scanner.go).
 """
@@ -21,21 +21,21 @@ _HEX = frozenset("0123456789abcdefABCDEF")
 _WORDS = {"t": "true", "f": "false", "n": "null"}
 _KEEP = "surrogateescape"  # keeps invalid UTF-8 for error messages
 _STRAY = re.compile("[\udc80-\udcff]")  # a byte that is not UTF-8
-_SURROGATE = re.compile(r"\\u[dD][89a-fA-F]")  # an escape that is half a character
+_SURROGATE = re.compile(r"\\u[dD][89a-fA-F]")  # the escape of a UTF-16 surrogate
 _BROKEN = re.compile("[0-9][.eE]")  # a number cut off after its point or exponent
 MAX_DEPTH = 200  # of objects in objects; etcd's own messages need a dozen
 
 
 class BadJSON(ValueError):
-    """The message is Go's."""
+    """Malformed JSON, with Go's error message."""
 
 
 class Unfinished(BadJSON):
-    """Nothing is wrong with a text so far; but it ends there."""
+    """The text is valid so far, but incomplete."""
 
 
 class Real(float):
-    """A number that was not written as an integer, and how it was written."""
+    """A number that was not written as an integer, with its original text."""
 
     text: str
 
@@ -53,10 +53,10 @@ _decoder = json.JSONDecoder(parse_float=Real, parse_constant=_no_constant)
 
 
 def read_values(body: bytes) -> Iterator[Any]:
-    """The JSON values that stand in a body, one after the other.
+    """Yield the JSON values of a body in order.
 
     Raises:
-        BadJSON: when it comes to one that is none.
+        BadJSON: the next value is malformed.
     """
     text = body.decode("utf-8", _KEEP)
     at = _skip(text, 0)
@@ -83,7 +83,7 @@ def read_document(text: str, at: int) -> Document | None:
 
 
 def read_first(body: bytes) -> Any:
-    """The first value; None if there is none.  What comes behind it is not looked at."""
+    """The first value; None if there is none.  The rest of the text is ignored."""
     text = body.decode("utf-8", _KEEP)
     at = _skip(text, 0)
     return _read(text, at)[0] if at < len(text) else None
@@ -91,7 +91,7 @@ def read_first(body: bytes) -> Any:
 
 def read_only(text: str) -> Any:
     """The one value of a text.  Raises BadJSON if there is more, or none."""
-    text += " "  # which shows, as in Go, whether a number or a word is whole
+    text += " "  # terminates a trailing number or literal, as in Go
     try:
         value, at = _read(text, _skip(text, 0))
     except Unfinished:
@@ -106,7 +106,7 @@ def _read(text: str, at: int) -> tuple[Any, int]:
     try:
         found, end = _decoder.raw_decode(text if text.isascii() else _STRAY.sub("\ufffd", text), at)
         if _SURROGATE.search(text, at, end):
-            found = _whole(found)
+            found = _without_surrogates(found)
     except RecursionError:
         raise BadJSON("exceeded max depth") from None
     except ValueError:
@@ -118,15 +118,17 @@ def _read(text: str, at: int) -> tuple[Any, int]:
     return found, end
 
 
-def _whole(value: Any) -> Any:
-    """Halves of letters, which only escapes can make, are no letters."""
+def _without_surrogates(value: Any) -> Any:
+    """Replace lone surrogates, which only escapes can produce, by U+FFFD."""
     match value:
         case str():
             return value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
         case dict():
-            return {_whole(name): _whole(one) for name, one in value.items()}
+            return {
+                _without_surrogates(name): _without_surrogates(one) for name, one in value.items()
+            }
         case list():
-            return [_whole(one) for one in value]
+            return [_without_surrogates(one) for one in value]
         case _:
             return value
 
@@ -138,7 +140,7 @@ def _skip(text: str, at: int) -> int:
 
 
 class _Scanner:
-    """Goes through a text until it comes to what is wrong with it."""
+    """Scans a text up to its first error."""
 
     def __init__(self, text: str, at: int) -> None:
         self._text = text
@@ -150,30 +152,30 @@ class _Scanner:
         return self._text[self._at]
 
     def _next(self) -> str:
-        """The next letter that is no space, still to be taken."""
+        """Skip whitespace and return the next character without consuming it."""
         self._at = _skip(self._text, self._at)
         return self._peek()
 
-    def _wrong(self, context: str) -> NoReturn:
+    def _error(self, context: str) -> NoReturn:
         raise BadJSON(f"invalid character {_quote(self._peek())} {context}")
 
     def value(self, depth: int) -> None:
-        """Raises BadJSON unless a value stands here; it is then passed."""
+        """Consume one value.  Raises BadJSON."""
         if depth > MAX_DEPTH:
             raise BadJSON("exceeded max depth")
-        letter = self._next()
-        if letter == "{":
+        character = self._next()
+        if character == "{":
             self._object(depth)
-        elif letter == "[":
+        elif character == "[":
             self._array(depth)
-        elif letter == '"':
+        elif character == '"':
             self._string()
-        elif letter == "-" or letter in _DIGITS:
+        elif character == "-" or character in _DIGITS:
             self._number()
-        elif letter in _WORDS:
-            self._word(_WORDS[letter])
+        elif character in _WORDS:
+            self._literal(_WORDS[character])
         else:
-            self._wrong("looking for beginning of value")
+            self._error("looking for beginning of value")
 
     def _object(self, depth: int) -> None:
         self._at += 1
@@ -182,14 +184,14 @@ class _Scanner:
             return
         while True:
             if self._next() != '"':
-                self._wrong("looking for beginning of object key string")
+                self._error("looking for beginning of object key string")
             self._string()
             if self._next() != ":":
-                self._wrong("after object key")
+                self._error("after object key")
             self._at += 1
             self.value(depth + 1)
             if self._next() not in ",}":
-                self._wrong("after object key:value pair")
+                self._error("after object key:value pair")
             self._at += 1
             if self._text[self._at - 1] == "}":
                 return
@@ -202,18 +204,18 @@ class _Scanner:
         while True:
             self.value(depth + 1)
             if self._next() not in ",]":
-                self._wrong("after array element")
+                self._error("after array element")
             self._at += 1
             if self._text[self._at - 1] == "]":
                 return
 
     def _string(self) -> None:
         self._at += 1
-        while (letter := self._peek()) != '"':
-            if letter < " ":
-                self._wrong("in string literal")
+        while (character := self._peek()) != '"':
+            if character < " ":
+                self._error("in string literal")
             self._at += 1
-            if letter == "\\":
+            if character == "\\":
                 self._escape()
         self._at += 1
 
@@ -223,30 +225,30 @@ class _Scanner:
             for _ in range(4):
                 self._at += 1
                 if self._peek() not in _HEX:
-                    self._wrong("in \\u hexadecimal character escape")
+                    self._error("in \\u hexadecimal character escape")
         elif kind not in _ESCAPES:
-            self._wrong("in string escape code")
+            self._error("in string escape code")
         self._at += 1
 
     def _number(self) -> None:
         if self._peek() == "-":
             self._at += 1
         if self._peek() not in _DIGITS:
-            self._wrong("in numeric literal")
+            self._error("in numeric literal")
         self._at += 1
         if self._text[self._at - 1] != "0":
             self._digits()
         if self._has("."):
             self._at += 1
             if self._peek() not in _DIGITS:
-                self._wrong("after decimal point in numeric literal")
+                self._error("after decimal point in numeric literal")
             self._digits()
         if self._has("eE"):
             self._at += 1
             if self._peek() in "+-":
                 self._at += 1
             if self._peek() not in _DIGITS:
-                self._wrong("in exponent of numeric literal")
+                self._error("in exponent of numeric literal")
             self._digits()
 
     def _has(self, letters: str) -> bool:
@@ -256,19 +258,19 @@ class _Scanner:
         while self._has(_DIGITS):
             self._at += 1
 
-    def _word(self, word: str) -> None:
-        for letter in word:
-            if self._peek() != letter:
-                self._wrong(f"in literal {word} (expecting {_quote(letter)})")
+    def _literal(self, word: str) -> None:
+        for character in word:
+            if self._peek() != character:
+                self._error(f"in literal {word} (expecting {_quote(character)})")
             self._at += 1
 
 
-def _quote(letter: str) -> str:
+def _quote(character: str) -> str:
     """A character as Go quotes it."""
-    if letter == "'":
+    if character == "'":
         return r"'\''"
-    if letter == '"':
+    if character == '"':
         return "'\"'"
-    if letter < " " or letter == "\x7f":
-        return f"'{CONTROLS.get(letter) or f'{chr(92)}x{ord(letter):02x}'}'"
-    return "'" + letter.replace("\\", "\\\\") + "'"
+    if character < " " or character == "\x7f":
+        return f"'{CONTROLS.get(character) or f'{chr(92)}x{ord(character):02x}'}'"
+    return "'" + character.replace("\\", "\\\\") + "'"

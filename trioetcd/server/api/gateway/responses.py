@@ -45,16 +45,16 @@ STOPPING = Refused(Status.UNAVAILABLE, "error reading from server: EOF")
 
 
 class GatewayStream(LocalStream):
-    """A call's stream that can be ended from outside."""
+    """A call's stream that the server can close from outside the handler."""
 
     def end(self, error: EtcdError) -> None:
-        """End the stream with `error` once the client has taken the messages sent so far."""
+        """Close the stream with `error` once the client has read the messages sent so far."""
         self.error = error
         self._ended = True
-        self._stirred.unpark_all()
+        self._changed.unpark_all()
 
 
-async def shown(route: Route, data: bytes) -> bytes:
+async def encode_response(route: Route, data: bytes) -> bytes:
     """A response as JSON, encoded in pieces so that long ones do not delay other calls."""
     if len(data) <= PIECE_BYTES:
         return b"".join(in_pieces(_decoded(route, data)))
@@ -99,10 +99,10 @@ class StreamedCall:
         self._stream = stream or GatewayStream(context, requests)
 
     def stop(self) -> None:
-        """End the call, and tell the client that the server stops."""
+        """Close the call with an error that says that the server is stopping."""
         self._stream.end(STOPPING)
 
-    async def play(self, sender: BodySender) -> None:
+    async def respond(self, sender: BodySender) -> None:
         """Run the handler and write its messages, until it returns; a watch never does."""
         counts = self._method.counts
         counts.of(self._stream.context.metadata).started += 1
@@ -114,21 +114,21 @@ class StreamedCall:
                 if not begun:
                     await sender.begin(200, [JSON, GRPC])
                     begun = True
-                line = await shown(self._route, message)
+                line = await encode_response(self._route, message)
                 await sender.send(b'{"result":' + line + b"}\n")
             nursery.cancel_scope.cancel()
         error = self._stream.error
         counts.end(Status.OK if error is None else error.status)
         if not begun:
             await sender.begin(200 if error is None else HTTP_STATUS[error.status], [JSON])
-        if isinstance(error, DeadlineExceeded) and not begun:  # Go's gateway gives up the call
+        if isinstance(error, DeadlineExceeded) and not begun:  # Go's gateway abandons the call
             await sender.send(error_json(error))
         elif error is not None:
             await sender.send(stream_error(error))
 
 
 class WaitingCall:
-    """A unary call that may wait for other clients, as Lock does.  Refused at the server's stop."""
+    """A unary call that may wait for other clients, as Lock does.  It fails at shutdown."""
 
     def __init__(self, method: Method, route: Route, context: Context, request: bytes) -> None:
         self._method = method
@@ -140,12 +140,14 @@ class WaitingCall:
     def stop(self) -> None:
         self._scope.cancel()
 
-    async def play(self, sender: BodySender) -> None:
+    async def respond(self, sender: BodySender) -> None:
         response = refusal(STOPPING)
         with self._scope:
             try:
                 answer = await call_unary(self._method, self._context, self._request)
-                response = HTTPResponse(200, await shown(self._route, answer), [JSON, GRPC])
+                response = HTTPResponse(
+                    200, await encode_response(self._route, answer), [JSON, GRPC]
+                )
             except EtcdError as error:
                 response = refusal(error)
         length = (b"content-length", b"%d" % len(response.body))

@@ -17,12 +17,12 @@ class Route:
     method: str  # gRPC's path
     request: type[Message]
     streams: bool = False  # the response has a line for each message
-    listens: bool = False  # takes several requests
+    is_client_streaming: bool = False  # the client sends several requests
     waits: bool = False  # may wait for other clients before its one response
 
 
 def _routes(service: str, module: object, **methods: tuple[str, str]) -> dict[str, Route]:
-    """Routes of one service: by method, its paths separated by blanks, and its request's type."""
+    """Routes of one service: by method, its paths separated by spaces, and its request's type."""
     found = {}
     for method, (paths, request) in methods.items():
         kind = method in _STREAMS, method in _LISTENS, method in _WAITS

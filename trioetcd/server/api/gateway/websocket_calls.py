@@ -14,15 +14,20 @@ from typing import Any
 import trio
 
 from trioetcd.server.api.gateway.json_text import BadJSON, Document, read_document
-from trioetcd.server.api.gateway.responses import GatewayStream, StreamedCall, error_json, shown
+from trioetcd.server.api.gateway.responses import (
+    GatewayStream,
+    StreamedCall,
+    encode_response,
+    error_json,
+)
 from trioetcd.server.api.gateway.routes import Route
 from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.websocket import WebSocket
 
-MOST_PIECES = 64  # messages in one document, which is parsed again with each
-MOST_WAITING = 16  # requests that the call has not read yet
+MAX_PIECES = 64  # messages in one document, which is parsed again with each
+MAX_UNREAD = 16  # requests that the call has not read yet
 
 Encode = Callable[[Route, Any], bytes]
 """Makes a request of a JSON value.  Raises BadJSON, or EtcdError if it is too large."""
@@ -40,26 +45,26 @@ class WebSocketCall:
         self._player = StreamedCall(method, route, context, stream=self._stream)
 
     def stop(self) -> None:
-        """End the connection at the server's stop; a call that has begun gets an error first."""
+        """Close the connection at shutdown; a call in progress gets an error first."""
         self._player.stop()
-        self._stream.hear_no_more()
+        self._stream.feed_eof()
 
     async def run(self, socket: WebSocket) -> None:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._listen, socket, nursery.cancel_scope)
+            nursery.start_soon(self._read_requests, socket, nursery.cancel_scope)
             await self._stream.begun.wait()
-            if self._stream.error is not None:  # the server stops before a request came
+            if self._stream.error is not None:  # shutdown began before a request arrived
                 pass
             elif self._route.streams:
-                await self._player.play(LineSender(socket))
+                await self._player.respond(LineSender(socket))
             else:
-                await self._answer_once(socket)
+                await self._serve_unary(socket)
             nursery.cancel_scope.cancel()
 
-    async def _answer_once(self, socket: WebSocket) -> None:
-        """Answer a unary call after its first request.
+    async def _serve_unary(self, socket: WebSocket) -> None:
+        """Respond to a unary call after its first request.
 
-        etcd waits until the client has closed its side, and can then no longer answer.
+        etcd waits until the client has closed its side, and then cannot respond.
         """
         request = await self._stream.receive()
         try:
@@ -67,14 +72,14 @@ class WebSocketCall:
         except EtcdError as error:
             await socket.send(error_json(error).decode())
         else:
-            await socket.send((await shown(self._route, answer)).decode())
+            await socket.send((await encode_response(self._route, answer)).decode())
 
-    async def _listen(self, socket: WebSocket, everything: trio.CancelScope) -> None:
-        """Read requests until the client leaves, or sends a malformed document."""
+    async def _read_requests(self, socket: WebSocket, everything: trio.CancelScope) -> None:
+        """Read requests until the client disconnects, or sends a malformed document."""
         documents = Documents(socket)
         try:
             while (document := await documents.next()) is not None:
-                await self._stream.hear(self._encode(self._route, document.value))
+                await self._stream.feed(self._encode(self._route, document.value))
             everything.cancel()
         except (BadJSON, EtcdError) as error:
             refusal = error if isinstance(error, EtcdError) else Refused(Status.UNKNOWN, str(error))
@@ -83,7 +88,7 @@ class WebSocketCall:
                 everything.cancel()
             elif error is refusal:
                 self._stream.end(refusal)
-        self._stream.hear_no_more()
+        self._stream.feed_eof()
         while await socket.receive() is not None:
             pass
         everything.cancel()
@@ -99,17 +104,17 @@ class Documents:
         self._pieces = 0  # messages that belong to the next document so far
 
     async def next(self) -> Document | None:
-        """None once the client has left.
+        """The next document; None once the client has disconnected.
 
         Raises:
-            BadJSON
+            BadJSON: the document is malformed or too long.
         """
         while True:
             document = read_document(self._text, self._at)
             if document is not None:
                 self._at, self._pieces = document.end, 0
                 return document
-            if self._pieces > MOST_PIECES:
+            if self._pieces > MAX_PIECES:
                 raise BadJSON("document in too many messages")
             message = await self._socket.receive()
             if message is None:
@@ -121,22 +126,22 @@ class Documents:
 
 
 class LiveStream(GatewayStream):
-    """The stream of a call whose client goes on sending requests.
+    """The stream of a call whose client keeps sending requests.
 
-    The client waits while the call has not taken MOST_WAITING requests.
+    Reading from the client pauses while MAX_UNREAD requests wait for the handler.
     """
 
     def __init__(self, context: Context) -> None:
         super().__init__(context, ())
-        self.begun = trio.Event()  # a first request has come, or the client is done
-        self._said, self._heard = trio.open_memory_channel[bytes](MOST_WAITING)
+        self.begun = trio.Event()  # the first request has arrived, or the client is done
+        self._said, self._heard = trio.open_memory_channel[bytes](MAX_UNREAD)
 
-    async def hear(self, request: bytes) -> None:
+    async def feed(self, request: bytes) -> None:
         self.begun.set()
         with suppress(trio.ClosedResourceError):  # the server stops
             await self._said.send(request)
 
-    def hear_no_more(self) -> None:
+    def feed_eof(self) -> None:
         self.begun.set()
         self._said.close()
 

@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError, Message
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
 from trioetcd.wire.pb.pool import word_of
 
-MOST_CHARACTERS = 500  # in a description; a transaction may have hundreds of operations
+MAX_CHARACTERS = 500  # in a description; a transaction may have hundreds of operations
 _HIDDEN = {"value", "password", "hashedPassword", "token", "blob"}
 # By service: its methods, with the name of the request's type if it does not follow the method's.
 _NAMED: tuple[tuple[str, ModuleType, str], ...] = (
@@ -56,18 +56,18 @@ def request_of(path: str, payload: bytes) -> Message | None:
     return request
 
 
-def words(path: str, payload: bytes) -> str:
+def summarize(path: str, payload: bytes) -> str:
     request = request_of(path, payload)
-    return "" if request is None else message_words(request)
+    return "" if request is None else summarize_message(request)
 
 
-def message_words(message: Message) -> str:
+def summarize_message(message: Message) -> str:
     """A message as etcd logs it, such as `key:"a" value_size:3`."""
     text = ""
     for piece in _pieces(message):
         text += piece
-        if len(text) > MOST_CHARACTERS:  # the rest is not shown, and may be long
-            return text[:MOST_CHARACTERS] + "…"
+        if len(text) > MAX_CHARACTERS:  # the rest is not shown, and may be long
+            return text[:MAX_CHARACTERS] + "…"
     return text
 
 

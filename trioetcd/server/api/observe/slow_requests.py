@@ -18,7 +18,7 @@ from google.protobuf.message import DecodeError
 from trioetcd.actors.mvcc.incremental_txn import Cursor
 from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.actors.raft.types import Entry, Result
-from trioetcd.server.api.observe.request_summary import message_words, words
+from trioetcd.server.api.observe.request_summary import summarize, summarize_message
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.grpc.server.service import Method, Registry, UnaryCall
@@ -27,8 +27,8 @@ from trioetcd.wire.support.log import Log
 
 APPLY_SECONDS = 0.1  # etcd's defaults
 REQUEST_SECONDS = 0.3
-LINES = 20  # in LINES_SECONDS; further ones are counted, to spare a slow disk
-LINES_SECONDS = 1.0
+MAX_LINES = 20  # in WINDOW_SECONDS; further ones are counted, to spare a slow disk
+WINDOW_SECONDS = 1.0
 
 
 class SlowRequestLog:
@@ -48,9 +48,9 @@ class SlowRequestLog:
         self.request_seconds = request_seconds
         self.listings = 0  # number of slow lists
         # Start of the period in which lines are counted, in Trio time.
-        self._window = -LINES_SECONDS
+        self._window = -WINDOW_SECONDS
         self._lines = 0
-        self._unsaid = 0
+        self._suppressed = 0
 
     # -- Times from request to response
 
@@ -110,27 +110,27 @@ class SlowRequestLog:
             "response type": call.method.path,
             "request size": len(call.payload),
             "response size": response_bytes,
-            "request content": words(call.method.path, call.payload),
+            "request content": summarize(call.method.path, call.payload),
         }
-        self._say("request stats", fields | more)
+        self._warn("request stats", fields | more)
 
     # -- Times of applying entries, and of reading lists
 
     def applied(self, entries: list[Entry], results: list[Result], seconds: float) -> None:
-        """See `ApplyActor.on_slow_apply`."""
+        """Log entries that were slow to apply."""
         first = next((at for at, entry in enumerate(entries) if entry.data), 0)
         result = results[first]
         fields: dict[str, object] = {
             "took": show(seconds),
             "expected-duration": show_duration(self.apply_seconds),
             "prefix": "",
-            "request": _entry_words(entries[first]),
+            "request": _summarize_entry(entries[first]),
             "response": "" if isinstance(result, EtcdError) else f"size:{len(result[1])}",
             "entries": len(entries),
         }
         if isinstance(result, EtcdError):
             fields["error"] = str(result)
-        self._say("apply request took too long", fields)
+        self._warn("apply request took too long", fields)
 
     def long_range(self, call: UnaryCall, cursor: Cursor, seconds: float) -> None:
         """Log a list that was read in slices, if it was slow."""
@@ -143,21 +143,21 @@ class SlowRequestLog:
             "took": show(seconds),
             "expected-duration": show_duration(self.apply_seconds),
             "prefix": f"read-only {call.method.name.lower()} ",
-            "request": words(call.method.path, call.payload),
+            "request": summarize(call.method.path, call.payload),
             "response": f"range_response_count:{cursor.size} size:{size}",
         }
-        self._say("apply request took too long", fields)
+        self._warn("apply request took too long", fields)
 
-    def _say(self, message: str, fields: dict[str, object]) -> None:
+    def _warn(self, message: str, fields: dict[str, object]) -> None:
         now = trio.current_time()
-        if now - self._window >= LINES_SECONDS:
+        if now - self._window >= WINDOW_SECONDS:
             self._window, self._lines = now, 0
-        if self._lines >= LINES:
-            self._unsaid += 1
+        if self._lines >= MAX_LINES:
+            self._suppressed += 1
             return
         self._lines += 1
-        if self._unsaid:
-            fields["not logged before"], self._unsaid = self._unsaid, 0
+        if self._suppressed:
+            fields["not logged before"], self._suppressed = self._suppressed, 0
         self._log.warning(message, **fields)
 
 
@@ -166,9 +166,9 @@ def show(seconds: float) -> str:
     return show_duration(round(seconds, 6))
 
 
-def _entry_words(entry: Entry) -> str:
+def _summarize_entry(entry: Entry) -> str:
     """An entry as etcd logs it, such as `header:<ID:7> put:<key:"a" value_size:3>`."""
     try:
-        return message_words(etcdserverpb.InternalRaftRequest.FromString(entry.data))
+        return summarize_message(etcdserverpb.InternalRaftRequest.FromString(entry.data))
     except DecodeError:
         return ""

@@ -1,6 +1,9 @@
-"""The page /debug/vars: command line, limit of file descriptors, and raft's status, as JSON.
+"""HTTP endpoints for debugging, imported with their first request.
 
-Programs in Go have such a page; etcd's figures of the Go runtime are left out.
+    /debug/vars       command line, file descriptor limit and raft's status, as Go's expvar has them
+    /debug/revisions  the store's revision at a given time, for `ctl get --at`
+    /debug/profile    stack samples for flame graphs; replaces /debug/pprof (`--enable-pprof`)
+
 Source: etcd server/etcdserver/api/etcdhttp/debug.go; raft status.go (MarshalJSON).
 """
 
@@ -21,7 +24,7 @@ from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.core.ready import Status
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 
-SECRET = "password"  # in the name of a flag whose value is not shown
+SECRET = "password"  # in the name of a flag whose value is hidden
 _JSON_UTF8 = [(b"content-type", b"application/json; charset=utf-8")]
 
 
@@ -33,14 +36,14 @@ class VariablesPage:
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:
         await trio.lowlevel.checkpoint()
-        shown = {
+        visible = {
             "cmdline": without_secrets(sys.argv),
             "file_descriptor_limit": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
             "raft.status": raft_status(self._status()),
         }
         lines = ",\n".join(
             f"{json.dumps(name)}: {json.dumps(value, separators=(',', ':'))}"
-            for name, value in shown.items()
+            for name, value in visible.items()
         )
         return HTTPResponse(200, f"{{\n{lines}\n}}\n".encode(), list(_JSON_UTF8))
 
@@ -74,7 +77,7 @@ def _state(name: str) -> str:
 
 def without_secrets(arguments: Sequence[str]) -> list[str]:
     """A command line without the values of password flags, after `=` or as the next word."""
-    shown: list[str] = []
+    visible: list[str] = []
     hides_next = False
     for argument in arguments:
         name, equals, _ = argument.partition("=")
@@ -83,11 +86,9 @@ def without_secrets(arguments: Sequence[str]) -> list[str]:
         elif equals and SECRET in name:
             argument = f"{name}=..."
         hides_next = not hides_next and not equals and name.startswith("-") and SECRET in name
-        shown.append(argument)
-    return shown
+        visible.append(argument)
+    return visible
 
-
-# The page /debug/revisions?at=SECONDS: the store's revision at that time, for `ctl get --at`.
 
 _JSON = [(b"content-type", b"application/json")]
 
@@ -108,17 +109,13 @@ class RevisionsPage:
             known = self._times.at(moment)
         except (KeyError, ValueError, OverflowError):
             return HTTPResponse(400, b"give ?at=UNIX_SECONDS or ?ago=SECONDS\n")
-        shown: dict[str, object] = {"known_since": self._times.known_since, "at": int(moment)}
+        visible: dict[str, object] = {"known_since": self._times.known_since, "at": int(moment)}
         if known is not None:
-            shown |= {"revision": known.revision, "since": known.since}
-        return HTTPResponse(200, json.dumps(shown).encode() + b"\n", list(_JSON))
+            visible |= {"revision": known.revision, "since": known.since}
+        return HTTPResponse(200, json.dumps(visible).encode() + b"\n", list(_JSON))
 
 
-# The page /debug/profile?seconds=N: samples of all threads' stacks, in the format of flame graphs.
-#
-# It stands in for Go's /debug/pprof, and is served only with `--enable-pprof`.
-
-DEFAULT_SECONDS, MOST_SECONDS = 10.0, 60.0
+DEFAULT_SECONDS, MAX_SECONDS = 10.0, 60.0
 _TEXT = [(b"content-type", b"text/plain; charset=utf-8"), (b"x-content-type-options", b"nosniff")]
 
 
@@ -136,27 +133,27 @@ class ProfilePage:
     """Invariant: at most one profile is taken at a time."""
 
     def __init__(self, worker: Worker, sampler: Callable[[], Sampler]) -> None:
-        """`worker` is used for profiles alone, because a profile occupies its thread to its end."""
+        """`worker` is for profiles alone, because a profile blocks its thread throughout."""
         self._worker = worker
         self._sampler = sampler
-        self._is_taking = False
+        self._is_sampling = False
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:
         seconds = _seconds(request.query)
         if seconds is None:
-            words = f"seconds must be a number above 0 and at most {MOST_SECONDS:g}\n"
+            words = f"seconds must be a number above 0 and at most {MAX_SECONDS:g}\n"
             return HTTPResponse(400, words.encode(), list(_TEXT))
-        if self._is_taking:
+        if self._is_sampling:
             return HTTPResponse(503, b"another profile is being taken\n", list(_TEXT))
-        self._is_taking = True
+        self._is_sampling = True
         try:
-            text = await self._take(seconds)
+            text = await self._sample(seconds)
         finally:
-            self._is_taking = False
+            self._is_sampling = False
         return HTTPResponse(200, text.encode(), list(_TEXT))
 
-    async def _take(self, seconds: float) -> str:
-        """Sample on a thread, which a cancelled task has to tell to stop."""
+    async def _sample(self, seconds: float) -> str:
+        """Sample on a thread, which a cancelled task must stop explicitly."""
         sampler = self._sampler()
 
         async def stop_when_cancelled() -> None:
@@ -178,4 +175,4 @@ def _seconds(query: str) -> float | None:
         seconds = float(text)
     except ValueError:
         return None
-    return seconds if math.isfinite(seconds) and 0 < seconds <= MOST_SECONDS else None
+    return seconds if math.isfinite(seconds) and 0 < seconds <= MAX_SECONDS else None

@@ -1,4 +1,4 @@
-"""HTTP pages of the client and peer ports: version, health, metrics, and debugging.
+"""HTTP endpoints of the client and peer ports: version, health, metrics, and debugging.
 
 Source: etcd server/etcdserver/api/etcdhttp (version.go, health.go).
 """
@@ -33,7 +33,7 @@ Page = Callable[[HTTPRequest], Awaitable[HTTPResponse]]
 
 
 def made_late(make: Callable[[], Page]) -> Page:
-    """A page that is made for its first request, and its module imported then."""
+    """An endpoint that is created, and its module imported, for its first request."""
     made: list[Page] = []
 
     async def answer(request: HTTPRequest) -> HTTPResponse:
@@ -45,7 +45,7 @@ def made_late(make: Callable[[], Page]) -> Page:
 
 
 class Pages:
-    """Routes a request to the page that answers it."""
+    """Routes a request to the endpoint for its path."""
 
     def __init__(self, pages: dict[str, Page]) -> None:
         self.pages = pages
@@ -63,11 +63,11 @@ class Pages:
         return await page(request)
 
 
-MONITORING = ("/metrics", "/health", "/livez", "/readyz")  # with the pages below them
+MONITORING = ("/metrics", "/health", "/livez", "/readyz")  # and the paths below them
 
 
 class ClientPages(Pages):
-    """The pages of the client port."""
+    """The endpoints of the client port."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class ClientPages(Pages):
         self._alarms = alarms
         self._status = status
         self._reads = reads
-        self.healthy = self.unhealthy = 0  # numbers of answers of /health
+        self.healthy = self.unhealthy = 0  # counts of /health responses
         self.probes = Probes(membership, alarms, status, reads)
         super().__init__(
             {
@@ -96,7 +96,7 @@ class ClientPages(Pages):
         )
 
     def monitoring(self) -> Pages:
-        """The pages of `--listen-metrics-urls`: metrics and health, without debugging."""
+        """The endpoints of `--listen-metrics-urls`: metrics and health, without debugging."""
         chosen = {path: page for path, page in self.pages.items() if _root(path) in MONITORING}
         return Pages(chosen)
 
@@ -107,7 +107,7 @@ class ClientPages(Pages):
         """Whether this member is healthy, with the reason if it is not."""
         query = parse_qs(request.query)
         serializable = query.get("serializable") == ["true"]
-        reason = await self._complaint(set(query.get("exclude", ())), serializable)
+        reason = await self._unhealthy_reason(set(query.get("exclude", ())), serializable)
         shown = {"health": "false" if reason else "true", "reason": reason}
         body = json.dumps(shown, separators=(",", ":")).encode()
         if reason:
@@ -117,13 +117,13 @@ class ClientPages(Pages):
         self.healthy += 1
         return HTTPResponse(200, body, list(_TEXT))  # the content type that Go detects
 
-    async def _complaint(self, excluded: set[str], serializable: bool) -> str:
+    async def _unhealthy_reason(self, excluded: set[str], serializable: bool) -> str:
         for row in self._alarms.get():
             alarm = etcdserverpb.AlarmMember.FromString(row)
             kind = word_of(etcdserverpb.AlarmType.DESCRIPTOR, alarm.alarm)
             if kind not in excluded:
-                words = f"memberID:{alarm.memberID} alarm:{kind} "
-                self._log.warning("serving /health false due to an alarm", alarm=words)
+                text = f"memberID:{alarm.memberID} alarm:{kind} "
+                self._log.warning("serving /health false due to an alarm", alarm=text)
                 return f"ALARM {kind}"
         if serializable:
             return ""
@@ -146,7 +146,7 @@ class ClientPages(Pages):
 
 
 class PeerPages(Pages):
-    """The pages of the peer port, which etcd's members and tools read."""
+    """The endpoints of the peer port, which etcd's members and tools read."""
 
     def __init__(self, membership: Membership) -> None:
         self._membership = membership
@@ -174,11 +174,6 @@ def version_page(membership: Membership) -> HTTPResponse:
     return HTTPResponse(200, json.dumps(shown, separators=(",", ":")).encode(), list(_JSON))
 
 
-# Probes for orchestrators: /livez (restart the member?) and /readyz (send it traffic?).
-#
-# Every check also has a page below these.  Source: etcd server/etcdserver/api/etcdhttp
-# (health.go, from 3.5.11 on).
-
 LIVEZ = ("serializable_read",)
 READYZ = ("data_corruption", "serializable_read", "linearizable_read", "non_learner")
 _HEADERS = [
@@ -188,9 +183,10 @@ _HEADERS = [
 
 
 class Probes:
-    """`pages` by path.  `outcomes` counts, by page, check and whether it went well.
+    """Probes for orchestrators: /livez (restart the member?) and /readyz (send it traffic?).
 
-    `latest` has the last outcome of each.
+    Every check also has its own path below these.  `outcomes` counts results by probe, check and
+    success, and `latest` has the last result of each check.
     """
 
     def __init__(
@@ -222,15 +218,15 @@ class Probes:
         return await self._page(root, chosen, request)
 
     async def _page(self, root: str, checks: tuple[str, ...], request: HTTPRequest) -> HTTPResponse:
-        """The page: `ok`, or the failed checks; all checks with ?verbose."""
+        """The response: `ok`, or the failed checks; all checks with ?verbose."""
         query = parse_qs(request.query, keep_blank_values=True)
         lines, failed = [], False
         for name in checks:
-            complaint = await self._checks[name]()
-            lines.append(f"[-]{name} failed: {complaint}\n" if complaint else f"[+]{name} ok\n")
-            failed = failed or bool(complaint)
-            self.latest[root, name] = not complaint
-            outcome = root, name, not complaint
+            failure = await self._checks[name]()
+            lines.append(f"[-]{name} failed: {failure}\n" if failure else f"[+]{name} ok\n")
+            failed = failed or bool(failure)
+            self.latest[root, name] = not failure
+            outcome = root, name, not failure
             self.outcomes[outcome] = self.outcomes.get(outcome, 0) + 1
         detail = "".join(lines)
         if failed:

@@ -1,7 +1,7 @@
 """Checks Host and Origin headers of HTTP requests: DNS rebinding and CORS.
 
 A web site can make a browser send requests to a server on its own machine under a foreign host
-name.  Such names are refused unless they are listed.  Over TLS the certificate has named the host.
+name.  Such names are rejected unless they are listed.  Over TLS the certificate has named the host.
 Source: etcd server/embed/serve.go (accessController), pkg/cors; CVE-2018-5702.
 """
 
@@ -44,9 +44,11 @@ class OriginPolicy:
         hosts: Collection[str] = (ANY,),
         names_count: Callable[[], bool] = lambda: False,
     ) -> None:
-        """`origins`: whose scripts may call.  `hosts`: names by which plain HTTP may address this
-        server.  ANY in either means all.  While `names_count`, certificates name users; the
-        gateway's calls would not have that user, so clients with such a certificate are refused."""
+        """`origins` may call from scripts, and `hosts` may be named in plain HTTP; ANY means all.
+
+        `names_count` returns whether a certificate's common name identifies a user.  The gateway
+        cannot pass that user on, so it then rejects clients with such a certificate.
+        """
         self._pages = pages
         self._gateway = gateway
         self._origins = frozenset(origins)
@@ -54,10 +56,10 @@ class OriginPolicy:
         self._names_count = names_count
 
     async def handle(self, request: HTTPRequest) -> HTTPResponse:
-        if not self._may_ask(request):
+        if not self._is_allowed(request):
             host = (request.header(b"host") or b"").decode("ascii", "replace")
-            words = f"unknown host {host!r}: use TLS, or add it to --host-whitelist\n"
-            return HTTPResponse(MISDIRECTED, words.encode(), [_TEXT])
+            text = f"unknown host {host!r}: use TLS, or add it to --host-whitelist\n"
+            return HTTPResponse(MISDIRECTED, text.encode(), [_TEXT])
         for_gateway = self._gateway is not None and request.path.startswith(PREFIXES)
         if for_gateway and request.peer.common_name and self._names_count():
             return HTTPResponse(400, _NAME_IGNORED, [_TEXT, _NO_SNIFFING])
@@ -73,14 +75,14 @@ class OriginPolicy:
 
     def refuse_body(self, request: HTTPRequest, limit: int) -> HTTPResponse | None:
         """A `BodyRefusal` in JSON, as the gateway's clients expect."""
-        for_gateway = request.path.startswith(PREFIXES) and self._may_ask(request)
+        for_gateway = request.path.startswith(PREFIXES) and self._is_allowed(request)
         if self._gateway is None or not for_gateway:
             return None
         response = self._gateway.refuse_body(limit)
         response.add_headers(self._cors(request))
         return response
 
-    def _may_ask(self, request: HTTPRequest) -> bool:
+    def _is_allowed(self, request: HTTPRequest) -> bool:
         return request.peer.secure or self._is_known(request.header(b"host") or b"")
 
     def _is_known(self, host: bytes) -> bool:
@@ -102,13 +104,11 @@ class OriginPolicy:
         return [_METHODS, (b"access-control-allow-origin", allowed), _HEADERS]
 
 
-# The gateway for JSON, imported with its first request: no start needs it.
-
-PREFIXES = ("/v3/", "/v3beta/")  # of the paths that it answers
+PREFIXES = ("/v3/", "/v3beta/")  # of the gateway's paths
 
 
 class LateGateway:
-    """Stands for `Gateway`, and takes the same arguments."""
+    """A proxy of `Gateway` that imports it with the first request, which speeds up startup."""
 
     def __init__(self, registry: Registry, message_bytes: int) -> None:
         self._registry = registry

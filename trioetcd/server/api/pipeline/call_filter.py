@@ -1,4 +1,4 @@
-"""Refuses calls that a member must not answer.
+"""Rejects calls that a member must not serve.
 
 These are calls that require a leader while there is none, most calls on a learner, and all calls on
 a removed member.
@@ -22,7 +22,7 @@ from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
 
 REQUIRES_LEADER = "hasleader"  # metadata; its value must be `true`
-TIMEOUTS_WITHOUT_LEADER = 3  # election timeouts; streams that require a leader then end; etcd's
+TIMEOUTS_WITHOUT_LEADER = 3  # election timeouts; streams that require a leader then close; etcd's
 _STATUS = "/etcdserverpb.Maintenance/Status"
 _SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 _RANGE = "/etcdserverpb.KV/Range"
@@ -30,7 +30,7 @@ _HEALTH = "/grpc.health.v1.Health/"
 
 
 class CallFilter:
-    """Decides whether this member may answer a call, from its role in the cluster."""
+    """Decides whether this member may serve a call, from its role in the cluster."""
 
     def __init__(self, status: RaftStatus, membership: Membership, election_timeout: float) -> None:
         self._status = status
@@ -46,9 +46,9 @@ class CallFilter:
         return self._status.leader != 0 and me is not None and not me.is_learner
 
     def _is_learner(self) -> bool:
-        """Raises EtcdError if this member answers no calls at all.
+        """Raises EtcdError if this member serves no calls at all.
 
-        If it was removed, its clients would wait without an answer.
+        A removed member would otherwise leave its clients waiting for a response.
         """
         me = self._membership.members.get(self._status.node_id)
         if me is None and self._membership.is_removed(self._status.node_id):
@@ -57,7 +57,7 @@ class CallFilter:
 
     def check(self, call: UnaryCall) -> None:
         """Raises EtcdError."""
-        if self._is_learner() and not _learners_answer(call):
+        if self._is_learner() and not _is_served_by_learners(call):
             raise NotSupportedForLearner
         if not self._status.leader and wants_leader(call.context.metadata):
             raise NoLeader
@@ -96,7 +96,7 @@ class CallFilter:
         return checked
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """End streams that require a leader after TIMEOUTS_WITHOUT_LEADER without one."""
+        """Close streams that require a leader after TIMEOUTS_WITHOUT_LEADER without one."""
         task_status.started()
         without = 0
         while True:
@@ -145,7 +145,7 @@ def wants_leader(metadata: Metadata) -> bool:
     return metadata.get(REQUIRES_LEADER, ())[:1] == (b"true",)
 
 
-def _learners_answer(call: UnaryCall) -> bool:
+def _is_served_by_learners(call: UnaryCall) -> bool:
     path = call.context.path
     if path != _RANGE:
         return path == _STATUS

@@ -24,9 +24,9 @@ class HeaderWriter:
         self.member_id = member_id
         self._status = status
         self._ids = _field(1, cluster_id) + _field(2, member_id)
-        self._take_term()
+        self._cache_term()
 
-    def _take_term(self) -> None:
+    def _cache_term(self) -> None:
         self._term = self._status.term
         self._term_field = _field(4, self._term)
         fixed = len(self._ids) + len(self._term_field)
@@ -40,7 +40,7 @@ class HeaderWriter:
     def write(self, revision: int) -> bytes:
         """Field 1 of a response, for a store at `revision` (0: the field is left out)."""
         if self._status.term != self._term:
-            self._take_term()
+            self._cache_term()
         if revision <= 0:
             return self._without
         revision_bytes = encode(revision)

@@ -24,7 +24,7 @@ UNSENT_BYTES = 256 * 1024  # unread bytes at which `send` waits
 
 
 async def call_unary(method: Method, context: Context, request: bytes) -> bytes:
-    """Make a unary call and return the response's bytes.  It is counted.  Raises EtcdError."""
+    """Make a unary call and return the response's bytes.  Raises EtcdError."""
     arrivals = method.counts.of(context.metadata)
     arrivals.started += 1
     arrivals.received += 1
@@ -47,7 +47,7 @@ async def _call(method: Method, context: Context, request: bytes) -> bytes:
 class Caller:
     """Makes calls on behalf of the client of another call, with its metadata and address.
 
-    They are part of that call, and not counted.
+    They are part of that call, so metrics do not count them.
     """
 
     def __init__(self, registry: Registry, context: Context) -> None:
@@ -58,8 +58,11 @@ class Caller:
         return self._registry.methods[path.encode()], replace(self._context, path=path)
 
     async def unary(self, path: str, request: Message) -> bytes:
-        """Raises EtcdError with the refusal's message but without its code, as etcd's services that
-        call others do."""
+        """Call a unary method.
+
+        Raises:
+            Refused: with the error's message and the status UNKNOWN, as etcd's Lock service does.
+        """
         method, context = self._method(path)
         try:
             return await _call(method, context, request.SerializeToString())
@@ -68,7 +71,7 @@ class Caller:
 
     @asynccontextmanager
     async def stream(self, path: str, *requests: Message) -> AsyncIterator[LocalStream]:
-        """Open a stream, which ends with the block."""
+        """Open a stream, which is closed when the block exits."""
         method, context = self._method(path)
         stream = LocalStream(context, [one.SerializeToString() for one in requests])
         refusal: EtcdError | None = None
@@ -76,9 +79,7 @@ class Caller:
             nursery.start_soon(stream.serve, method)
             try:
                 yield stream
-            except (
-                EtcdError
-            ) as error:  # raised outside the nursery, which would put it into a group
+            except EtcdError as error:  # raised below: the nursery would wrap it in a group
                 refusal = error
             nursery.cancel_scope.cancel()
         if refusal is not None:
@@ -94,7 +95,7 @@ class LocalStream:
         self._reader = MessageReader(MESSAGE_BYTES)
         self._messages: deque[bytes] = deque()
         self._unsent = 0
-        self._stirred = trio.lowlevel.ParkingLot()
+        self._changed = trio.lowlevel.ParkingLot()
         self._ended = False
         self.error: EtcdError | None = None  # the handler's error
 
@@ -124,7 +125,7 @@ class LocalStream:
     def _put(self, message: bytes) -> None:
         self._messages.append(message)
         self._unsent += len(message)
-        self._stirred.unpark_all()
+        self._changed.unpark_all()
 
     @property
     def unsent(self) -> int:
@@ -132,7 +133,7 @@ class LocalStream:
 
     async def drained(self, below: int) -> None:
         while self._unsent >= below:
-            await self._stirred.park()
+            await self._changed.park()
 
     # -- The client's side
 
@@ -148,15 +149,15 @@ class LocalStream:
         except EtcdError as error:
             self.error = error
         self._ended = True
-        self._stirred.unpark_all()
+        self._changed.unpark_all()
 
     async def next(self) -> bytes | None:
         """The next message; None after the last."""
         while not self._messages:
             if self._ended:
                 return None
-            await self._stirred.park()
+            await self._changed.park()
         message = self._messages.popleft()
         self._unsent -= len(message)
-        self._stirred.unpark_all()
+        self._changed.unpark_all()
         return message

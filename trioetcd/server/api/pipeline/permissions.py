@@ -77,7 +77,7 @@ RULES = _rules()
 
 
 class AuthRevision(int):
-    """Names a log index by the auth revision that was reached there."""
+    """An auth revision to wait for, where other tokens name a log index."""
 
 
 class NotYetApplied(Exception):
@@ -120,10 +120,10 @@ class Permissions:
         self._timeout = timeout
         self._wait_current = wait_current
 
-    # -- Who calls
+    # -- Identifying the user
 
     def identify(self, context: Context) -> Identity:
-        """The user of a call; NOBODY also while authentication is off.
+        """The user of a call; ANONYMOUS without credentials, or while authentication is off.
 
         Raises:
             InvalidAuthToken: the token is unknown or has expired.
@@ -191,7 +191,7 @@ class Permissions:
     # -- Permissions of the user.  Without authentication, everything is allowed
 
     async def require_known(self, context: Context) -> Identity:
-        """Raises EtcdError."""
+        """Return the call's user.  Raises EtcdError if authentication is on and there is none."""
         who = await self.who(context)
         if self.auth.enabled and who is ANONYMOUS:
             raise UserEmpty
@@ -203,13 +203,13 @@ class Permissions:
             self.auth.require_root(await self.who(context))
 
     async def require_read(self, context: Context, key: bytes, range_end: bytes) -> Identity:
-        """Raises EtcdError.  Watches are checked when they are created."""
+        """Check that the user may read a range, when a watch is created.  Raises EtcdError."""
         who = await self.who(context)
         self.auth.require_read(who, key, range_end)
         return who
 
     def unchanged_since(self, revision: int) -> None:
-        """Raises AuthOldRevision."""
+        """Raise AuthOldRevision if users or roles have changed since this auth revision."""
         if self.auth.enabled and self.auth.revision != revision:
             raise AuthOldRevision
 

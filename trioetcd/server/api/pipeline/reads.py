@@ -1,16 +1,17 @@
-"""Reads that wait: linearizable reads for a read index, and long lists for their turn.
+"""Two actors: `reads` waits for read indexes, and `long-reads` reads long lists in slices.
 
-Inbox     65,536 reads and 16,384 lists, 4096 of these for one connection; more are refused.
-Waits on  raft, for a read index; mvcc, to have applied it.
-Restarts  yes: reads that waited are refused.
+Inbox     65,536 reads and 16,384 lists, 4096 of these per connection; more are rejected.
+Waits on  raft, for a read index; mvcc, until that index is applied.
+Restarts  yes: waiting reads fail.
 
 A linearizable read on a member that is not the whole quorum requests a *read index* from raft:
 once that index is applied here, the local state includes everything that was acknowledged before
 the request.  One request serves all waiting reads; reads that arrive meanwhile share the next one.
 A request may be lost, so it is repeated, but it may as well be slow, so it is never abandoned: the
 response to any attempt serves all reads that arrived before that attempt was sent.
-Long lists are read in slices, in turn, each at its own revision.  A list is read only when its
-connection has room for the answer; while it waits for that, other lists are read.
+
+Long lists take turns, each at its own revision.  A list is not read while its connection has a
+backlog of unsent responses; other lists are read meanwhile.
 Source: Raft thesis §6.4; etcd server/etcdserver/v3_server.go (linearizableReadLoop).
 """
 
@@ -35,7 +36,7 @@ from trioetcd.wire.grpc.server.service import Responder, UnaryCall
 from trioetcd.wire.support.log import Log
 
 INBOX_CALLS = 65_536  # thousands a second, for the seconds of an election
-LONG_READS = 256  # lists that are read side by side; others wait
+LONG_READS = 256  # lists that are read concurrently; others wait
 OPEN_LISTS = 16_384  # lists that are read or wait; a waiting one takes about 5 KB
 LISTS_PER_CONNECTION = 4096  # of OPEN_LISTS, so that one client cannot take them all
 RETRY_SECONDS = 0.5  # after which a read index is requested again; etcd's
@@ -76,7 +77,7 @@ class ApplyWaitOver(Notice):
 
 @dataclass(frozen=True, slots=True)
 class LongRead(Call[None]):
-    """A long list, answered when the connection has it, or the client has gone.
+    """A long list, answered when the connection has it, or the client has disconnected.
 
     Invariant: its cursor is open until then, and no longer.
     """
@@ -87,7 +88,7 @@ class LongRead(Call[None]):
 
 
 class Reads:
-    """The handle."""
+    """Handle of both actors."""
 
     def __init__(
         self,
@@ -116,7 +117,7 @@ class Reads:
         """Wait until the local state includes all that was acknowledged before this call.
 
         Raises:
-            EtcdError: there is no leader, it changed, or it took too long.
+            EtcdError: the request timeout has passed, too many reads wait, or the member stops.
         """
         if self.raft.status.reads_open:
             return
@@ -125,7 +126,7 @@ class Reads:
         await reply.wait()
 
     def ask(self, reply: Reply[None]) -> None:
-        """Ask for a read index without waiting for it.  May be refused at once."""
+        """Like `current`, with a reply instead of waiting.  The reply may be given at once."""
         is_full = self.inbox.unanswered >= INBOX_CALLS
         if is_full or not self.inbox.try_send(CurrentRead(reply=reply), inline=True):
             reply.refuse(Stopped() if self.inbox.closed else TooManyRequests())

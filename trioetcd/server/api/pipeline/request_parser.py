@@ -17,8 +17,8 @@ from trioetcd.wire.errors import Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.server.service import UnaryCall, bad_request
 from trioetcd.wire.pb.varint import encode
 
-# Protobuf's parser in Python, which PyPy uses, accepts more than others, as lengths of six bytes.
-ACCEPTS_MORE = api_implementation.Type() == "python"
+# Protobuf's pure-Python parser, which PyPy uses, is more lenient: it accepts six-byte lengths.
+IS_LENIENT = api_implementation.Type() == "python"
 INVALID = "proto: cannot parse invalid wire-format data"  # for more fields than are decoded
 
 M = TypeVar("M", bound=Message)
@@ -27,8 +27,8 @@ M = TypeVar("M", bound=Message)
 def parse(kind: type[M], call: UnaryCall) -> M:
     """The request of a unary call, without unknown fields.
 
-    Also makes `call.payload` fit for the log: a payload that only etcd's decoder accepts is written
-    anew.  Raises Refused, with gRPC's message, if it is malformed.
+    Also prepares `call.payload` for the log: a payload that only etcd's decoder accepts is encoded
+    again.  Raises Refused, with gRPC's message, if it is malformed.
     """
     try:
         message, call.payload = _parse(kind, call.payload)
@@ -43,7 +43,7 @@ def parse_flat(kind: type[M], call: UnaryCall) -> M:
     try:
         message = kind.FromString(payload)
         if not UnknownFieldSet(message) and (
-            not ACCEPTS_MORE or message.SerializeToString() == payload
+            not IS_LENIENT or message.SerializeToString() == payload
         ):
             return message
     except DecodeError:
@@ -68,22 +68,22 @@ def _parse(kind: type[M], payload: bytes) -> tuple[M, bytes]:
         message = None
     if message is not None:
         message.DiscardUnknownFields()
-        if _is_fit(message, payload):
+        if _is_portable(message, payload):
             return message, payload
     try:
-        payload = decode_anew(cast(Descriptor, kind.DESCRIPTOR), payload)
+        payload = reencode(cast(Descriptor, kind.DESCRIPTOR), payload)
     except TooDeep:  # only transactions can be nested
         raise TooManyOperations from None
     except TooManyFields:
         if message is None:
             raise Malformed(INVALID) from None
-        return message, message.SerializeToString() if ACCEPTS_MORE else payload
+        return message, message.SerializeToString() if IS_LENIENT else payload
     return kind.FromString(payload), payload
 
 
-def _is_fit(message: Message, payload: bytes) -> bool:
+def _is_portable(message: Message, payload: bytes) -> bool:
     """Whether every parser reads the payload as `message`, which has no unknown fields."""
-    if ACCEPTS_MORE:
+    if IS_LENIENT:
         return message.SerializeToString() == payload
     size = message.ByteSize()
     # A message that is shorter than the payload had unknown fields, or zero values, which some
@@ -91,16 +91,14 @@ def _is_fit(message: Message, payload: bytes) -> bool:
     return size == len(payload) or size == message.FromString(payload).ByteSize()
 
 
-# Decodes requests as etcd's gogo/protobuf does, where protobuf's own parser differs.
+# Decoding as etcd's gogo/protobuf does
 #
-# Protobuf's parser treats a field of the wrong wire type as unknown, and gogo refuses the message.
+# Protobuf's parser treats a field of the wrong wire type as unknown, and gogo rejects the message.
 # Gogo accepts overlong varints, and some fields and groups that protobuf forbids.  So a request is
-# decoded here if protobuf's parser refused it or found unknown fields; those may also come from
-# newer clients, and are then fine.
-#
-# Slow, and never used for well-formed requests.  Log entries and rows, which may not be refused any
-# more, are read by `lenient_parser.py`.
-# Source: the decoders that gogo/protobuf 1.3 makes (etcd api/etcdserverpb/rpc.pb.go); protobuf
+# decoded again here if protobuf's parser rejected it or found unknown fields, which may also come
+# from a newer client.  This is slow, and well-formed requests never need it.  Log entries and rows
+# cannot be rejected, and are read by `lenient_parser.py`.
+# Source: the decoders that gogo/protobuf 1.3 generates (etcd api/etcdserverpb/rpc.pb.go); protobuf
 # "Encoding", "Message Structure".
 
 VARINT, FIXED64, LENGTH, GROUP, GROUP_END, FIXED32 = range(6)  # wire types
@@ -109,8 +107,8 @@ OVERFLOW = "proto: integer overflow"
 NEGATIVE_LENGTH = "proto: negative length found during unmarshaling"
 STRAY_GROUP_END = "proto: unexpected end of group"
 NO_TEXT = "string field contains invalid UTF-8"  # etcd up to 3.6 does not check
-MOST_FIELDS = 4096  # of one request that are decoded here: a few ms
-MOST_DEPTH = 100  # of nested messages; the limit of protobuf's parser
+MAX_FIELDS = 4096  # of one request that are decoded here: a few ms
+MAX_DEPTH = 100  # of nested messages; the limit of protobuf's parser
 _SIZES = {FIXED64: 8, FIXED32: 4}
 _VARINT_BYTES = 10  # at most, for 64 bits
 
@@ -120,15 +118,15 @@ class Malformed(Exception):
 
 
 class TooDeep(Exception):
-    """Messages are nested more than MOST_DEPTH deep."""
+    """Messages are nested more than MAX_DEPTH deep."""
 
 
 class TooManyFields(Exception):
-    """The request has more than MOST_FIELDS fields, and no error in those."""
+    """The request has more than MAX_FIELDS fields, and no error in those."""
 
 
-def decode_anew(kind: Descriptor, data: bytes) -> bytes:
-    """Decode a message as etcd does and write it anew, without unknown fields.
+def reencode(kind: Descriptor, data: bytes) -> bytes:
+    """Decode a message as etcd does and encode it again, without unknown fields.
 
     Raises Malformed, TooDeep, TooManyFields.
     """
@@ -136,14 +134,14 @@ def decode_anew(kind: Descriptor, data: bytes) -> bytes:
 
 
 class _Decoder:
-    """Reads fields and writes them anew.  `at` and `end` are offsets."""
+    """Reads fields and encodes them again.  `at` and `end` are offsets."""
 
     def __init__(self, data: bytes) -> None:
         self._data = data
-        self._fields_left = MOST_FIELDS
+        self._fields_left = MAX_FIELDS
 
     def message(self, kind: Descriptor, at: int, end: int, depth: int) -> bytes:
-        if depth > MOST_DEPTH:
+        if depth > MAX_DEPTH:
             raise TooDeep
         fields: list[bytes] = []
         while at < end:

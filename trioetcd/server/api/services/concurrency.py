@@ -1,6 +1,8 @@
-"""Parts of locks and elections: keys under a common prefix, of which the oldest one holds.
+"""The Lock and Election services.
 
-Source: etcd client/v3/concurrency (key.go, session.go), as its lock and election services use it.
+Each session puts a key under the name's prefix.  The session whose key has the lowest create
+revision holds the lock or leads; every other one waits for the deletion of the key before its own.
+Source: etcd server/etcdserver/api/v3lock and v3election; client/v3/concurrency.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, U
 from trioetcd.wire.pb import etcdserverpb, mvccpb, v3electionpb, v3lockpb
 
 SESSION_TTL = 60  # seconds; TTL of the lease that is granted when a request has none
-CLEANUP_SECONDS = 5.0  # to delete the key of a client that has gone
+CLEANUP_SECONDS = 5.0  # to delete the key of a client that has disconnected
 
 Range = etcdserverpb.RangeRequest
 _KV = "/etcdserverpb.KV"
@@ -29,8 +31,8 @@ async def session(caller: Caller, lease: int) -> int:
     if lease:
         return lease
     request = etcdserverpb.LeaseGrantRequest(TTL=SESSION_TTL)
-    answer = await caller.unary("/etcdserverpb.Lease/LeaseGrant", request)
-    return etcdserverpb.LeaseGrantResponse.FromString(answer).ID
+    response = await caller.unary("/etcdserverpb.Lease/LeaseGrant", request)
+    return etcdserverpb.LeaseGrantResponse.FromString(response).ID
 
 
 def own_key(prefix: bytes, lease: int) -> bytes:
@@ -63,8 +65,8 @@ async def commit(caller: Caller, request: etcdserverpb.TxnRequest) -> etcdserver
 
 async def delete(caller: Caller, key: bytes) -> etcdserverpb.DeleteRangeResponse:
     request = etcdserverpb.DeleteRangeRequest(key=key)
-    answer = await caller.unary(f"{_KV}/DeleteRange", request)
-    return etcdserverpb.DeleteRangeResponse.FromString(answer)
+    response = await caller.unary(f"{_KV}/DeleteRange", request)
+    return etcdserverpb.DeleteRangeResponse.FromString(response)
 
 
 def if_created_at(key: bytes, revision: int) -> etcdserverpb.Compare:
@@ -77,7 +79,7 @@ def if_created_at(key: bytes, revision: int) -> etcdserverpb.Compare:
     )
 
 
-async def wait_for_those_before(caller: Caller, prefix: bytes, revision: int) -> None:
+async def wait_for_predecessors(caller: Caller, prefix: bytes, revision: int) -> None:
     """Wait until all keys with the prefix that were created before `revision` are deleted."""
     while True:
         request = Range(
@@ -100,19 +102,19 @@ async def wait_for_those_before(caller: Caller, prefix: bytes, revision: int) ->
 @asynccontextmanager
 async def watch(
     caller: Caller, key: bytes, revision: int, range_end: bytes = b""
-) -> AsyncIterator[Watched]:
+) -> AsyncIterator[WatchResponses]:
     """Watch from `revision` on; yields responses that have events.  Iterating raises EtcdError."""
     create = etcdserverpb.WatchCreateRequest(key=key, range_end=range_end, start_revision=revision)
     request = etcdserverpb.WatchRequest(create_request=create)
     async with caller.stream("/etcdserverpb.Watch/Watch", request) as stream:
-        yield Watched(stream)
+        yield WatchResponses(stream)
 
 
-class Watched:
+class WatchResponses:
     def __init__(self, stream: LocalStream) -> None:
         self._stream = stream
 
-    def __aiter__(self) -> Watched:
+    def __aiter__(self) -> WatchResponses:
         return self
 
     async def __anext__(self) -> etcdserverpb.WatchResponse:
@@ -129,10 +131,10 @@ class Watched:
         raise Refused(Status.UNKNOWN, "lost watcher waiting for delete")
 
 
-async def take_back(proposals: Proposals, key: bytes, revision: int) -> None:
-    """Delete the key of a call that failed, or the sessions behind it would wait in vain.
+async def remove_key(proposals: Proposals, key: bytes, revision: int) -> None:
+    """Delete the key of a failed call, which would block all sessions behind it.
 
-    With the member's own rights: the client may have gone, or its token may have expired meanwhile.
+    Uses the member's own permissions: the client may have disconnected, or its token have expired.
     """
     request = etcdserverpb.TxnRequest(compare=[if_created_at(key, revision)])
     request.success.add().request_delete_range.key = key
@@ -140,16 +142,14 @@ async def take_back(proposals: Proposals, key: bytes, revision: int) -> None:
         await proposals.propose_as_member("txn", request.SerializeToString())
 
 
-# The Lock service: the session with the oldest key of a lock holds it.
-#
-# Source: etcd server/etcdserver/api/v3lock/lock.go; client/v3/concurrency/mutex.go.
+# Lock
 
 _LOCK = "/v3lockpb.Lock"
 
 
 class LockService:
     def __init__(self, caller: Callable[[Context], Caller], proposals: Proposals) -> None:
-        """`caller` makes further calls with the rights of the client of a call."""
+        """`caller` returns a `Caller` that has the permissions of a call's client."""
         self._caller = caller
         self._proposals = proposals
 
@@ -158,18 +158,18 @@ class LockService:
         registry.unary(f"{_LOCK}/Unlock", self.unlock)
 
     async def lock(self, call: UnaryCall) -> bytes:
-        """Wait until the lock is held.  It is released by Unlock, or when its lease ends."""
+        """Wait until the lock is held.  It is released by Unlock, or when its lease expires."""
         request = parse(v3lockpb.LockRequest, call)
         caller = self._caller(call.context)
         lease = await session(caller, request.lease)
         prefix = request.name + b"/"
         key = own_key(prefix, lease)
-        answer = await commit(caller, _acquisition(key, prefix, lease))
-        own, owners = answer.responses[0], answer.responses[1].response_range.kvs
-        revision = answer.header.revision
-        if not answer.succeeded:
+        response = await commit(caller, _acquisition(key, prefix, lease))
+        own, owners = response.responses[0], response.responses[1].response_range.kvs
+        revision = response.header.revision
+        if not response.succeeded:
             revision = own.response_range.kvs[0].create_revision
-        header = answer.header
+        header = response.header
         if owners and owners[0].create_revision != revision:
             header = await self._wait(caller, key, prefix, revision)
         return v3lockpb.LockResponse(header=header, key=key).SerializeToString()
@@ -178,10 +178,10 @@ class LockService:
         self, caller: Caller, key: bytes, prefix: bytes, revision: int
     ) -> etcdserverpb.ResponseHeader:
         try:
-            await wait_for_those_before(caller, prefix, revision)
+            await wait_for_predecessors(caller, prefix, revision)
             found = await read(caller, Range(key=key))
         except BaseException:
-            await take_back(self._proposals, key, revision)
+            await remove_key(self._proposals, key, revision)
             raise
         if not found.kvs:
             raise Refused(Status.UNKNOWN, "mutex: session is expired")
@@ -189,8 +189,8 @@ class LockService:
 
     async def unlock(self, call: UnaryCall) -> bytes:
         request = parse(v3lockpb.UnlockRequest, call)
-        answer = await delete(self._caller(call.context), request.key)
-        return v3lockpb.UnlockResponse(header=answer.header).SerializeToString()
+        response = await delete(self._caller(call.context), request.key)
+        return v3lockpb.UnlockResponse(header=response.header).SerializeToString()
 
 
 def _acquisition(key: bytes, prefix: bytes, lease: int) -> etcdserverpb.TxnRequest:
@@ -204,9 +204,7 @@ def _acquisition(key: bytes, prefix: bytes, lease: int) -> etcdserverpb.TxnReque
     return request
 
 
-# The Election service: the candidate with the oldest key of an election leads.
-#
-# Source: etcd server/etcdserver/api/v3election/election.go; client/v3/concurrency/election.go.
+# Election
 
 _ELECTION = "/v3electionpb.Election"
 _Header = etcdserverpb.ResponseHeader
@@ -214,7 +212,7 @@ _Header = etcdserverpb.ResponseHeader
 
 class ElectionService:
     def __init__(self, caller: Callable[[Context], Caller], proposals: Proposals) -> None:
-        """`caller` makes further calls with the rights of the client of a call."""
+        """`caller` returns a `Caller` that has the permissions of a call's client."""
         self._caller = caller
         self._proposals = proposals
 
@@ -226,25 +224,25 @@ class ElectionService:
         registry.stream(f"{_ELECTION}/Observe", self.observe, "server_stream", long_lived=True)
 
     async def campaign(self, call: UnaryCall) -> bytes:
-        """Wait until elected.  The candidate's key is deleted if its call ends in another way."""
+        """Wait until elected.  The candidate's key is deleted if the call fails or is cancelled."""
         request = parse(v3electionpb.CampaignRequest, call)
         caller = self._caller(call.context)
         lease = await session(caller, request.lease)
         key = own_key(request.name + b"/", lease)
-        answer = await commit(caller, _candidacy(key, request.value, lease))
+        response = await commit(caller, _candidacy(key, request.value, lease))
         leader = v3electionpb.LeaderKey(
-            name=request.name, key=key, rev=answer.header.revision, lease=lease
+            name=request.name, key=key, rev=response.header.revision, lease=lease
         )
-        if not answer.succeeded:
-            stood = answer.responses[0].response_range.kvs[0]
-            leader.rev = stood.create_revision
-            if stood.value != request.value:
-                await self._announce_again(caller, leader, request.value)
+        if not response.succeeded:
+            existing = response.responses[0].response_range.kvs[0]
+            leader.rev = existing.create_revision
+            if existing.value != request.value:
+                await self._update_value(caller, leader, request.value)
         await self._wait(caller, leader)
-        response = v3electionpb.CampaignResponse(header=answer.header, leader=leader)
-        return response.SerializeToString()
+        elected = v3electionpb.CampaignResponse(header=response.header, leader=leader)
+        return elected.SerializeToString()
 
-    async def _announce_again(
+    async def _update_value(
         self, caller: Caller, leader: v3electionpb.LeaderKey, value: bytes
     ) -> None:
         try:
@@ -255,9 +253,9 @@ class ElectionService:
 
     async def _wait(self, caller: Caller, leader: v3electionpb.LeaderKey) -> None:
         try:
-            await wait_for_those_before(caller, leader.name + b"/", leader.rev)
+            await wait_for_predecessors(caller, leader.name + b"/", leader.rev)
         except BaseException:
-            await take_back(self._proposals, leader.key, leader.rev)
+            await remove_key(self._proposals, leader.key, leader.rev)
             raise
 
     async def proclaim(self, call: UnaryCall) -> bytes:
@@ -280,7 +278,7 @@ class ElectionService:
         return _leader_response(found.header, found.kvs[0])
 
     async def observe(self, stream: ServerStream) -> None:
-        """Stream the present leader, each later one, and each value that a leader proclaims."""
+        """Stream the current leader, each later one, and each value that a leader proclaims."""
         request = parse_streamed(v3electionpb.LeaderRequest, await stream.receive() or b"")
         caller = self._caller(stream.context)
         prefix = request.name + b"/"
@@ -317,10 +315,10 @@ async def _proclaim(caller: Caller, leader: v3electionpb.LeaderKey, value: bytes
     request = etcdserverpb.TxnRequest(compare=[if_created_at(leader.key, leader.rev)])
     put = request.success.add().request_put
     put.key, put.value, put.lease = leader.key, value, leader.lease
-    answer = await commit(caller, request)
-    if not answer.succeeded:
+    response = await commit(caller, request)
+    if not response.succeeded:
         raise Refused(Status.UNKNOWN, "election: not leader")
-    return answer.header
+    return response.header
 
 
 async def _resign(caller: Caller, leader: v3electionpb.LeaderKey) -> _Header:
@@ -343,7 +341,7 @@ async def _first_put(
             for event in response.events:
                 if event.type == mvccpb.Event.PUT:
                     header = response.header
-                    header.revision = event.kv.mod_revision  # of several, those after it follow
+                    header.revision = event.kv.mod_revision  # later events are sent next
                     return header, event.kv
     raise AssertionError("unreachable")
 

@@ -28,13 +28,13 @@ class HealthService:
         return _Response(status=_Response.SERVING).SerializeToString()
 
     async def list(self, call: UnaryCall) -> bytes:
-        """The state of the only service, which has an empty name."""
+        """The status of the only service, which has an empty name."""
         parse(healthpb.HealthListRequest, call)
         statuses = {"": _Response(status=_Response.SERVING)}
         return healthpb.HealthListResponse(statuses=statuses).SerializeToString()
 
     async def watch(self, stream: ServerStream) -> None:
-        """Send the state once; it does not change before the port closes."""
+        """Send the status once; it does not change before the port closes."""
         request = parse_streamed(healthpb.HealthCheckRequest, await stream.receive() or b"")
         known = not request.service
         state = _Response.SERVING if known else _Response.SERVICE_UNKNOWN

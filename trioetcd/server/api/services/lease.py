@@ -1,7 +1,11 @@
 """The Lease service.
 
-Grants and revocations go through the log.  Renewals and remaining times are answered by the primary
-lessor, which runs on the leader.
+Grants and revocations go through the log.  Renewals and TimeToLive are served by the primary
+lessor, which runs on the leader; other members forward them.
+
+The leader responds only after a read index.  Its own state alone proves nothing: a follower may
+have applied and acknowledged a revoke that the leader has yet to apply, and a leader that is cut
+off or was suspended does not know that its successor has revoked the lease.
 Source: etcd server/etcdserver/api/v3rpc/lease.go; server/etcdserver/v3_server.go.
 """
 
@@ -40,6 +44,7 @@ from trioetcd.wire.pb.varint import encode, encode_signed
 
 _SERVICE = "/etcdserverpb.Lease"
 CONCURRENT_RENEWALS = 128  # of one stream
+RETRY_SECONDS = 0.05  # between attempts without a reachable leader; etcd's
 
 T = TypeVar("T")
 
@@ -116,7 +121,7 @@ class LeaseService:
             self._permissions.checks.lease_read(who, [request.ID])
         checked_at = self._permissions.auth.revision
         try:
-            left = await _answered(self._lessors.time_to_live(request.ID, keys=request.keys))
+            left = await _unless_stopped(self._lessors.time_to_live(request.ID, keys=request.keys))
         except LeaseNotFound:
             response.TTL = -1
         else:
@@ -130,7 +135,7 @@ class LeaseService:
 
     async def leases(self, call: UnaryCall) -> bytes:
         parse(etcdserverpb.LeaseLeasesRequest, call)
-        leases = await _answered(self._lessors.leases())
+        leases = await _unless_stopped(self._lessors.leases())
         who = await self._permissions.require_known(call.context)
         self._permissions.checks.lease_read(who, leases)
         ids = [b"\x08" + encode_signed(lease) for lease in leases]
@@ -176,7 +181,7 @@ class LeaseService:
         header = self._header(self._revision())
         await self._require_renewable(lease_id, context)
         try:
-            ttl = await _answered(self._lessors.renew(lease_id))
+            ttl = await _unless_stopped(self._lessors.renew(lease_id))
         except LeaseNotFound:
             ttl = 0
         await self._require_renewable(lease_id, context)  # this member may have caught up since
@@ -190,25 +195,15 @@ class LeaseService:
             self._permissions.checks.lease_write(who, lease_id)
 
 
-async def _answered(question: Awaitable[T]) -> T:
+async def _unless_stopped(call: Awaitable[T]) -> T:
     try:
-        return await question
+        return await call
     except ActorStopped:
         raise Stopped from None
 
 
-# Forwards renewals of leases, and questions about their remaining time, to the leader's lessor.
-#
-# The leader responds only after a read index.  Its own state alone proves nothing: a follower may
-# have applied and acknowledged a revoke that the leader has yet to apply, and a leader that is cut
-# off or was suspended does not know that its successor has revoked the lease.
-# Source: etcd server/etcdserver/v3_server.go (LeaseRenew, LeaseTimeToLive).
-
-RETRY_SECONDS = 0.05  # between attempts without a reachable leader; etcd's
-
-
 class PrimaryLessor:
-    """Calls to the leader's lessor, which end within `timeout` seconds."""
+    """Calls the leader's lessor, here or on another member, for at most `timeout` seconds."""
 
     def __init__(
         self, local: Lessor, raft: RaftActor, reads: Reads, links: Links, timeout: float
@@ -224,14 +219,14 @@ class PrimaryLessor:
         """Renew a lease; return its TTL in seconds.  Raises LeaseNotFound, RequestTimeout."""
         request = etcdserverpb.LeaseKeepAliveRequest(ID=lease_id).SerializeToString()
 
-        async def ask_leader() -> int:
-            answer = await self._ask(LEASE_RENEW, request)
-            ttl = etcdserverpb.LeaseKeepAliveResponse.FromString(answer).TTL
+        async def forward() -> int:
+            response = await self._forward(LEASE_RENEW, request)
+            ttl = etcdserverpb.LeaseKeepAliveResponse.FromString(response).TTL
             if ttl <= 0:
                 raise LeaseNotFound
             return ttl
 
-        return await self._at_leader(lambda: self.renew_here(lease_id), ask_leader)
+        return await self._at_leader(lambda: self.renew_here(lease_id), forward)
 
     async def renew_here(self, lease_id: LeaseID) -> int:
         """`renew`, if this member leads.  Raises NotPrimaryLessor.
@@ -270,16 +265,14 @@ class PrimaryLessor:
     async def time_to_live(self, lease_id: LeaseID, *, keys: bool = False) -> TimeLeft:
         request = etcdserverpb.LeaseTimeToLiveRequest(ID=lease_id, keys=keys).SerializeToString()
 
-        async def ask_leader() -> TimeLeft:
-            answer = await self._ask(LEASE_TIME_TO_LIVE, request)
-            left = etcdserverpb.LeaseTimeToLiveResponse.FromString(answer)
+        async def forward() -> TimeLeft:
+            response = await self._forward(LEASE_TIME_TO_LIVE, request)
+            left = etcdserverpb.LeaseTimeToLiveResponse.FromString(response)
             if left.TTL < 0 and not left.grantedTTL:
                 raise LeaseNotFound
             return TimeLeft(left.TTL, left.grantedTTL, list(left.keys))
 
-        return await self._at_leader(
-            lambda: self.time_to_live_here(lease_id, keys=keys), ask_leader
-        )
+        return await self._at_leader(lambda: self.time_to_live_here(lease_id, keys=keys), forward)
 
     async def leases(self) -> list[LeaseID]:
         """All leases: current ones at a leader, and as in etcd the locally known ones elsewhere."""
@@ -302,8 +295,8 @@ class PrimaryLessor:
                 await trio.sleep(RETRY_SECONDS)
         raise RequestTimeout
 
-    async def _ask(self, path: str, request: bytes) -> bytes:
-        """Ask the leader.  Raises EtcdError: its refusal, or Unavailable if it is not reached."""
+    async def _forward(self, path: str, request: bytes) -> bytes:
+        """Call the leader.  Raises EtcdError: its error, or Unavailable if it is unreachable."""
         leader = self._raft.status.leader
         channel = self._links.channel(leader)
         if channel is None:
@@ -312,7 +305,7 @@ class PrimaryLessor:
 
 
 class LeaseRPCs:
-    """Answers other members' questions about leases, if this member leads."""
+    """Serves the lease requests that other members forward, if this member leads."""
 
     def __init__(self, lessors: PrimaryLessor) -> None:
         self._lessors = lessors

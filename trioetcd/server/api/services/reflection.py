@@ -1,4 +1,4 @@
-"""Server reflection: tells tools such as grpcurl which services and messages there are.
+"""Server reflection: describes the services and messages to tools such as grpcurl.
 
 Source: grpc/doc/server-reflection.md.  etcd does not offer it.
 """
@@ -34,12 +34,12 @@ class ReflectionService:
         """One response for each request, in order."""
         while (message := await stream.receive()) is not None:
             request = parse_streamed(reflectionpb.ServerReflectionRequest, message)
-            response = self._answer(request)
+            response = self._respond(request)
             response.valid_host = request.host
             response.original_request.CopyFrom(request)
             await stream.send(response.SerializeToString())
 
-    def _answer(self, request: reflectionpb.ServerReflectionRequest) -> _Response:
+    def _respond(self, request: reflectionpb.ServerReflectionRequest) -> _Response:
         _files()  # so that the pool knows ALPHA
         response = _Response()
         match request.WhichOneof("message_request"):

@@ -1,6 +1,6 @@
 """Maintenance.Snapshot: streams the database to a client in etcd's file format.
 
-The pages are made from a read transaction while they are sent; writes go on meanwhile.
+The pages are built from a read transaction while they are sent; writes continue meanwhile.
 Source: etcd server/etcdserver/api/v3rpc/maintenance.go (Snapshot).
 """
 
@@ -24,16 +24,16 @@ from trioetcd.wire.version import STORAGE_VERSION
 __all__ = ["STALL_SECONDS", "SnapshotService"]
 
 PATH = "/etcdserverpb.Maintenance/Snapshot"
-BLOB_BYTES = 64 * 1024  # of the file in one message; with 32 KiB, as from etcd, it takes longer
+BLOB_BYTES = 64 * 1024  # per message; faster than etcd's 32 KiB
 STEP_BLOBS = 2  # sent in one step of the event loop
-PARALLEL = 4  # snapshots at once; each keeps old pages of the database in use
+PARALLEL = 4  # concurrent snapshots; each keeps old pages of the database in use
 
 
 class SnapshotService:
     def __init__(self, backend: BackendActor, log: Log) -> None:
         self._backend = backend
         self._log = log
-        self._room = trio.CapacityLimiter(PARALLEL)
+        self._slots = trio.CapacityLimiter(PARALLEL)
 
     def register(self, registry: Registry) -> None:
         registry.stream(PATH, self.snapshot, kind="server_stream")
@@ -41,7 +41,7 @@ class SnapshotService:
     async def snapshot(self, stream: ServerStream) -> None:
         """Send a file with all entries applied so far, then its SHA-256."""
         parse_streamed(etcdserverpb.SnapshotRequest, await stream.receive() or b"")
-        async with self._room:
+        async with self._slots:
             snapshot = await self._backend.open_snapshot()
             began = trio.current_time()
             try:
@@ -52,7 +52,7 @@ class SnapshotService:
                 self._backend.snapshots.note(trio.current_time() - began)
 
     async def _send(self, stream: ServerStream, snapshot: Snapshot) -> None:
-        from trioetcd.actors.bolt.snapshot_contents import buckets_of  # no start needs them
+        from trioetcd.actors.bolt.snapshot_contents import buckets_of  # not needed at startup
         from trioetcd.actors.bolt.writer import BoltWriter
 
         began = trio.current_time()
@@ -81,7 +81,7 @@ async def _send(stream: ServerStream, blob: bytes, remaining: int) -> None:
         remaining_bytes=remaining, blob=blob, version=STORAGE_VERSION
     ).SerializeToString()
     if stream.unsent < STEP_BLOBS * BLOB_BYTES:
-        await stream.send(message)  # without waiting, so the client cannot stall it
+        await stream.send(message)  # does not block with so little unsent
         return
     try:
         await send_unless_stalled(stream, message)

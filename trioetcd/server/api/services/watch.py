@@ -20,7 +20,7 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.version import ETCD_VERSION
 
 UNSENT_BYTES = 1 << 20  # on one stream; its watchers then pause
-ROOM_BYTES = UNSENT_BYTES // 2  # unsent bytes at which they go on
+RESUME_BYTES = UNSENT_BYTES // 2  # unsent bytes at which they resume
 
 Permit = Callable[[Context, bytes, bytes], Awaitable[object]]
 """Raises an EtcdError if the caller may not read [key, range_end)."""
@@ -45,66 +45,66 @@ class WatchService:
 
     async def watch(self, stream: ServerStream) -> None:
         sink = StreamSink(stream)
-        watching = self._hub.open(sink)
+        hub_stream = self._hub.open(sink)
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._serve, sink, watching)
-                nursery.start_soon(self._report_room, sink, watching)
+                nursery.start_soon(self._serve, sink, hub_stream)
+                nursery.start_soon(self._unblock_when_drained, sink, hub_stream)
                 await sink.ended.wait()
                 nursery.cancel_scope.cancel()
         finally:
-            self._hub.close(watching)
+            self._hub.close(hub_stream)
         raise sink.reason
 
-    async def _serve(self, sink: StreamSink, watching: Stream) -> None:
+    async def _serve(self, sink: StreamSink, hub_stream: Stream) -> None:
         try:
-            await self._pass_on(sink.stream, watching)
+            await self._forward(sink.stream, hub_stream)
         except EtcdError as error:
             sink.end(error)
         except ActorStopped:
             sink.stop()
 
-    async def _pass_on(self, stream: ServerStream, watching: Stream) -> None:
-        """Pass on requests, as fast as the client reads the responses.
+    async def _forward(self, stream: ServerStream, hub_stream: Stream) -> None:
+        """Forward requests to the hub, as fast as the client reads the responses.
 
-        Watches go on after the client has closed its sending side.
+        Watches continue after the client has closed its sending side.
         """
         while (message := await stream.receive()) is not None:
             await stream.drained(UNSENT_BYTES)
             request = parse_streamed(etcdserverpb.WatchRequest, message)
             match request.WhichOneof("request_union"):
                 case "create_request":
-                    await self._create(stream, watching, request.create_request)
+                    await self._create(stream, hub_stream, request.create_request)
                 case "cancel_request":
-                    await self._hub.cancel(watching, request.cancel_request.watch_id)
+                    await self._hub.cancel(hub_stream, request.cancel_request.watch_id)
                 case "progress_request":
-                    await self._hub.progress(watching)
+                    await self._hub.progress(hub_stream)
                 case None:
                     pass
 
     async def _create(
         self,
         stream: ServerStream,
-        watching: Stream,
+        hub_stream: Stream,
         request: etcdserverpb.WatchCreateRequest,
     ) -> None:
         if request.start_revision < 0 and self._rejects_negative_revisions:
-            await self._hub.refuse(watching, Compacted.text)
+            await self._hub.refuse(hub_stream, Compacted.text)
             return
         await self._catch_up()  # an error closes the stream, which the client then reopens
         try:
             await self._permit(stream.context, request.key or b"\0", request.range_end)
         except EtcdError as refusal:
-            await self._hub.refuse(watching, as_go_says(refusal))
+            await self._hub.refuse(hub_stream, go_error_text(refusal))
         else:
-            await self._hub.create(watching, request)
+            await self._hub.create(hub_stream, request)
 
-    async def _report_room(self, sink: StreamSink, watching: Stream) -> None:
+    async def _unblock_when_drained(self, sink: StreamSink, hub_stream: Stream) -> None:
         while True:
             await sink.filled.wait()
             sink.filled = trio.Event()
-            await sink.stream.drained(ROOM_BYTES)
-            self._hub.unblock(watching)
+            await sink.stream.drained(RESUME_BYTES)
+            self._hub.unblock(hub_stream)
 
 
 class StreamSink:
@@ -112,7 +112,7 @@ class StreamSink:
 
     def __init__(self, stream: ServerStream) -> None:
         self.stream = stream
-        self.filled = trio.Event()  # set when the stream refuses a message for lack of room
+        self.filled = trio.Event()  # set when the stream is too full to accept a message
         self.ended = trio.Event()
         self.reason: EtcdError = Stopped()
 
@@ -134,7 +134,7 @@ class StreamSink:
         self.ended.set()
 
 
-def as_go_says(error: EtcdError) -> str:
+def go_error_text(error: EtcdError) -> str:
     """An error as Go's gRPC formats it, which etcd puts into cancel reasons."""
     if error.status is Status.CANCELLED:
         return f"rpc error: code = Canceled desc = {error}"
