@@ -52,7 +52,9 @@ def register_all(parts: Components) -> FilteredRegistry:
         parts.cluster,
         parts.maintenance,
         SnapshotService(parts.backend, parts.log_to),
-        DowngradeService(parts.membership, parts.proposals, parts.reads, parts.headers),
+        DowngradeService(
+            parts.membership, parts.links, parts.proposals, parts.reads, parts.headers
+        ),
         HealthService(),
         ReflectionService(lambda: registry.services),
         LockService(in_the_name_of, parts.proposals),
@@ -132,4 +134,5 @@ def make_auth(parts: Components, seams: Seams) -> AuthService:
         lambda: parts.membership.members.keys() - {parts.member_id},
         parts.formats,
         lambda: may_hold_3_4(parts.membership, parts.links),
+        lambda: parts.links.etcd_members.values(),
     )

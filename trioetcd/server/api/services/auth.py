@@ -23,9 +23,10 @@ from trioetcd.actors.auth.passwords import (
     hash_password,
     matches_hash,
 )
+from trioetcd.actors.auth.simple_tokens import shift_index
 from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, MAX_NAME_BYTES, is_long
-from trioetcd.actors.cluster.versions import LONG_NAMES, Formats
+from trioetcd.actors.cluster.versions import LONG_NAMES, Formats, is_below
 from trioetcd.actors.kernel import Worker
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
@@ -34,6 +35,7 @@ from trioetcd.wire.errors import (
     AuthFailed,
     EtcdError,
     NoPasswordUser,
+    PermissionNotGiven,
     Refused,
     RequestTimeout,
     Status,
@@ -50,7 +52,6 @@ FORMATS_POLL_SECONDS = 0.05  # while other members have not reported their forma
 _PLAIN: dict[str, tuple[str, type[Message]]] = {
     "AuthEnable": ("auth_enable", etcdserverpb.AuthEnableRequest),
     "AuthDisable": ("auth_disable", etcdserverpb.AuthDisableRequest),
-    "AuthStatus": ("auth_status", etcdserverpb.AuthStatusRequest),
     "UserGet": ("auth_user_get", etcdserverpb.AuthUserGetRequest),
     "UserList": ("auth_user_list", etcdserverpb.AuthUserListRequest),
     "UserDelete": ("auth_user_delete", etcdserverpb.AuthUserDeleteRequest),
@@ -59,10 +60,6 @@ _PLAIN: dict[str, tuple[str, type[Message]]] = {
     "RoleGet": ("auth_role_get", etcdserverpb.AuthRoleGetRequest),
     "RoleList": ("auth_role_list", etcdserverpb.AuthRoleListRequest),
     "RoleDelete": ("auth_role_delete", etcdserverpb.AuthRoleDeleteRequest),
-    "RoleGrantPermission": (
-        "auth_role_grant_permission",
-        etcdserverpb.AuthRoleGrantPermissionRequest,
-    ),
     "RoleRevokePermission": (
         "auth_role_revoke_permission",
         etcdserverpb.AuthRoleRevokePermissionRequest,
@@ -89,6 +86,7 @@ class AuthService:
         others: Callable[[], Collection[int]] = lambda: (),
         formats: Formats | None = None,
         may_hold_3_4: Callable[[], bool] = lambda: False,
+        etcd_releases: Callable[[], Collection[str]] = tuple,
     ) -> None:
         """`header` makes field 1 of a response for a revision; `others` are the other members'
         ids, and `formats` knows what they understand.
@@ -97,6 +95,7 @@ class AuthService:
         both.
         """
         self._may_hold_3_4 = may_hold_3_4
+        self._etcd_releases = etcd_releases
         self._others = others
         self._formats = formats or Formats()
         self._store = store
@@ -110,6 +109,8 @@ class AuthService:
     def register(self, registry: Registry) -> None:
         for name, (entry, request) in _PLAIN.items():
             registry.unary(f"{_SERVICE}/{name}", self._passed_on(entry, request))
+        registry.unary(f"{_SERVICE}/AuthStatus", self.status)
+        registry.unary(f"{_SERVICE}/RoleGrantPermission", self.role_grant_permission)
         registry.unary(f"{_SERVICE}/UserAdd", self.user_add)
         registry.unary(f"{_SERVICE}/RoleAdd", self.role_add)
         registry.unary(f"{_SERVICE}/UserChangePassword", self.user_change_password)
@@ -127,6 +128,24 @@ class AuthService:
     async def _propose(self, entry: str, payload: bytes, call: UnaryCall) -> bytes:
         revision, body = await self._proposals.propose(entry, payload, call.context)
         return self._header(revision) + body
+
+    async def status(self, call: UnaryCall) -> bytes:
+        parse(etcdserverpb.AuthStatusRequest, call)
+        if not self._may_hold_3_4():
+            return await self._propose("auth_status", call.payload, call)
+        # etcd 3.4 does not know this entry, and panics.
+        await self._reads.current()
+        response = etcdserverpb.AuthStatusResponse(
+            enabled=self._store.enabled, authRevision=self._store.revision
+        )
+        revision = self._reads.apply_actor.applier.store.revision
+        return self._header(revision) + response.SerializeToString()
+
+    async def role_grant_permission(self, call: UnaryCall) -> bytes:
+        request = parse(etcdserverpb.AuthRoleGrantPermissionRequest, call)
+        if not request.HasField("perm") and self._may_hold_3_4():
+            raise PermissionNotGiven  # etcd 3.4 panics when it applies the entry
+        return await self._propose("auth_role_grant_permission", call.payload, call)
 
     async def user_add(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.AuthUserAddRequest, call)
@@ -196,8 +215,15 @@ class AuthService:
                 "authenticate", proposal.SerializeToString()
             )
             if began_at == self._store.revision:
-                return self._header(revision) + body
+                return self._header(revision) + self._for_all_members(body)
         raise RequestTimeout
+
+    def _for_all_members(self, body: bytes) -> bytes:
+        """Give an AuthenticateResponse the form of simple token that the etcd members accept."""
+        if all(is_below(release, "3.5.3") for release in self._etcd_releases()):
+            return body
+        token = etcdserverpb.AuthenticateResponse.FromString(body).token
+        return etcdserverpb.AuthenticateResponse(token=shift_index(token, -1)).SerializeToString()
 
     async def _check_password(
         self, given: etcdserverpb.AuthenticateRequest, right: bytes | None

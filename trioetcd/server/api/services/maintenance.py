@@ -15,7 +15,7 @@ from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META, STORAGE_VERSION, TERM
 from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.versions import can_downgrade, downgrade_version
+from trioetcd.actors.cluster.versions import can_downgrade, downgrade_version, is_below
 from trioetcd.actors.mvcc.hash import KVHash, backend_hash
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.raft.actor import RaftActor
@@ -27,6 +27,7 @@ from trioetcd.server.api.pipeline.quota import Quota
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
 from trioetcd.server.api.pipeline.sliced_work import read_through
+from trioetcd.server.peer.links import Links
 from trioetcd.wire.errors import (
     BadLeaderTransferee,
     ClusterVersionUnavailable,
@@ -259,9 +260,15 @@ _Request = etcdserverpb.DowngradeRequest
 
 class DowngradeService:
     def __init__(
-        self, membership: Membership, proposals: Proposals, reads: Reads, headers: HeaderWriter
+        self,
+        membership: Membership,
+        links: Links,
+        proposals: Proposals,
+        reads: Reads,
+        headers: HeaderWriter,
     ) -> None:
         self._membership = membership
+        self._links = links
         self._proposals = proposals
         self._reads = reads
         self._headers = headers
@@ -305,6 +312,9 @@ class DowngradeService:
             raise InvalidDowngradeTarget
         if self._membership.downgrade_target:
             raise DowngradeInProcess
+        # etcd 3.4 panics on the announcement, and 3.5.1 exits at its next startup.
+        if is_below(target, "3.5.0" if self._links.etcd_members else "3.4.0"):
+            raise InvalidDowngradeTarget
         return target
 
     async def _announce(self, target: str, caller: Context) -> None:
