@@ -1,6 +1,6 @@
 """Checks of a requested change of membership, before it is proposed.
 
-When a change is applied, every member judges it by the membership alone (`Membership.refusal_of`).
+When a change is applied, every member checks it against the membership (`Membership.refusal_of`).
 The member that receives the request checks more: with `--strict-reconfig-check` it also looks at
 its connections, and refuses a change that the running voters could not complete. Connections count
 once they are older than HEALTH_INTERVAL; a member counts as connected to itself.
@@ -60,7 +60,7 @@ def removal(member_id: int) -> ConfChange:
 
 
 def update(member_id: int, peer_urls: Iterable[str]) -> ConfChange:
-    """A change of a member's peer URLs. They are not checked, as in etcd."""
+    """A change of a member's peer URLs. Like etcd, it does not validate them."""
     context = Member(member_id, tuple(peer_urls)).to_json()
     return ConfChange(ConfChangeType.UPDATE_NODE, member_id, context)
 
@@ -96,17 +96,21 @@ def _is_plain(url: str, accept_paths: bool) -> bool:
         return False
 
 
-def check_learners(membership: Membership, member: Member, most: int) -> None:
+def check_learners(membership: Membership, member: Member, max_learners: int) -> None:
     """Check that the cluster may have one more learner, if `member` can be added at all.
 
-    `most` is a flag. Members with different flags must come to the same result when they apply the
-    change, so this is checked only here.
+    `max_learners` is a flag. Members with different flags must get the same result when they apply
+    the change, so this is checked only here.
 
     Raises:
-        TooManyLearners: there are `most` learners already.
+        TooManyLearners: the limit is reached.
     """
     learners = sum(one.is_learner for one in membership.all)
-    if member.is_learner and learners >= most and not membership.refusal_of(addition(member)):
+    if (
+        member.is_learner
+        and learners >= max_learners
+        and not membership.refusal_of(addition(member))
+    ):
         raise TooManyLearners()
 
 

@@ -1,6 +1,6 @@
-"""A member of the cluster, and its JSON form in the log and the database.
+"""A member of the cluster, its JSON form in the log and the database, and how ids are computed.
 
-Source: etcd server/etcdserver/api/membership/member.go, cluster.go (ConfigChangeContext).
+Source: etcd server/etcdserver/api/membership/member.go, cluster.go (ConfigChangeContext, genID).
 """
 
 from __future__ import annotations
@@ -34,33 +34,33 @@ class Member:
 
     def to_json(self, *, is_promote: bool | None = None) -> bytes:
         """Encode for the database, or (with `is_promote`) for a ConfChange's context."""
-        shown: dict[str, Any] = {"id": self.id, "peerURLs": list(self.peer_urls) or None}
+        fields: dict[str, Any] = {"id": self.id, "peerURLs": list(self.peer_urls) or None}
         if self.is_learner:
-            shown["isLearner"] = True
+            fields["isLearner"] = True
         if self.name:
-            shown["name"] = self.name
+            fields["name"] = self.name
         if self.client_urls:
-            shown["clientURLs"] = list(self.client_urls)
+            fields["clientURLs"] = list(self.client_urls)
         if is_promote is not None:
-            shown["isPromote"] = is_promote
-        return _go_json(shown)
+            fields["isPromote"] = is_promote
+        return _go_json(fields)
 
     @classmethod
     def from_json(cls, data: bytes) -> Member:
         """Decode a member.
 
         Raises:
-            ValueError: the data are no JSON of a member.
+            ValueError: the data is not the JSON of a member.
         """
-        shown = json.loads(data)
-        if not isinstance(shown, dict):
+        fields = json.loads(data)
+        if not isinstance(fields, dict):
             raise ValueError("a member is a JSON object")
         return cls(
-            int(shown["id"]),
-            tuple(shown.get("peerURLs") or ()),
-            bool(shown.get("isLearner", False)),
-            shown.get("name", ""),
-            tuple(shown.get("clientURLs") or ()),
+            int(fields["id"]),
+            tuple(fields.get("peerURLs") or ()),
+            bool(fields.get("isLearner", False)),
+            fields.get("name", ""),
+            tuple(fields.get("clientURLs") or ()),
         )
 
     def to_message(self) -> etcdserverpb.Member:
@@ -75,13 +75,13 @@ class Member:
 
 def is_promotion(context: bytes) -> bool:
     """Whether a ConfChange's context makes a learner a voter."""
-    shown = json.loads(context)
-    return bool(isinstance(shown, dict) and shown.get("isPromote", False))
+    fields = json.loads(context)
+    return bool(isinstance(fields, dict) and fields.get("isPromote", False))
 
 
 def conf_state_json(state: ConfState) -> bytes:
     """Encode raft's configuration as etcd stores it in the backend's meta bucket."""
-    shown: dict[str, Any] = {
+    fields: dict[str, Any] = {
         name: list(ids)
         for name, ids in (
             ("voters", state.voters),
@@ -91,37 +91,32 @@ def conf_state_json(state: ConfState) -> bytes:
         )
         if ids
     }
-    shown["auto_leave"] = state.auto_leave
-    return _go_json(shown)
+    fields["auto_leave"] = state.auto_leave
+    return _go_json(fields)
 
 
 def conf_state_from_json(data: bytes) -> ConfState:
     """Decode what `conf_state_json` returned.
 
     Raises:
-        ValueError: the data are none.
+        ValueError: the data is not such JSON.
     """
-    shown = json.loads(data)
+    fields = json.loads(data)
     return ConfState(
-        tuple(shown.get("voters") or ()),
-        tuple(shown.get("learners") or ()),
-        tuple(shown.get("voters_outgoing") or ()),
-        tuple(shown.get("learners_next") or ()),
-        bool(shown.get("auto_leave", False)),
+        tuple(fields.get("voters") or ()),
+        tuple(fields.get("learners") or ()),
+        tuple(fields.get("voters_outgoing") or ()),
+        tuple(fields.get("learners_next") or ()),
+        bool(fields.get("auto_leave", False)),
     )
 
 
-def _go_json(shown: dict[str, Any]) -> bytes:
-    """Encode like Go's encoding/json, so that members of etcd and trioetcd store the same bytes."""
-    text = json.dumps(shown, separators=(",", ":"), ensure_ascii=False)
+def _go_json(fields: dict[str, Any]) -> bytes:
+    """Encode like Go's encoding/json, so that etcd and trioetcd members store the same bytes."""
+    text = json.dumps(fields, separators=(",", ":"), ensure_ascii=False)
     for character in "<>&\u2028\u2029":
         text = text.replace(character, f"\\u{ord(character):04x}")
     return text.encode()
-
-
-# Member and cluster ids, computed as in etcd.
-#
-# Source: etcd server/etcdserver/api/membership/member.go (computeMemberID), cluster.go (genID).
 
 
 def member_id(peer_urls: Iterable[str], token: str, unix_seconds: int | None = None) -> int:

@@ -95,7 +95,7 @@ class Membership:
         return change
 
     def refusal_of(self, change: ConfChange) -> EtcdError | None:
-        """The reason for which a change is impossible, judged by the membership alone."""
+        """Return the reason why the membership does not allow a change, if there is one."""
         if change.node_id in self.removed:
             return MemberNotFound()
         known = self.members.get(change.node_id)
@@ -120,7 +120,7 @@ class Membership:
         return TooManyLearners() if is_learner and self._has_only_learner() else None
 
     def _has_only_learner(self) -> bool:
-        """Whether the cluster has the one learner that members of etcd up to 3.5 accept."""
+        """Whether the cluster has the one learner that etcd members up to 3.5 accept."""
         if not self.version or parse_version(self.version) >= MANY_LEARNERS:
             return False
         return any(member.is_learner for member in self.members.values())
@@ -146,7 +146,7 @@ class Membership:
         self.on_change()
 
     def update_attributes(self, member_id: int, name: str, client_urls: Iterable[str]) -> None:
-        """Set the name and client URLs that a member has published after its start."""
+        """Set the name and client URLs that a member has published at startup."""
         known = self.members.get(member_id)
         if known is not None:  # it may have been removed meanwhile
             self._store(known.with_attributes(name, tuple(client_urls)))
@@ -159,8 +159,8 @@ class Membership:
     def set_downgrade(self, target: str) -> None:
         """Set the version to which members will be downgraded; empty ends the downgrade."""
         self.downgrade_target = target
-        shown = {"target-version": target, "enabled": bool(target)}
-        value = json.dumps(shown, separators=(",", ":")).encode()
+        fields = {"target-version": target, "enabled": bool(target)}
+        value = json.dumps(fields, separators=(",", ":")).encode()
         self._rows.put(CLUSTER, DOWNGRADE_KEY, value)
 
     def _store(self, member: Member) -> None:
@@ -170,8 +170,8 @@ class Membership:
 
 def downgrade_target(row: bytes | None) -> str:
     """The target version in a stored row; empty if no downgrade is enabled."""
-    shown = json.loads(row or b"{}")
-    return str(shown.get("target-version", "")) if shown.get("enabled") else ""
+    fields = json.loads(row or b"{}")
+    return str(fields.get("target-version", "")) if fields.get("enabled") else ""
 
 
 def _nothing() -> None:

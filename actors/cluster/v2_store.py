@@ -41,15 +41,17 @@ class V2Store:
 def write_v2_store(members: Iterable[Member], removed: Iterable[int], version: str) -> bytes:
     """Encode a v2 store with this membership."""
     tree = _NodeBuilder()
-    cluster = {_MEMBERS: tree.folder("/0/members", _members(tree, members))}
-    gone = {
+    cluster = {_MEMBERS: tree.directory("/0/members", _members(tree, members))}
+    removed_nodes = {
         format_id(one): tree.value(f"/0/removed_members/{format_id(one)}", "") for one in removed
     }
-    if gone:
-        cluster[_REMOVED] = tree.folder("/0/removed_members", gone)
+    if removed_nodes:
+        cluster[_REMOVED] = tree.directory("/0/removed_members", removed_nodes)
     if version:
         cluster[_VERSION] = tree.value("/0/version", version)
-    root = tree.folder("/", {"0": tree.folder("/0", cluster), _KEYS: tree.folder(f"/{_KEYS}", {})})
+    root = tree.directory(
+        "/", {"0": tree.directory("/0", cluster), _KEYS: tree.directory(f"/{_KEYS}", {})}
+    )
     return json.dumps({"Root": root, "CurrentIndex": tree.index, "CurrentVersion": 2}).encode()
 
 
@@ -58,7 +60,7 @@ def read_v2_store(data: bytes) -> V2Store:
 
     Raises:
         HasV2Keys: it holds keys or users of the v2 API.
-        ValueError: it is no such JSON.
+        ValueError: the data is not the JSON of a v2 store.
     """
     try:
         root = json.loads(data)["Root"]["Children"] or {}
@@ -84,7 +86,7 @@ class _NodeBuilder:
     def __init__(self) -> None:
         self.index = 0
 
-    def folder(self, path: str, children: dict[str, Any]) -> dict[str, Any]:
+    def directory(self, path: str, children: dict[str, Any]) -> dict[str, Any]:
         return self._node(path, "", children)
 
     def value(self, path: str, value: str) -> dict[str, Any]:
@@ -113,7 +115,7 @@ def _members(tree: _NodeBuilder, members: Iterable[Member]) -> dict[str, Any]:
         if one.name:
             attributes = json.dumps({"name": one.name, "clientURLs": list(one.client_urls)})
             children["attributes"] = tree.value(f"{path}/attributes", attributes)
-        found[format_id(one.id)] = tree.folder(path, children)
+        found[format_id(one.id)] = tree.directory(path, children)
     return found
 
 

@@ -30,7 +30,7 @@ def parse_version(text: str) -> Version:
     """Parse a version; a suffix such as `-rc.1` is ignored.
 
     Raises:
-        ValueError: the text is no version.
+        ValueError: the text is not a version.
     """
     found = _VERSION.fullmatch(text)
     if found is None:
@@ -48,7 +48,7 @@ def downgrade_version(text: str) -> str:
     """The cluster version named by `3.5`, `3.5.0` or `3.5.4`.
 
     Raises:
-        ValueError: the text is no version.
+        ValueError: the text is not a version.
     """
     try:
         return cluster_version_of(text)
@@ -62,13 +62,13 @@ def is_below(one: str, other: str) -> bool:
 
 
 def has_rules_of_3_5(cluster_version: str) -> bool:
-    """Whether entries do what they do on members of etcd 3.4 and 3.5, which may share the log.
+    """Whether entries do what they do on etcd 3.4 and 3.5 members, which may share the log.
 
     There, unlike 3.6,
-    - a transaction with ranges that cannot be read is applied without them;
+    - a transaction with top-level ranges that cannot be read is applied without them;
     - under a NOSPACE alarm, puts in nested transactions are applied;
     - a put in a transaction may use a lease to whose other keys the user may not write;
-    - a permission may be granted on a range that is none, and permits nothing;
+    - a permission may be granted on an empty range, and permits nothing;
     - new peer URLs make a learner a voter in the list of members, though not in raft.
     The latest patch releases of 3.5 have some of these rules changed.
     """
@@ -99,7 +99,7 @@ def decide_cluster_version(current: str, servers: Iterable[str | None]) -> str |
     """The version that the leader should propose, or None to leave it as it is.
 
     `current` is empty before the first decision. `servers` are all members' versions, the leader's
-    included; None or an invalid text stands for a member that could not be asked.
+    included; None or an invalid text stands for a member that did not respond.
     """
     lowest = _lowest(servers)
     if not current:

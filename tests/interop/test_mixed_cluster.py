@@ -46,7 +46,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[MovingCl
     ("kind", "leader", "changed"),
     [("etcd-3.4.23", "m1", "m3"), ("etcd-3.5.1", "m1", "m3"), ("etcd-3.5.1", "m3", "m2")],
 )
-def test_data_that_were_changed_are_found_by_either_kind(
+def test_corruption_is_detected_by_either_kind(
     kind: str, leader: str, changed: str, tmp_path: Path
 ):
     with moving_cluster([kind] * 2 + ["trioetcd"], tmp_path, CHECKS) as (cluster, load):
@@ -79,7 +79,7 @@ def change(server: Server, old: bytes, new: bytes) -> None:
     assert changed
 
 
-async def test_mixed_operation_is_told_at_a_terminal_alone(
+async def test_mixed_operation_is_reported_only_at_a_terminal(
     cluster: MovingCluster, monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr(mixed_cluster, "PAGE_SECONDS", READY_SECONDS)
@@ -94,7 +94,7 @@ async def test_mixed_operation_is_told_at_a_terminal_alone(
     assert "moving between etcd and trioetcd (etcd runs m1, m2; trioetcd runs m3)" in found.out
 
 
-def test_passwords_set_at_either_kind_are_right_at_all_members(tmp_path: Path):
+def test_passwords_set_at_either_kind_are_valid_at_all_members(tmp_path: Path):
     """etcd 3.4 ignores hashes of passwords in entries: it would take an empty one."""
     with moving_cluster(["etcd-3.4.23", "trioetcd"], tmp_path) as (cluster, load):
         load.stop()

@@ -75,6 +75,7 @@ class Port:
         *,
         most: int | None = None,
         drain: float = DRAIN_SECONDS,
+        opening: float = OPENING_SECONDS,
         whose: str = "client",
         also_plain: bool = False,
     ) -> None:
@@ -94,6 +95,7 @@ class Port:
         self._half_open: set[trio.CancelScope] = set()
         self._scopes: set[trio.CancelScope] = set()  # of all connections
         self._drain = drain
+        self._opening = opening  # seconds for the TLS handshake and the first bytes
         self._whose = whose
         self._also_plain = also_plain
         self._drain_deadline = float("inf")  # Trio time at which connections end, while draining
@@ -165,7 +167,7 @@ class Port:
 
     async def _serve(self, stream: trio.abc.Stream) -> None:
         """Serve one connection.  Cancelling `run` does not cancel it, but sets its deadline."""
-        deadline = min(trio.current_time() + OPENING_SECONDS, self._drain_deadline)
+        deadline = min(trio.current_time() + self._opening, self._drain_deadline)
         with trio.CancelScope(shield=True, deadline=deadline) as scope:
             self._scopes.add(scope)
             self.connections += 1

@@ -80,7 +80,7 @@ VOTER, LEARNER = Member(50, ("http://new:1",)), Member(50, ("http://new:1",), is
         (3, 3, 2, LEARNER, UnhealthyCluster),
     ],
 )
-def test_adding(
+def test_an_addition_needs_a_quorum_of_the_larger_cluster(
     voters: int, started: int, connected: int, member: Member, refusal: type[EtcdError] | None
 ):
     check(refusal, check_add, cluster(voters, started), member, range(1, connected + 1))
@@ -101,7 +101,7 @@ def test_adding(
         (5, 5, 4, 5, False, None),
     ],
 )
-def test_removing(
+def test_a_removal_needs_a_quorum_of_the_remaining_voters(
     voters: int,
     started: int,
     connected: int,
@@ -121,7 +121,9 @@ def test_a_learner_may_always_be_removed():
     ("voters", "started", "refusal"),
     [(1, 1, None), (2, 1, None), (3, 1, NotEnoughStartedMembers), (3, 2, None)],
 )
-def test_promoting(voters: int, started: int, refusal: type[EtcdError] | None):
+def test_a_promotion_needs_a_quorum_of_started_voters(
+    voters: int, started: int, refusal: type[EtcdError] | None
+):
     check(refusal, check_promote, cluster(voters, started, learners=1))
 
 
@@ -133,7 +135,7 @@ def test_a_learner_must_have_nine_tenths_of_the_log():
         check_learner_ready(None, 100)
 
 
-def test_a_new_members_id_says_when_it_was_added():
+def test_a_new_members_id_depends_on_the_time():
     member = new_member(["http://b:1", "http://a:1"], is_learner=True, unix_seconds=1_700_000_000)
     assert member.id == member_id(["http://a:1", "http://b:1"], "", 1_700_000_000)
     assert member.peer_urls == ("http://a:1", "http://b:1")
@@ -147,7 +149,7 @@ def test_a_new_member_must_be_reachable(urls: list[str]):
         new_member(urls, is_learner=False, unix_seconds=0)
 
 
-def test_changes_carry_what_etcds_carry():
+def test_changes_are_encoded_as_in_etcd():
     member = Member(7, ("http://a:1",))
     assert addition(member) == ConfChange(
         ConfChangeType.ADD_NODE, 7, b'{"id":7,"peerURLs":["http://a:1"]}'

@@ -1,4 +1,4 @@
-"""`--initial-cluster`: how it is read, and what no cluster begins with."""
+"""`--initial-cluster`: parsing and validation."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def test_a_name_may_come_several_times():
 
 
 @pytest.mark.parametrize("text", ["a", "a=", "a=ftp://x:1", "a=http://x", "=127.0.0.1:1"])
-def test_behind_every_name_stands_a_url(text: str):
+def test_every_name_needs_a_url(text: str):
     with pytest.raises(BadURL):
         parse_initial_cluster(text)
 
@@ -54,7 +54,7 @@ def test_behind_every_name_stands_a_url(text: str):
         ),
     ],
 )
-def test_what_no_cluster_begins_with(text: str, advertised: list[str], words: str):
+def test_invalid_initial_clusters_are_refused(text: str, advertised: list[str], words: str):
     with pytest.raises(BadInitialCluster) as caught:
         check_bootstrap(parse_initial_cluster(text), "a", advertised)
     assert str(caught.value) == words

@@ -100,7 +100,7 @@ def membership() -> Membership:
         (add(9, 9, UPDATE), MemberNotFound),
     ],
 )
-def test_what_a_change_may_do(
+def test_changes_are_applied_or_refused_as_in_etcd(
     membership: Membership, change: ConfChange, refusal: type[EtcdError] | None
 ):
     before = membership.all
@@ -133,7 +133,7 @@ def test_leaving_a_joint_configuration_changes_no_member(membership: Membership)
     assert membership.all == before
 
 
-def test_everything_is_in_the_rows():
+def test_the_membership_is_restored_from_its_rows():
     backend = Backend(MemoryEngine())
     first = Membership(backend, 1)
     first.apply_change(add(0xAB, 1), 1)
@@ -157,7 +157,7 @@ def test_everything_is_in_the_rows():
 
 
 @pytest.mark.parametrize(("version", "fits"), [("3.4.0", 1), ("3.5.0", 1), ("3.6.0", 3), ("", 3)])
-def test_a_cluster_below_3_6_has_one_learner_as_its_go_members_judge(version: str, fits: int):
+def test_a_cluster_below_3_6_allows_one_learner_like_its_etcd_members(version: str, fits: int):
     membership = Membership(Backend(MemoryEngine()), 1)
     membership.set_version(version)
     for number in range(1, 4):

@@ -1,4 +1,4 @@
-"""URLs of members: what is accepted, in what form, and in whose words the rest is refused."""
+"""Peer URLs: the accepted forms, and the messages for invalid ones."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from trioetcd.actors.cluster.urls import BadURL, check_urls
         (["http://:2380"], ("http://:2380",)),
     ],
 )
-def test_they_are_kept_trimmed_and_sorted(given: list[str], kept: tuple[str, ...]):
+def test_valid_urls_are_trimmed_and_sorted(given: list[str], kept: tuple[str, ...]):
     assert check_urls(given) == kept
 
 
@@ -43,7 +43,7 @@ def test_they_are_kept_trimmed_and_sorted(given: list[str], kept: tuple[str, ...
         ("http://a\n:1", 'parse "http://a\\x0a:1": net/url: invalid control character in URL'),
     ],
 )
-def test_others_are_refused_in_etcds_words(url: str, words: str):
+def test_invalid_urls_are_refused_with_etcds_messages(url: str, words: str):
     with pytest.raises(BadURL) as caught:
         check_urls([url])
     assert str(caught.value) == words

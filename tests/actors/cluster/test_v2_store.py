@@ -1,4 +1,4 @@
-"""The membership goes through the JSON of Go's v2 store as it was."""
+"""The membership round-trips through the JSON of etcd's v2 store."""
 
 import json
 
@@ -18,7 +18,7 @@ MEMBERS = (
     [V2Store(MEMBERS, (0xC, 0xD), "3.5.0"), V2Store(MEMBERS[:1], (), ""), V2Store((), (), "")],
     ids=["all", "no version yet", "empty"],
 )
-def test_what_was_written_is_read_again(store: V2Store):
+def test_the_v2_store_round_trips(store: V2Store):
     assert read_v2_store(write_v2_store(store.members, store.removed, store.version)) == store
 
 
@@ -31,6 +31,6 @@ def test_keys_and_users_of_the_v2_api_are_refused_by_name(folder: str):
 
 
 @pytest.mark.parametrize("data", [b"", b"[]", b"{}", b'{"Root": 1}'])
-def test_what_is_no_v2_store_is_a_value_error(data: bytes):
+def test_a_malformed_v2_store_raises_value_error(data: bytes):
     with pytest.raises(ValueError, match="not a v2 store"):
         read_v2_store(data)

@@ -27,7 +27,7 @@ from trioetcd.actors.cluster.versions import (
         ("3.6.0", [], None),
     ],
 )
-def test_it_is_that_of_the_oldest_member(
+def test_the_cluster_version_is_that_of_the_oldest_member(
     current: str, servers: list[str | None], decided: str | None
 ):
     assert decide_cluster_version(current, servers) == decided

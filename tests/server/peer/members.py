@@ -1,4 +1,4 @@
-"""Members that have nothing but their links: what their rafts hear is written down."""
+"""Members that consist of their links and a fake raft, which records what it receives."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ import trio
 import trio.testing
 
 from tests.wire.ports import LinesLog
+from trioetcd.actors.cluster.versions import FIRST_FORMAT, Formats
 from trioetcd.actors.kernel import Child, InlineWorker, Strategy, Supervisor, TreeNode
 from trioetcd.actors.raft.types import (
     ConfState,
@@ -33,6 +34,7 @@ from trioetcd.wire.http import not_found
 from trioetcd.wire.net.memory_network import MemoryStream
 from trioetcd.wire.net.network import Address, Network, parse_url
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS
+from trioetcd.wire.version import ETCD_VERSION
 
 Clock = trio.testing.MockClock
 A_MINUTE = 60.0
@@ -165,6 +167,7 @@ class Member:
         self.log = LinesLog()
         self.told_removed = 0
         self.rng = random.Random(own)
+        formats = Formats()
         self.links = Links(
             LinkSettings(
                 own=own,
@@ -178,6 +181,9 @@ class Member:
                 log=self.log,
                 election_timeout=ELECTION_TIMEOUT,
                 removed=self._removed,
+                formats=formats,
+                needed_format=lambda: FIRST_FORMAT,
+                release=ETCD_VERSION,
             )
         )
         self.registry = Registry()
@@ -190,6 +196,9 @@ class Member:
             self.sink,
             InlineWorker(),
             self.log,
+            self.links.traffic,
+            formats,
+            lambda: FIRST_FORMAT,
         )
         self.service.register(self.registry, {})
         self._server_tls = server_tls

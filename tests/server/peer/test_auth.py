@@ -1,4 +1,4 @@
-"""Authentication in a cluster: any member tells who somebody is, and all judge alike."""
+"""Authentication in a cluster: every member identifies users and checks permissions alike."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from trioetcd.wire.errors import InvalidAuthToken, PermissionDenied, UserEmpty
 CHEAP = 4  # cost of passwords
 
 
-async def test_a_token_from_a_follower_is_good_everywhere(autojump_clock):
+async def test_a_token_from_a_follower_is_valid_at_every_member(autojump_clock):
     async with three_members(bcrypt_cost=CHEAP) as cluster:
         leader = await cluster.leader()
         await enable(leader.caller)
@@ -29,7 +29,7 @@ async def test_a_token_from_a_follower_is_good_everywhere(autojump_clock):
             assert await Caller(member.node).get(b"a") == UserEmpty.text
 
 
-async def test_a_member_that_has_not_heard_of_a_token_yet_waits_until_it_has(autojump_clock):
+async def test_a_member_waits_until_it_has_applied_the_entry_of_a_token(autojump_clock):
     async with three_members(bcrypt_cost=CHEAP) as cluster:
         leader = await cluster.leader()
         await enable(leader.caller)
@@ -51,7 +51,7 @@ async def test_a_member_that_has_not_heard_of_a_token_yet_waits_until_it_has(aut
         assert answers == [InvalidAuthToken.text]  # it exists no more than before
 
 
-async def test_changes_are_judged_alike_by_all(autojump_clock):
+async def test_all_members_check_permissions_with_the_same_result(autojump_clock):
     async with three_members(bcrypt_cost=CHEAP) as cluster:
         leader = await cluster.leader()
         await enable(leader.caller)
@@ -67,7 +67,7 @@ async def test_changes_are_judged_alike_by_all(autojump_clock):
         assert stores[0].roles == stores[1].roles == stores[2].roles
 
 
-async def test_who_joins_by_a_snapshot_knows_the_users(autojump_clock):
+async def test_a_member_that_joins_by_a_snapshot_has_the_users(autojump_clock):
     retention = Retention(snapshot_count=20, catchup_entries=5)
     async with three_members(bcrypt_cost=CHEAP, retention=retention) as cluster:
         leader = await cluster.leader()

@@ -1,4 +1,4 @@
-"""Three whole members: what one has acknowledged, all have, whoever leads."""
+"""Three complete members: every acknowledged write reaches all, under any leader."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def test_a_member_that_is_far_behind_gets_a_snapshot(
         assert (await late.caller.get(b"key")).kvs[0].version == 200
 
 
-async def test_without_a_quorum_nothing_is_acknowledged_and_with_one_again_all_is(autojump_clock):
+async def test_writes_are_acknowledged_only_with_a_quorum(autojump_clock):
     async with three_members() as cluster:
         left = await cluster.leader()
         others = [one for one in cluster.running if one is not left]
@@ -84,7 +84,7 @@ async def test_without_a_quorum_nothing_is_acknowledged_and_with_one_again_all_i
         assert (await others[0].caller.get(b"b")).count == 1
 
 
-async def test_a_leader_that_was_replaced_ends_no_leases_through_its_successor(autojump_clock):
+async def test_a_deposed_leader_expires_no_leases_through_its_successor(autojump_clock):
     """It may not know yet, after having stood still: etcd issue 15247."""
     async with three_members() as cluster:
         old = await cluster.leader()

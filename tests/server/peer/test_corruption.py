@@ -1,4 +1,4 @@
-"""A member that holds something else than the others is found out."""
+"""Corruption checks find a member whose data differs from the others."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def alarms(member: Member) -> list[tuple[int, int]]:
 
 
 @pytest.mark.parametrize("settings", [{"corrupt_check_interval": 10.0}])
-async def test_the_leader_finds_who_differs(settings, autojump_clock):
+async def test_the_leader_finds_the_member_that_differs(settings, autojump_clock):
     async with three_members(**settings) as cluster:
         leader = await cluster.leader()
         await leader.caller.put(b"key", b"right")
@@ -41,7 +41,7 @@ async def test_the_leader_finds_who_differs(settings, autojump_clock):
         assert await leader.caller.put(b"key", b"more") == "etcdserver: corrupt cluster"
 
 
-async def test_a_leader_that_applies_later_than_others_accuses_nobody(autojump_clock):
+async def test_a_leader_that_applies_later_than_others_raises_no_alarm(autojump_clock):
     """Whoever is ahead of the leader's present is wrong; of its state machine, only quicker."""
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -60,7 +60,7 @@ async def test_a_leader_that_applies_later_than_others_accuses_nobody(autojump_c
         assert await alarms(leader) == []
 
 
-async def test_what_is_left_after_a_compaction_is_compared(autojump_clock):
+async def test_hashes_are_compared_after_a_compaction(autojump_clock):
     async with three_members(compact_hash_check_interval=10.0) as cluster:
         leader = await cluster.leader()
         await leader.caller.put(b"key", b"right")

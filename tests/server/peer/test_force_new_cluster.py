@@ -140,7 +140,7 @@ TAILS: dict[str, Changes] = {
 
 @pytest.mark.parametrize("committed", [True, False], ids=["committed", "uncommitted"])
 @pytest.mark.parametrize("tail", TAILS)
-async def test_a_voter_goes_on_alone(tail: str, committed: bool, autojump_clock):
+async def test_a_voter_continues_alone(tail: str, committed: bool, autojump_clock):
     async with three_members() as cluster:
         await (await cluster.leader()).caller.put(b"kept")
         await cluster.settled()
@@ -153,7 +153,7 @@ async def test_a_voter_goes_on_alone(tail: str, committed: bool, autojump_clock)
 
 
 @pytest.mark.parametrize("tail", ["none", "promoted", "added anew, others removed", "removed"])
-async def test_a_learner_goes_on_alone(tail: str, autojump_clock):
+async def test_a_learner_continues_alone(tail: str, autojump_clock):
     """Promoted: its promotion was under way.  Added anew: what the release 61845ce left behind."""
     async with three_members() as cluster:
         await (await cluster.leader()).caller.put(b"kept")
@@ -176,7 +176,7 @@ async def test_a_learner_goes_on_alone(tail: str, autojump_clock):
         await check_for_good(cluster, learner)
 
 
-async def test_one_that_knows_of_its_removal_goes_on_under_another_id(autojump_clock):
+async def test_a_member_that_applied_its_removal_continues_under_another_id(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
         await leader.caller.put(b"kept")
@@ -194,7 +194,7 @@ async def test_one_that_knows_of_its_removal_goes_on_under_another_id(autojump_c
         await check_for_good(cluster, gone)
 
 
-async def test_one_that_does_not_know_of_its_removal_goes_on_beside_the_others(autojump_clock):
+async def test_a_member_that_missed_its_removal_continues_next_to_the_old_cluster(autojump_clock):
     """Its log takes many steps to apply; if it spoke to them meanwhile, they would tell it."""
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -266,7 +266,7 @@ async def test_a_member_that_was_sent_no_entry_of_its_own_addition(autojump_cloc
         await check_for_good(cluster, joining)
 
 
-async def test_killed_at_any_point_it_is_done_by_the_next_start(autojump_clock):
+async def test_the_next_startup_completes_it_after_a_crash_at_any_point(autojump_clock):
     """With the flag; and without, the log is the old one or the new one, never half of it."""
     async with three_members() as cluster:
         await (await cluster.leader()).caller.put(b"kept")
@@ -305,7 +305,7 @@ async def test_killed_at_any_point_it_is_done_by_the_next_start(autojump_clock):
     assert operations > 10
 
 
-def test_one_that_has_received_nothing_says_what_to_do_and_stays_as_it_was():
+def test_a_member_without_entries_is_refused_with_advice_and_unchanged():
     disk = SimulatedDisk(random.Random(1))
     cluster = Cluster.settings(None, "d", ["a", "d"], joins=True, force_new_cluster=True)  # type: ignore[arg-type]
     disk.mkdir("/member")

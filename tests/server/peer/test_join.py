@@ -1,4 +1,4 @@
-"""How a member begins: for the first time, again without its data, alone, or elsewhere."""
+"""A member's first startup: in a new cluster, after the loss of its data, or alone."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def follower_of(cluster: Cluster) -> Member:
     return next(one for one in cluster.running if one is not leader)
 
 
-async def test_a_member_that_has_lost_its_data_does_not_begin_anew_under_its_old_id(autojump_clock):
+async def test_a_wiped_member_does_not_bootstrap_under_its_old_id(autojump_clock):
     async with three_members() as cluster:
         wiped = await follower_of(cluster)
         member_id = wiped.node.member_id
@@ -62,7 +62,7 @@ async def test_a_wiped_member_and_one_that_is_behind_do_not_forget_what_was_ackn
         assert (await behind.caller.get(b"acknowledged")).count == 1
 
 
-def test_one_that_goes_on_alone_keeps_what_it_did_not_know_to_be_committed():
+def test_a_forced_new_cluster_keeps_entries_beyond_its_commit_index():
     disk = SimulatedDisk(random.Random(1))
     names = ("a", "b", "c")
     settings = NodeSettings(
@@ -82,7 +82,7 @@ def test_one_that_goes_on_alone_keeps_what_it_did_not_know_to_be_committed():
     assert alone.hard_state.commit == alone.entries[-1].index == committed + 1 + 2  # two removed
 
 
-async def test_a_member_that_nobody_calls_says_what_it_waits_for(autojump_clock):
+async def test_a_member_without_a_leader_logs_what_it_waits_for(autojump_clock):
     """So does one that has joined from behind a wall, and knows no others before they call."""
     names = "abc"
     urls = {name: (f"http://{name}:2380",) for name in names}

@@ -152,7 +152,7 @@ async def test_members_are_added_and_removed_while_the_leadership_moves(autojump
         assert len(changes) == 20
 
 
-async def test_what_is_asked_at_a_follower_without_a_leader_waits_for_one(autojump_clock):
+async def test_a_request_at_a_follower_waits_for_a_leader(autojump_clock):
     """A chunk of calls is one question or one proposal: here each call is a chunk."""
     calls = 3000
     async with three_members() as cluster, trio.open_nursery() as nursery:

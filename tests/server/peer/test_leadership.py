@@ -1,4 +1,4 @@
-"""A leadership is a nursery: what only a leader may do ends with it."""
+"""A leader's duties run in a nursery that is cancelled with its leadership."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def term_of(member: Member) -> int:
     return member.node.parts.raft.status.term
 
 
-async def test_nothing_of_a_leadership_outlives_it(autojump_clock):
+async def test_a_leaders_duties_stop_with_its_leadership(autojump_clock):
     async with three_members() as cluster:
         probe = Probe()
         probe.join(cluster)
@@ -56,7 +56,7 @@ async def test_nothing_of_a_leadership_outlives_it(autojump_clock):
         assert len(set(probe.begun)) == len(probe.begun) == 6
 
 
-async def test_who_would_move_the_lead_to_a_lost_member_does_not_wait_for_ever(autojump_clock):
+async def test_a_transfer_to_a_lost_member_times_out(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
         lost = next(one for one in cluster.running if one is not leader)
@@ -70,7 +70,7 @@ async def test_who_would_move_the_lead_to_a_lost_member_does_not_wait_for_ever(a
         assert (await leader.caller.put(b"a")).header.revision == 2
 
 
-async def test_a_leader_that_hears_no_quorum_gives_up_its_duties(autojump_clock):
+async def test_a_leader_without_a_quorum_stops_its_duties(autojump_clock):
     async with three_members() as cluster:
         probe = Probe()
         probe.join(cluster)

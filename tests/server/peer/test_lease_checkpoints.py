@@ -1,4 +1,4 @@
-"""How much of a lease is left is the leader's knowledge; a checkpoint tells the next leader."""
+"""Checkpoints pass a lease's remaining TTL from one leader to the next."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def left(cluster: Cluster) -> int:
 
 @pytest.mark.parametrize("checkpoints", [True, False])
 @pytest.mark.parametrize("killed", [True, False])
-async def test_what_is_left_of_a_lease_outlives_its_leader_by_checkpoints_alone(
+async def test_the_remaining_ttl_survives_a_leader_change_only_with_checkpoints(
     autojump_clock, killed: bool, checkpoints: bool
 ):
     async with three_members(lease_checkpoints=checkpoints, **SLOW) as cluster:
@@ -53,7 +53,7 @@ async def test_what_is_left_of_a_lease_outlives_its_leader_by_checkpoints_alone(
         assert rest - 35 <= await left(cluster) <= rest + SLOW["election_timeout"]
 
 
-async def test_a_renewal_takes_a_checkpoint_back(autojump_clock):
+async def test_a_renewal_clears_the_checkpoint(autojump_clock):
     """Or the next leader would let the lease run out too soon."""
     async with three_members(lease_checkpoints=True, **SLOW) as cluster:
         old = await grant(cluster)

@@ -1,4 +1,4 @@
-"""Links between members: which address they take, and who may come in."""
+"""Links between members: which URL they use, and which callers are accepted."""
 
 from __future__ import annotations
 
@@ -23,6 +23,7 @@ from trioetcd.actors.raft.types import Entry, Message, MessageType
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
 from trioetcd.server.peer.protocol import MESSAGES, Introduction, Removed
+from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.http2.headers import Headers
@@ -33,7 +34,7 @@ from trioetcd.wire.net.network import parse_url
 
 
 @pytest.mark.parametrize("dead", [1, 2])
-async def test_of_several_urls_those_that_work_are_found(dead: int, autojump_clock: Clock):
+async def test_a_link_finds_the_working_url_among_several(dead: int, autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.add(1), await play.add(2)
         began = trio.current_time()
@@ -65,7 +66,7 @@ async def test_a_link_whose_member_has_not_changed_is_left_alone(autojump_clock:
         assert one.links.active_since(2) == since
 
 
-async def test_a_member_that_left_hears_for_a_while_and_then_no_more(autojump_clock: Clock):
+async def test_the_link_to_a_removed_member_closes_after_a_delay(autojump_clock: Clock):
     """It should learn from raft that it is a member no longer."""
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -90,7 +91,7 @@ async def test_a_member_that_left_and_comes_back_is_linked_again(autojump_clock:
         await two.raft.until(lambda: bool(two.raft.messages))
 
 
-async def test_links_that_are_started_again_reach_everybody_again(autojump_clock: Clock):
+async def test_restarted_links_reconnect_to_all_members(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         network = MemoryNetwork()
         play.network = network
@@ -127,12 +128,12 @@ async def test_a_link_that_fails_is_restarted_alone(autojump_clock: Clock):
         assert not three.raft.messages
 
 
-async def test_a_link_that_ends_as_it_is_given_a_snapshot_sends_the_next(
+async def test_a_link_that_fails_with_a_pending_snapshot_sends_the_next_one(
     autojump_clock: Clock,
 ):
     async with scene(MemoryNetwork()) as play:
         one, _ = await play.pair()
-        link = PeerLink(2, [url_of(2)], one.links._around)
+        link = PeerLink(2, [url_of(2)], one.links._settings, Traffic())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(link.run)
             await link.until_active()
@@ -167,20 +168,20 @@ async def test_a_member_of_another_major_version_is_refused(autojump_clock: Cloc
     assert (refusal.status, str(refusal)) == (Status.FAILED_PRECONDITION, "incompatible version")
 
 
-async def test_whoever_means_another_member_is_refused(autojump_clock: Clock):
+async def test_a_call_for_another_member_is_refused(autojump_clock: Clock):
     """Its address was another member's before, or is mistaken."""
     _, refusal = await introduce(Introduction(CLUSTER, 1, 3))
     assert (refusal.status, str(refusal)) == (Status.FAILED_PRECONDITION, "member 3 is not here")
 
 
 @pytest.mark.parametrize("missing", range(5))
-async def test_whoever_does_not_introduce_itself_is_refused(missing: int, autojump_clock: Clock):
+async def test_a_call_without_member_metadata_is_refused(missing: int, autojump_clock: Clock):
     headers = Introduction(CLUSTER, 1, 2).headers()
     _, refusal = await introduce(headers[:missing] + headers[missing + 1 :])
     assert (refusal.status, str(refusal)) == (Status.INVALID_ARGUMENT, "not a call of a member")
 
 
-async def test_bytes_that_are_no_messages_end_the_stream_and_nothing_else(autojump_clock: Clock):
+async def test_malformed_messages_close_only_their_stream(autojump_clock: Clock):
     two, refusal = await introduce(Introduction(CLUSTER, 1, 2), b"\x05rubbish")
     assert refusal.status is Status.INVALID_ARGUMENT
     assert two.raft.messages == []
@@ -210,7 +211,7 @@ async def introduce(
         return two, refusal
 
 
-async def test_a_member_that_was_removed_is_told_so_when_it_calls(autojump_clock: Clock):
+async def test_a_removed_member_is_notified_when_it_connects(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.add(1), await play.add(2)
         two.members.removed.add(1)
@@ -221,7 +222,7 @@ async def test_a_member_that_was_removed_is_told_so_when_it_calls(autojump_clock
         assert Removed.text in one.log.errors_of("lost stream to peer")
 
 
-async def test_a_member_that_is_removed_is_told_so_when_it_speaks(autojump_clock: Clock):
+async def test_a_removed_member_is_notified_when_it_sends_on_an_open_stream(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         two.members.removed.add(1)

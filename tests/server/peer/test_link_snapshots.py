@@ -1,9 +1,10 @@
-"""Snapshots between members: whole or not at all, and raft always hears how it ended."""
+"""Snapshots between members arrive whole or not at all, and raft is notified of the outcome."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from hashlib import sha256
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
@@ -23,7 +24,8 @@ from tests.server.peer.members import (
 from trioetcd.actors.raft.codec import encode
 from trioetcd.actors.raft.types import MessageType
 from trioetcd.server.peer.protocol import CHUNK, END, SNAPSHOT, Introduction
-from trioetcd.server.peer.snapshots import BYTES_PER_SECOND, STALL_SECONDS, moves
+from trioetcd.server.peer.snapshots import BYTES_PER_SECOND, makes_progress
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.channel import open_channel
@@ -31,6 +33,7 @@ from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import parse_url
 
 Clock = trio.testing.MockClock
+STALL_SECONDS = PeerTimeouts(1.0).stall
 CHUNK_BYTES = 256 * 1024
 
 
@@ -47,7 +50,7 @@ async def ended(member: Member, count: int = 1) -> list[bool]:
 # -- Sending
 
 
-async def test_a_snapshot_arrives_whole_and_raft_hears_of_it_on_both_sides(autojump_clock: Clock):
+async def test_a_snapshot_arrives_whole_and_raft_is_notified_on_both_sides(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         one.source.pieces = pieces(40)
@@ -61,7 +64,7 @@ async def test_a_snapshot_arrives_whole_and_raft_hears_of_it_on_both_sides(autoj
         assert two.sink.aborted == 0
 
 
-async def test_what_is_sent_is_the_state_now_and_not_when_raft_asked(autojump_clock: Clock):
+async def test_the_snapshot_has_the_current_state_not_the_requested_one(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         one.source.metadata = METADATA._replace(index=METADATA.index + 100)
@@ -72,7 +75,7 @@ async def test_what_is_sent_is_the_state_now_and_not_when_raft_asked(autojump_cl
         assert message.snapshot.metadata.index == METADATA.index + 100
 
 
-async def test_while_one_is_being_sent_another_is_not_begun(autojump_clock: Clock):
+async def test_only_one_snapshot_is_sent_at_a_time(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, _ = await play.pair()
         one.source.pieces = pieces(100)
@@ -97,7 +100,7 @@ async def test_a_snapshot_is_not_sent_faster_than_the_limit(autojump_clock: Cloc
         assert took < 2 * 100 * CHUNK_BYTES / BYTES_PER_SECOND
 
 
-async def test_a_state_that_is_slow_to_read_leaves_most_of_the_time_to_others(
+async def test_a_snapshot_that_is_slow_to_read_leaves_most_cpu_time_to_other_tasks(
     autojump_clock: Clock,
 ):
     async with scene(MemoryNetwork()) as play:
@@ -149,6 +152,29 @@ async def test_messages_pass_a_snapshot_that_is_being_sent(autojump_clock: Clock
         assert await ended(one) == [True]
 
 
+async def test_opening_and_storing_a_snapshot_may_take_any_time(
+    autojump_clock: Clock, monkeypatch: pytest.MonkeyPatch
+):
+    async with scene(MemoryNetwork()) as play:
+        one, two = await play.pair()
+        open_source = one.source.open
+
+        async def open_slowly():
+            await trio.sleep(2 * STALL_SECONDS)
+            return await open_source()
+
+        async def run_slowly(function, *arguments):
+            if function.__name__ == "finish":
+                await trio.sleep(2 * STALL_SECONDS)
+            return function(*arguments)
+
+        monkeypatch.setattr(one.source, "open", open_slowly)
+        monkeypatch.setattr(two.service, "_worker", SimpleNamespace(run=run_slowly))
+        one.links.send([snapshot()])
+        await trio.sleep(4 * STALL_SECONDS)
+        assert await ended(one) == [True]
+
+
 # -- What goes wrong
 
 
@@ -186,7 +212,7 @@ async def test_a_database_that_is_found_broken_is_refused(autojump_clock: Clock)
         assert told == ["snapshot: no database"]
 
 
-async def test_a_member_that_is_not_there_gets_none_and_raft_is_told(autojump_clock: Clock):
+async def test_raft_is_notified_when_the_receiver_is_down(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one = await play.add(1)
         one.links.follow({2: [url_of(2)]})
@@ -196,7 +222,7 @@ async def test_a_member_that_is_not_there_gets_none_and_raft_is_told(autojump_cl
         assert one.source.opened == 0
 
 
-async def test_raft_is_told_of_a_failure_with_a_pause_that_grows(autojump_clock: Clock):
+async def test_failed_snapshots_are_reported_with_backoff(autojump_clock: Clock):
     """It asks again at once; every try makes the backend write out what it has."""
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -208,7 +234,7 @@ async def test_raft_is_told_of_a_failure_with_a_pause_that_grows(autojump_clock:
         assert trio.current_time() - began > 3
 
 
-async def test_raft_is_told_when_the_link_ends_before_or_during_the_snapshot(
+async def test_raft_is_notified_when_the_link_closes_before_or_during_the_snapshot(
     autojump_clock: Clock,
 ):
     async with scene(MemoryNetwork()) as play:
@@ -227,7 +253,7 @@ async def test_raft_is_told_when_the_link_ends_before_or_during_the_snapshot(
         assert one.source.open_now == 0
 
 
-async def test_a_receiver_that_takes_nothing_is_given_up(autojump_clock: Clock):
+async def test_a_snapshot_to_a_frozen_receiver_fails(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         one.source.pieces = pieces(100)
@@ -240,7 +266,7 @@ async def test_a_receiver_that_takes_nothing_is_given_up(autojump_clock: Clock):
         assert two.sink.kept == {}
 
 
-async def test_a_receiver_whose_raft_has_no_room_says_that_it_did_not_arrive(
+async def test_a_snapshot_fails_if_the_receivers_raft_inbox_is_full(
     autojump_clock: Clock,
 ):
     async with scene(MemoryNetwork()) as play:
@@ -255,7 +281,7 @@ async def test_a_slow_receiver_is_waited_for_and_a_stuck_one_is_not(
     bytes_per_second: int, goes_on: bool, autojump_clock: Clock
 ):
     stream = SlowStream(1000, bytes_per_second)
-    assert await moves(cast(ClientStreamingCall, stream), 5.0) is goes_on
+    assert await makes_progress(cast(ClientStreamingCall, stream), 5.0) is goes_on
     assert trio.current_time() == (100 if goes_on else 5)
 
 
@@ -301,7 +327,7 @@ async def hand_over(two: Member, *messages: bytes, cut: bool = False) -> EtcdErr
     return None
 
 
-async def test_what_is_announced_and_comes_whole_is_taken(autojump_clock: Clock):
+async def test_a_complete_snapshot_is_accepted(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         two = await play.add(2)
         assert await hand_over(two, ANNOUNCED, CHUNK + b"da", CHUNK + b"ta", END_OF_WHOLE) is None
@@ -324,7 +350,7 @@ async def test_what_is_announced_and_comes_whole_is_taken(autojump_clock: Clock)
         ((encode(snapshot(to=3)), CHUNK + WHOLE, END_OF_WHOLE), Status.UNAVAILABLE),
     ],
 )
-async def test_what_is_not_whole_or_no_snapshot_is_refused(
+async def test_an_incomplete_or_malformed_snapshot_is_refused(
     messages: tuple[bytes, ...], status: Status, autojump_clock: Clock
 ):
     async with scene(MemoryNetwork()) as play:
@@ -335,11 +361,11 @@ async def test_what_is_not_whole_or_no_snapshot_is_refused(
         assert two.raft.messages == []
 
 
-async def test_a_sender_that_falls_silent_is_given_up(autojump_clock: Clock):
+async def test_a_snapshot_from_a_silent_sender_is_aborted(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         two = await play.add(2)
         refusal = await hand_over(two, ANNOUNCED, CHUNK + b"da")
-        assert str(refusal) == "snapshot: nothing came for too long"
+        assert str(refusal) == "snapshot: the sender is silent: i/o timeout"
         assert two.sink.aborted == 1
 
 

@@ -74,7 +74,7 @@ async def test_a_url_without_a_host_is_this_machine(tmp_path: Path):
             nursery.cancel_scope.cancel()
 
 
-async def test_a_certificate_of_another_authority_does_not_come_in(tmp_path: Path):
+async def test_a_certificate_of_another_authority_is_rejected(tmp_path: Path):
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"
     ours.mkdir()
     theirs.mkdir()
@@ -85,7 +85,7 @@ async def test_a_certificate_of_another_authority_does_not_come_in(tmp_path: Pat
     await refused(one, two)
 
 
-async def test_a_name_that_is_not_allowed_does_not_come_in(tmp_path: Path):
+async def test_a_name_that_is_not_allowed_is_rejected(tmp_path: Path):
     authority = Authority(tmp_path)
     one = member(1, settings(authority, "m1"))
     two = member(2, replace(settings(authority, "m2"), allowed_cn=("m3",)))
@@ -111,7 +111,7 @@ async def test_a_name_that_is_not_allowed_does_not_come_in(tmp_path: Path):
         ),
     ],
 )
-async def test_a_members_certificate_must_be_for_where_it_comes_from(
+async def test_a_members_certificate_must_match_its_source_address(
     tmp_path: Path, hosts: tuple[str, ...], why: str
 ):
     """127.0.0.1 is called host.rack.test, and m1.test is there."""

@@ -1,4 +1,4 @@
-"""Links between members: what arrives, in which order, and what when the other side is gone."""
+"""Links between members: delivery, order, and reconnection."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.server.peer.members import (
     url_of,
 )
 from trioetcd.actors.raft.types import MessageType
-from trioetcd.server.peer.link import FAILURES_TO_TELL
+from trioetcd.server.peer.link import FAILURES_BEFORE_WARNING
 from trioetcd.server.peer.protocol import MESSAGES
 from trioetcd.server.peer.send_queue import DIRECT_BYTES
 from trioetcd.wire.net.memory_network import MemoryNetwork
@@ -36,7 +36,7 @@ async def test_messages_with_entries_arrive_complete_and_in_order(autojump_clock
         assert two.raft.messages == sent
 
 
-async def test_what_had_to_wait_goes_in_batches(autojump_clock: Clock):
+async def test_queued_messages_are_sent_in_batches(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         method = two.registry.methods[MESSAGES.encode()]
@@ -52,7 +52,7 @@ async def test_entries_of_the_usual_largest_size_wait_for_no_window(autojump_clo
     """A window that is full takes a way there and back, and a turn of each member."""
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
-        stream = one.links._links[2].bulk._outlet
+        stream = one.links._links[2].bulk._stream
         assert stream is not None
         for number in range(20):
             one.links.send([append(2 * number, bytes(1_500_000))])
@@ -61,7 +61,7 @@ async def test_entries_of_the_usual_largest_size_wait_for_no_window(autojump_clo
             await two.raft.until(lambda: len(two.raft.messages) == 2 * number + 2)  # noqa: B023
 
 
-async def test_the_largest_entry_that_anybody_would_allow_arrives(autojump_clock: Clock):
+async def test_an_entry_of_the_largest_configurable_size_arrives(autojump_clock: Clock):
     """--max-request-bytes has no limit; an entry that does not pass stops everything behind it."""
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -71,12 +71,12 @@ async def test_the_largest_entry_that_anybody_would_allow_arrives(autojump_clock
         assert two.raft.messages[0] == large
 
 
-async def test_nothing_passes_a_message_that_had_to_wait(autojump_clock: Clock):
+async def test_no_message_overtakes_a_queued_one(autojump_clock: Clock):
     """When there is room again, what comes in that moment could go at once."""
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
-        lane = one.links._links[2].bulk
-        stream = lane._outlet
+        queue = one.links._links[2].bulk
+        stream = queue._stream
         assert stream is not None
         sent = 0
 
@@ -117,7 +117,7 @@ async def test_members_talk_in_both_directions(autojump_clock: Clock):
         await one.raft.until(lambda: indexes(one.raft.messages) == [2])
 
 
-async def test_a_message_for_somebody_else_is_not_given_to_raft(autojump_clock: Clock):
+async def test_a_message_for_another_member_is_not_given_to_raft(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         link = one.links._links[2]
@@ -127,7 +127,7 @@ async def test_a_message_for_somebody_else_is_not_given_to_raft(autojump_clock: 
         assert indexes(two.raft.messages) == [2]
 
 
-async def test_what_raft_has_no_room_for_is_dropped_and_the_link_stays(autojump_clock: Clock):
+async def test_a_full_raft_inbox_drops_messages_and_keeps_the_link(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         since = one.links.active_since(2)
@@ -141,7 +141,7 @@ async def test_what_raft_has_no_room_for_is_dropped_and_the_link_stays(autojump_
         assert one.links.active_since(2) == since
 
 
-async def test_an_idle_link_stays(autojump_clock: Clock):
+async def test_an_idle_link_stays_connected(autojump_clock: Clock):
     """Nothing answers a stream of messages: the pings that show that the other side lives must
     not be too many for it."""
     async with scene(MemoryNetwork()) as play:
@@ -168,14 +168,16 @@ async def test_a_member_that_is_gone_is_reported_and_found_again(autojump_clock:
         await two.raft.until(lambda: indexes(two.raft.messages) == [3])
 
 
-async def test_the_way_is_lost_and_found_in_the_log_once_each(autojump_clock: Clock):
+async def test_disconnection_and_reconnection_are_logged_once_each(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         two.vanish()
         await trio.sleep(A_MINUTE)
         await play.reopen(two)
         await one.reached(2)
-        said = [text for level, text, _ in one.log.lines if level != "debug"]
+        said = [
+            text for level, text, _ in one.log.lines if level != "debug" and "remote" not in text
+        ]
         assert said == [
             "peer became active",
             "peer became inactive (message send to peer failed)",
@@ -184,7 +186,7 @@ async def test_the_way_is_lost_and_found_in_the_log_once_each(autojump_clock: Cl
         ]
 
 
-async def test_a_member_that_was_never_there_is_told_of_once(autojump_clock: Clock):
+async def test_a_member_that_never_connects_is_logged_once(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one = await play.add(1)
         one.links.follow({2: [url_of(2)]})
@@ -195,7 +197,7 @@ async def test_a_member_that_was_never_there_is_told_of_once(autojump_clock: Clo
 
 
 @pytest.mark.parametrize("url", ["http://b:99999", "http://[b]:2380", "unix:b"])
-async def test_a_member_whose_url_is_none_is_not_reached(url: str, autojump_clock: Clock):
+async def test_a_member_with_an_invalid_url_is_not_connected(url: str, autojump_clock: Clock):
     """`member add` takes such URLs, as in etcd; every other member must be able to live with it."""
     async with scene(MemoryNetwork()) as play:
         one, three = await play.add(1), await play.add(3)
@@ -210,17 +212,17 @@ async def test_a_member_whose_url_is_none_is_not_reached(url: str, autojump_cloc
         assert "prober detected unhealthy status" in [text for _, text, _ in one.log.lines]
 
 
-async def test_tries_to_reach_a_member_become_rarer_but_not_rare(autojump_clock: Clock):
+async def test_reconnection_backs_off_up_to_a_limit(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one = await play.add(1)
         one.links.follow({2: [url_of(2)]})
         await trio.sleep(A_MINUTE)
         tries = sum(fields.get("stream") == "control" for _, _, fields in one.log.lines)
         assert A_MINUTE / 2 < tries < 2 * A_MINUTE
-        assert tries > FAILURES_TO_TELL
+        assert tries > FAILURES_BEFORE_WARNING
 
 
-async def test_messages_for_a_member_that_is_not_reached_are_dropped_and_raft_is_told(
+async def test_messages_for_a_disconnected_member_are_dropped_and_raft_is_notified(
     autojump_clock: Clock,
 ):
     async with scene(MemoryNetwork()) as play:
@@ -236,7 +238,7 @@ async def test_messages_for_a_member_that_is_not_reached_are_dropped_and_raft_is
         assert indexes(two.raft.messages) == [2]
 
 
-async def test_raft_is_told_when_there_is_no_link_at_all(autojump_clock: Clock):
+async def test_raft_is_notified_when_a_member_has_no_link(autojump_clock: Clock):
     """Without a word, raft would wait for ever for a snapshot to arrive."""
     async with scene(MemoryNetwork()) as play:
         one = await play.add(1)
@@ -245,7 +247,7 @@ async def test_raft_is_told_when_there_is_no_link_at_all(autojump_clock: Clock):
         assert one.raft.snapshots == [(2, False)]
 
 
-async def test_a_member_that_takes_nothing_is_given_up_and_tried_anew(autojump_clock: Clock):
+async def test_a_stream_that_is_not_read_is_closed_and_reopened(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         two.freeze()
@@ -259,7 +261,7 @@ async def test_a_member_that_takes_nothing_is_given_up_and_tried_anew(autojump_c
         await two.raft.until(lambda: 99 in indexes(two.raft.messages))
 
 
-async def test_a_slow_way_is_none_that_takes_nothing(autojump_clock: Clock):
+async def test_a_slow_stream_does_not_count_as_stalled(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         two.slow_down(600_000)
@@ -268,7 +270,7 @@ async def test_a_slow_way_is_none_that_takes_nothing(autojump_clock: Clock):
         assert not one.raft.lost
 
 
-async def test_a_member_that_is_silent_is_given_up_though_nothing_is_sent(autojump_clock: Clock):
+async def test_an_idle_link_to_a_silent_member_is_closed(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
         two.freeze()

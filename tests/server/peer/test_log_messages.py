@@ -1,4 +1,4 @@
-"""What goes wrong between members is in the log, in the words and fields that tools look for."""
+"""Events between members are logged with the messages and fields that tools look for."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from trioetcd.actors.raft.types import Message, MessageType
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.send_queue import MAX_MESSAGES
+from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -25,7 +26,7 @@ async def others(cluster: Cluster) -> tuple[Member, list[Member]]:
     return leader, [one for one in cluster.running if one is not leader]
 
 
-async def test_a_leader_that_stood_still_says_so_for_each_follower(autojump_clock):
+async def test_a_stalled_leader_logs_late_heartbeats_for_each_follower(autojump_clock):
     async with three_members() as cluster:
         leader, followers = await others(cluster)
         await trio.sleep(1)
@@ -43,7 +44,7 @@ async def test_a_leader_that_stood_still_says_so_for_each_follower(autojump_cloc
         assert str(lines[0]["exceeded_duration"]).endswith("ms")
 
 
-async def test_a_read_that_waits_for_a_leader_says_so_until_it_is_given_up(autojump_clock):
+async def test_a_read_without_a_leader_logs_its_retries_and_its_timeout(autojump_clock):
     async with three_members() as cluster:
         leader, [one, other] = await others(cluster)
         await leader.kill()
@@ -58,9 +59,9 @@ async def test_a_read_that_waits_for_a_leader_says_so_until_it_is_given_up(autoj
         assert said(one.log, words) == [{"timeout": "7s"}]
 
 
-async def test_a_message_that_finds_the_buffer_full_is_told():
+async def test_a_message_dropped_by_a_full_queue_is_logged():
     member = LinkedMember(1, MemoryNetwork("test"))
-    link = PeerLink(2, ("http://m2:2380",), member.links._around)
+    link = PeerLink(2, ("http://m2:2380",), member.links._settings, Traffic())
     reply = Message(MessageType.HEARTBEAT_REPLY, 1, 2, 1)
     link.send(reply)
     assert member.log.lines == []  # no stream is open: that is told when it closes
@@ -80,7 +81,7 @@ async def test_a_message_that_finds_the_buffer_full_is_told():
     ]
 
 
-async def test_a_leaders_snapshot_is_told_before_and_after(autojump_clock):
+async def test_applying_a_leaders_snapshot_is_logged_before_and_after(autojump_clock):
     async with three_members(retention=Retention(snapshot_count=20, catchup_entries=5)) as cluster:
         leader, [late, _] = await others(cluster)
         await late.kill()
@@ -108,7 +109,7 @@ async def test_a_leaders_snapshot_is_told_before_and_after(autojump_clock):
         assert len(said(late.log, "applySnapshot: opened snapshot backend")) == 1
 
 
-async def test_a_leaders_snapshot_that_was_not_put_in_before_a_crash_is_told(
+async def test_a_snapshot_that_recovery_installs_is_logged(
     autojump_clock, monkeypatch: pytest.MonkeyPatch
 ):
     async with three_members(retention=Retention(snapshot_count=20, catchup_entries=5)) as cluster:
@@ -129,7 +130,7 @@ async def test_a_leaders_snapshot_that_was_not_put_in_before_a_crash_is_told(
         assert fields["consistent_index"] < 60 <= fields["snapshot_index"]
 
 
-async def test_the_check_of_compactions_says_what_it_has_checked(autojump_clock):
+async def test_the_compaction_hash_check_is_logged(autojump_clock):
     async with three_members(compact_hash_check_interval=10.0) as cluster:
         leader, _ = await others(cluster)
         await leader.caller.put(b"a")
@@ -167,7 +168,7 @@ async def test_a_downgrade_ends_when_all_members_report_the_release(autojump_clo
             assert (membership.version, membership.downgrade_target) == ("3.5.0", "")
 
 
-async def test_changes_of_members_are_told_and_why_one_is_refused(autojump_clock):
+async def test_membership_changes_and_refusals_are_logged(autojump_clock):
     async with three_members() as cluster:
         leader, [one, other] = await others(cluster)
         await trio.sleep(10)
@@ -190,7 +191,7 @@ async def test_changes_of_members_are_told_and_why_one_is_refused(autojump_clock
         assert said(leader.log, words) == [expected]
 
 
-async def test_a_leadership_that_is_given_away_is_told(autojump_clock):
+async def test_a_leadership_transfer_is_logged(autojump_clock):
     async with three_members() as cluster:
         leader, [one, _] = await others(cluster)
         old, new = leader.node.member_id, one.node.member_id
@@ -205,7 +206,7 @@ async def test_a_leadership_that_is_given_away_is_told(autojump_clock):
         assert ended.keys() == {"old_leader_member_id", "new_leader_member_id", "took"}
 
 
-async def test_an_alarm_is_told_by_every_member_when_it_is_raised_and_cleared(autojump_clock):
+async def test_every_member_logs_when_an_alarm_is_raised_and_cleared(autojump_clock):
     async with three_members() as cluster:
         leader, _ = await others(cluster)
         for action, words in (("ACTIVATE", "alarm raised"), ("DEACTIVATE", "alarm disarmed")):
@@ -216,3 +217,22 @@ async def test_an_alarm_is_told_by_every_member_when_it_is_raised_and_cleared(au
             await cluster.settled()
             for one in cluster.running:
                 assert said(one.log, words) == [{"alarm": "NOSPACE", "from": "a"}]
+
+
+async def test_streams_and_peers_are_logged_with_the_lines_that_scripts_wait_for(autojump_clock):
+    async with three_members() as cluster:
+        leader, [lost, _] = await others(cluster)
+        peer = f"{lost.node.member_id:x}"
+        await trio.sleep(1)
+        await lost.kill()
+        await trio.sleep(5)
+
+        def about_peer(message: str) -> list[dict]:
+            return [line for line in said(leader.log, message) if line["remote_peer_id"] == peer]
+
+        for verb in ("established", "lost"):
+            lines = about_peer(f"{verb} TCP streaming connection with remote peer")
+            for role in ("stream_reader_type", "stream_writer_type"):
+                kinds = sorted(line[role] for line in lines if role in line)
+                assert kinds == ["stream Message", "stream MsgApp v2"]
+        assert len(about_peer("added remote peer")) == len(about_peer("started remote peer")) == 1

@@ -78,7 +78,7 @@ async def test_a_member_that_is_removed_keeps_no_client_waiting(autojump_clock):
         assert not node.stopped.is_set(), "other members may need its answers yet"
 
 
-async def test_a_leader_that_is_removed_leaves_a_cluster_that_goes_on(autojump_clock):
+async def test_the_cluster_continues_after_its_leader_is_removed(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
         node = leader.node

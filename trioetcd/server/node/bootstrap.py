@@ -2,8 +2,8 @@
 
 A member that voted and acknowledged entries, and then lost its disk, must not start again under its
 old id: it could vote twice in one term, and a majority could lose acknowledged entries.  Only the
-other members can know, so they are asked.  At a cluster's first start none of them answers, or none
-has heard from this member.
+other members can know, so they are asked.  At a cluster's first startup none of them responds, or
+none has this member's client URLs.
 Source: etcd server/etcdserver/bootstrap.go (bootstrapNewClusterNoWAL), cluster_util.go
 (isMemberBootstrapped).
 """
@@ -17,10 +17,9 @@ import trio
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.recovery import StartError, first_members
 from trioetcd.server.peer.join import ask_members
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.tls.factory import ClientTLS
-
-ASK_SECONDS = 1.0  # for all other members together; etcd waits as long for each
 
 
 async def refuse_second_beginning(
@@ -31,17 +30,18 @@ async def refuse_second_beginning(
     own = members.pop(settings.name, None)
     if own is None:
         return  # `check_bootstrap` refuses this
+    timeout = PeerTimeouts(settings.election_timeout).bootstrap  # for all members together
     served = False
 
     async def ask(url: str) -> None:
         nonlocal served
-        answer = await ask_members(network, tls, rng, url, ASK_SECONDS)
-        for member in answer.members if answer is not None else ():
+        response = await ask_members(network, tls, rng, url, timeout)
+        for member in response.members if response is not None else ():
             if own.id == member.ID and member.clientURLs:
                 served = True
                 asking.cancel_scope.cancel()
 
-    with trio.move_on_after(ASK_SECONDS):
+    with trio.move_on_after(timeout):
         async with trio.open_nursery() as asking:
             for member in members.values():
                 for url in member.peer_urls:

@@ -20,7 +20,7 @@ from trioetcd.server.peer.protocol import (
     PROMOTE,
     VERSION,
 )
-from trioetcd.server.peer.server import Question
+from trioetcd.server.peer.server import RPCHandler
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
@@ -34,14 +34,14 @@ class PeerRPCs:
         membership: Membership,
         cluster: ClusterService,
         lessors: PrimaryLessor,
-        hash_kv: Question,
+        hash_kv: RPCHandler,
     ) -> None:
         self._own = own
         self._cluster_id = cluster_id
         self._membership = membership
         self._cluster = cluster
         leases = LeaseRPCs(lessors)
-        self.answers: Mapping[str, Question] = {
+        self.answers: Mapping[str, RPCHandler] = {
             LEASE_RENEW: leases.renew,
             LEASE_TIME_TO_LIVE: leases.time_to_live,
             HASH_KV: hash_kv,

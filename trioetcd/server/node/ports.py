@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -28,12 +28,12 @@ from trioetcd.wire.http import (
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import Network, Peer, parse_url
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle
-from trioetcd.wire.port.listener import DRAIN_SECONDS, Port, Protocols
+from trioetcd.wire.port.listener import DRAIN_SECONDS, OPENING_SECONDS, Port, Protocols
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS
 
 if TYPE_CHECKING:
-    from trioetcd.server.peer.rafthttp.handlers import EtcdPages
+    from trioetcd.server.peer.rafthttp.handlers import EtcdHandlers
     from trioetcd.server.peer.rafthttp.snapshot_upload import Upload
 
 PEER_LIMITS = Limits(
@@ -139,9 +139,11 @@ class Answers:
     keep_alive: KeepAlive
     unix_seconds: Callable[[], float]
     drain: float = DRAIN_SECONDS  # seconds for open calls when the port stops
+    opening: float = OPENING_SECONDS  # seconds for the TLS handshake and the first bytes
     whose: str = "client"  # `client` or `peer`, for the log
     refuse_body: BodyRefusal = plain_refusal  # answers requests for `web` whose body is too long
     upload: Upload | None = None  # takes snapshots from members of Go's etcd
+    upload_stall: float = 0.0  # seconds for which the sender of a snapshot may be silent
 
 
 @dataclass(frozen=True)
@@ -180,17 +182,17 @@ class _Connections:
         upload, pages = self.answers.upload, self.pages
         if upload is not None:
             from trioetcd.server.peer.rafthttp.snapshot_upload import (
+                closing_connections,
                 first_bytes,
                 is_upload,
-                one_by_one,
                 serve_upload,
             )
 
             initial = await first_bytes(stream, initial)
             if is_upload(initial):
-                await serve_upload(stream, initial, peer, upload)
+                await serve_upload(stream, initial, peer, upload, self.answers.upload_stall)
                 return
-            pages = one_by_one(pages)
+            pages = closing_connections(pages)
         await serve_http1(
             stream,
             pages,
@@ -228,13 +230,14 @@ def make_port(
         log,
         tls,
         drain=answers.drain,
+        opening=answers.opening,
         whose=answers.whose,
         also_plain=also_plain,
     )
 
 
-class _EtcdPages:
-    """`EtcdPages`, made for the first request that needs them."""
+class _EtcdHandlers:
+    """`EtcdHandlers`, made for the first request that needs them."""
 
     def __init__(self, parts: Components) -> None:
         self._parts = parts
@@ -246,13 +249,13 @@ class _EtcdPages:
         return await self._made.upload(request, body)
 
     @cached_property
-    def _made(self) -> EtcdPages:
+    def _made(self) -> EtcdHandlers:
         from trioetcd.server.api.pages.endpoints import PeerPages
-        from trioetcd.server.peer.rafthttp.handlers import EtcdPages
+        from trioetcd.server.peer.rafthttp.handlers import EtcdHandlers
         from trioetcd.server.peer.rafthttp.snapshots import SnapshotFiles
 
         parts = self._parts
-        return EtcdPages(
+        return EtcdHandlers(
             parts.member_id,
             parts.membership,
             parts.raft,
@@ -270,16 +273,18 @@ class _EtcdPages:
 
 def peer_answers(parts: Components) -> Answers:
     """The services and pages of the peer port."""
-    pages = _EtcdPages(parts)
+    pages, timeouts = _EtcdHandlers(parts), parts.links.timeouts
     return Answers(
         parts.peer_registry,
         pages.handle,
         PEER_LIMITS,
-        PEER_KEEP_ALIVE,
+        replace(PEER_KEEP_ALIVE, interval=timeouts.server, timeout=timeouts.server),
         parts.unix_seconds,
         drain=0.0,  # links work to the end, and then close at once
         whose="peer",
+        opening=timeouts.server,
         upload=pages.upload,
+        upload_stall=timeouts.stall,
     )
 
 

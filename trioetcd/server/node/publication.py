@@ -14,7 +14,7 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
 
 PUBLISH_RETRY = 1.0  # seconds between attempts
-LEADERLESS_SECONDS = 10.0  # without a leader at the start; then a warning is logged, repeatedly
+LEADERLESS_SECONDS = 10.0  # without a leader at startup; then a warning is logged, repeatedly
 
 
 async def publish(parts: Components, log: Log) -> None:
@@ -25,13 +25,12 @@ async def publish(parts: Components, log: Log) -> None:
         try:
             if parts.raft.status.leader == 0:
                 await _leader_known(parts, log)
-            with trio.move_on_after(settings.request_timeout):
-                if settings.joins or len(parts.membership.members) > 1:
-                    await parts.reads.current()  # the cluster's version decides the entry's form
-                v2 = may_hold_3_4(parts.membership, parts.links)
-                words = attributes(parts.member_id, settings.name, settings.client_urls, v2=v2)
-                await parts.proposals.propose(*words)
-                break
+            if settings.joins or len(parts.membership.members) > 1:
+                await parts.reads.current()  # the cluster's version decides the entry's form
+            v2 = may_hold_3_4(parts.membership, parts.links)
+            request = attributes(parts.member_id, settings.name, settings.client_urls, v2=v2)
+            await parts.proposals.propose(*request)
+            break
         except EtcdError as refusal:
             log.warning(
                 "failed to publish local member to cluster through raft",
@@ -41,7 +40,9 @@ async def publish(parts: Components, log: Log) -> None:
             )
             await trio.sleep(PUBLISH_RETRY)
         except ActorStopped:
-            await trio.sleep_forever()  # the member is ending, and its tree reports why
+            await (
+                trio.sleep_forever()
+            )  # the member is exiting, and its supervision tree reports why
     log.info(
         "published local member to cluster through raft",
         local_member_attributes=shown,

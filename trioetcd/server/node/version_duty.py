@@ -20,10 +20,9 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import membershippb
 from trioetcd.wire.support.log import Log
 
-LOOK_SECONDS = 5.0  # between checks of the members' versions; etcd's value
-FIRST_LOOKS = 10  # quick checks before the first decision, to give all members time to answer
+CHECK_SECONDS = 5.0  # between checks of the members' versions; etcd's value
+QUICK_CHECKS = 10  # quick checks before the first decision, to give all members time to connect
 QUICK_SECONDS = 0.1
-ANSWER_SECONDS = 1.0  # for one member's answer
 
 
 class VersionDuty:
@@ -39,22 +38,22 @@ class VersionDuty:
         self._log = log
 
     async def run(self, term: int) -> None:
-        looks = 0
+        checks = 0
         while True:
-            looks += 1
+            checks += 1
             versions = list((await self._versions()).values())
             undecided = not self._membership.version
-            if undecided and None in versions and looks < FIRST_LOOKS:
+            if undecided and None in versions and checks < QUICK_CHECKS:
                 await trio.sleep(QUICK_SECONDS)
                 continue
             if self._membership.downgrade_target:
                 await self._advance_downgrade(versions)
             elif decided := decide_cluster_version(self._membership.version, versions):
                 await self._propose(decided)
-            await trio.sleep(LOOK_SECONDS)
+            await trio.sleep(CHECK_SECONDS)
 
     async def _versions(self) -> dict[int, str | None]:
-        """The versions of all members by id; None for those that do not answer."""
+        """The versions of all members by id; None for those that do not respond."""
         versions: dict[int, str | None] = {}
 
         async def ask(member: int) -> None:
@@ -72,12 +71,15 @@ class VersionDuty:
         if channel is None:
             return None
         try:
-            answer = await channel.unary(
-                VERSION, b"", metadata=self._links.introduction(member), timeout=ANSWER_SECONDS
+            response = await channel.unary(
+                VERSION,
+                b"",
+                metadata=self._links.introduction(member),
+                timeout=self._links.timeouts.request,
             )
         except EtcdError:
             return None
-        return answer.decode("ascii", "replace")
+        return response.decode("ascii", "replace")
 
     async def _advance_downgrade(self, versions: Iterable[str | None]) -> None:
         """Lower the cluster's version, and end the downgrade once all members run its release.

@@ -16,21 +16,21 @@ from google.protobuf.message import DecodeError
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import canonical_url
 from trioetcd.server.peer.protocol import MEMBERS
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.grpc.client.errors import TimedOut
 from trioetcd.wire.net.network import BadURL, Network, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import ClientTLS
 
-ASK_SECONDS = 5.0  # for one member to answer
-
 
 class CannotJoin(Exception):
-    """No member answers, or the cluster is not the one in --initial-cluster."""
+    """No member responds, or the cluster is not the one in --initial-cluster."""
 
 
 @dataclass(frozen=True)
 class Joining:
-    """What a joining member begins with."""
+    """The cluster that a new member joins, and its own place in it."""
 
     cluster_id: int
     own: Member
@@ -42,18 +42,20 @@ async def find_cluster(
     tls: ClientTLS | None,
     rng: random.Random,
     name: str,
-    described: Mapping[str, Sequence[str]],
+    configured: Mapping[str, Sequence[str]],
+    election_timeout: float = 1.0,
 ) -> Joining:
     """Ask the members that --initial-cluster describes, one after the other.
 
     Raises:
-        CannotJoin: no member answers, or the cluster is another one.
+        CannotJoin: no member responds, or the cluster is another one.
     """
-    urls = sorted(url for other, some in described.items() if other != name for url in some)
+    urls = sorted(url for other, some in configured.items() if other != name for url in some)
+    timeouts = PeerTimeouts(election_timeout)
     for url in urls:
-        answer = await ask_members(network, tls, rng, url, ASK_SECONDS)
-        if answer is not None:
-            return _assign(answer, name, described)
+        response = await ask_members(network, tls, rng, url, timeouts.connect + timeouts.request)
+        if response is not None:
+            return _assign(response, name, configured)
     raise CannotJoin(
         "cannot fetch cluster info from peer urls: could not retrieve cluster information from "
         "the given URLs"
@@ -67,11 +69,11 @@ async def ask_members(
     url: str,
     timeout: float,  # noqa: ASYNC109
 ) -> etcdserverpb.MemberListResponse | None:
-    """Ask the member at a peer URL for its cluster; None if it does not answer in time."""
+    """Ask the member at a peer URL for its cluster; None if it does not respond in time."""
     from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
 
     options = ChannelOptions(connect_seconds=timeout)
-    answer = None
+    response = None
     try:
         address = parse_url(url)
     except BadURL:
@@ -80,40 +82,42 @@ async def ask_members(
     async with open_channel(network, address, rng, tls=used, options=options) as channel:
         try:
             data = await channel.unary(MEMBERS, b"", timeout=timeout)
-            answer = etcdserverpb.MemberListResponse.FromString(data)
+            response = etcdserverpb.MemberListResponse.FromString(data)
+        except TimedOut:
+            return None  # an etcd member would have refused the call at once
         except (EtcdError, OSError, DecodeError, trio.BrokenResourceError):
             pass
-    if answer is not None:
-        return answer
-    # Imported on demand: most clusters have no members of etcd.
-    from trioetcd.server.peer.rafthttp.client import dialler_for
+    if response is not None:
+        return response
+    # Imported on demand: most clusters have no etcd members.
+    from trioetcd.server.peer.rafthttp.client import dialer_for
     from trioetcd.server.peer.rafthttp.rpcs import ask_etcd_members
 
-    return await ask_etcd_members(dialler_for(network, tls), url, timeout)
+    return await ask_etcd_members(dialer_for(network, tls), url, timeout)
 
 
 def _assign(
-    answer: etcdserverpb.MemberListResponse, name: str, described: Mapping[str, Sequence[str]]
+    response: etcdserverpb.MemberListResponse, name: str, configured: Mapping[str, Sequence[str]]
 ) -> Joining:
     """Match the members in --initial-cluster with those of the cluster, by peer URLs."""
-    there = [
+    actual = [
         Member(one.ID, tuple(one.peerURLs), one.isLearner, one.name, tuple(one.clientURLs))
-        for one in answer.members
+        for one in response.members
     ]
-    if len(there) != len(described):
-        raise CannotJoin(f"error validating peerURLs {_show(there)}: member count is unequal")
+    if len(actual) != len(configured):
+        raise CannotJoin(f"error validating peerURLs {_show(actual)}: member count is unequal")
     found: dict[str, Member] = {}
-    for called, urls in described.items():
-        matching = [one for one in there if _addresses(one.peer_urls) == _addresses(urls)]
+    for member_name, urls in configured.items():
+        matching = [one for one in actual if _addresses(one.peer_urls) == _addresses(urls)]
         if not matching:
             raise CannotJoin(
-                f"error validating peerURLs {_show(there)}: "
+                f"error validating peerURLs {_show(actual)}: "
                 "unmatched member while checking PeerURLs"
             )
-        found[called] = matching[0]
+        found[member_name] = matching[0]
     own = found[name]
-    others = tuple(one for one in there if one.id != own.id)
-    return Joining(answer.header.cluster_id, own, others)
+    others = tuple(one for one in actual if one.id != own.id)
+    return Joining(response.header.cluster_id, own, others)
 
 
 def _addresses(urls: Iterable[str]) -> list[str]:

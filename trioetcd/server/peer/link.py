@@ -5,24 +5,29 @@ never wait behind bulk data.  APPENDs stay in order, because one that overtakes 
 gap in the log.  A stream that is refused, breaks, or stalls for too long is opened again after a
 growing pause, at the member's next URL.  Snapshots have a connection of their own and a limited
 rate.
+
+The control connection alone decides quickly whether the member is alive.  On the others a ping may
+wait behind megabytes, so they have a long timeout, and are closed with the control connection.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, suppress
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from dataclasses import dataclass
+from functools import cached_property
+from typing import TYPE_CHECKING, Literal, Protocol
 
 import trio
 
 from trioetcd.actors.apply.long_names import make_long_names
-from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES, Formats
+from trioetcd.actors.cluster.versions import LONG_NAMES, Formats
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Message, MessageType, NodeID, SnapshotMetadata
 from trioetcd.actors.snapshot.transfer import SnapshotSource
 from trioetcd.server.peer.protocol import (
+    ENTRIES,
     MAX_MESSAGE_BYTES,
     MESSAGES,
     VERSION,
@@ -32,25 +37,27 @@ from trioetcd.server.peer.protocol import (
     is_removal,
 )
 from trioetcd.server.peer.send_queue import PeerSendQueue
-from trioetcd.server.peer.snapshots import moves, send_snapshot
+from trioetcd.server.peer.snapshots import makes_progress, send_snapshot
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address, BadURL, Network, parse_url
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
-from trioetcd.wire.version import ETCD_VERSION
 
 if TYPE_CHECKING:  # a member without others needs no client: imported where it is used
     from trioetcd.wire.grpc.client.calls import ClientStreamingCall
-    from trioetcd.wire.grpc.client.channel import Channel, ChannelOptions
+    from trioetcd.wire.grpc.client.channel import Channel
 
 BULK = frozenset({MessageType.APPEND, MessageType.PROPOSE})
-WAITING_PROPOSALS = 1024
-PROPOSAL_SECONDS = 5.0  # by then the client's request has nearly timed out
+WAITING_PROPOSALS = 1024  # messages that wait for a connection
 MAX_PAUSE = 1.0  # seconds between attempts to reach a member
 PROBE_SECONDS = 30.0  # between measurements of the round trip; etcd's value
-FAILURES_TO_TELL = 5  # consecutive failures to reach a member, before a warning is logged
+FAILURES_BEFORE_WARNING = 5  # consecutive failures to reach a member, before a warning is logged
+_CANCELLED = "context canceled"  # the link has closed, or its control stream
+
+Role = Literal["reader", "writer"]  # of this member on a stream
 
 
 class Raft(Protocol):
@@ -80,46 +87,61 @@ class LinkSettings:
     log: Log
     election_timeout: float
     removed: Callable[[], None]  # called when another member reports that this one was removed
-    formats: Formats = field(default_factory=Formats)  # format versions of the other members
-    # That a member needs to receive a snapshot of this one.
-    needed_format: Callable[[], int] = lambda: FIRST_FORMAT
-    release: str = ETCD_VERSION  # reported to etcd members
+    formats: Formats  # format versions of the other members
+    needed_format: Callable[[], int]  # the lowest format that can read a snapshot of this member
+    release: str  # reported to etcd members
+
+    @cached_property
+    def timeouts(self) -> PeerTimeouts:
+        return PeerTimeouts(self.election_timeout)
 
     def introduction(self, peer: NodeID) -> Headers:
         """The metadata of every call to a member."""
         return Introduction(self.cluster_id, self.own, peer, self.own_urls).headers()
 
-    def channel(self, address: Address) -> AbstractAsyncContextManager[Channel]:
-        from trioetcd.wire.grpc.client.channel import open_channel
-
-        tls = self.tls if address.secure else None
-        return open_channel(self.network, address, self.rng, tls=tls, options=self.options())
-
-    def options(self) -> ChannelOptions:
-        """Options of channels: a silent connection is closed after about two election timeouts."""
-        from trioetcd.wire.grpc.client.channel import ChannelOptions
+    def channel(
+        self, address: Address, ping_timeout: float
+    ) -> AbstractAsyncContextManager[Channel]:
+        """Open a channel whose connection closes if a ping has no response for `ping_timeout`."""
+        from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
         from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 
-        silence = max(self.election_timeout, 0.5)
-        return ChannelOptions(
-            connect_seconds=1.0 + self.election_timeout,
+        options = ChannelOptions(
+            connect_seconds=self.timeouts.connect,
             receive_bytes=MAX_MESSAGE_BYTES,
-            keep_alive=ClientKeepAlive(interval=silence, timeout=silence, without_calls=True),
+            keep_alive=ClientKeepAlive(self.timeouts.ping, ping_timeout, without_calls=True),
         )
+        tls = self.tls if address.secure else None
+        return open_channel(self.network, address, self.rng, tls=tls, options=options)
 
-    def pause(self, failures: int) -> float:  # seconds before the next attempt
+    def pause(self, failures: int) -> float:
+        """Seconds to wait before the next attempt, after so many consecutive failures."""
         from trioetcd.wire.grpc.client.channel import Backoff
 
         return Backoff(first=0.1, factor=1.5, most=MAX_PAUSE).pause(failures, self.rng)
 
 
+def log_stream(
+    log: Log, peer: NodeID, role: Role, *, for_entries: bool, lost: str | None = None
+) -> None:
+    """Log that a stream was established or, with the reason, lost.  Scripts wait for this."""
+    fields = {
+        f"stream_{role}_type": "stream MsgApp v2" if for_entries else "stream Message",
+        "remote_peer_id": f"{peer:x}",
+    }
+    if lost is None:
+        log.info("established TCP streaming connection with remote peer", **fields)
+    else:
+        log.warning("lost TCP streaming connection with remote peer", **fields, error=lost)
+
+
 class MemberLink:
-    """Base class of links: the member's URLs, whether it is connected, and when the link ends."""
+    """Base class of links: the member's URLs, its connection state, and etcd's log lines."""
 
     etcd_release = ""  # empty for a trioetcd member
 
     def __init__(
-        self, peer: NodeID, urls: Sequence[str], around: LinkSettings, traffic: Traffic
+        self, peer: NodeID, urls: Sequence[str], settings: LinkSettings, traffic: Traffic
     ) -> None:
         self.peer = peer
         self.urls = tuple(urls)
@@ -127,21 +149,21 @@ class MemberLink:
         self.is_retiring = False
         self.active_since: float | None = None  # Trio's time; None: not connected
         self.traffic = traffic
-        self._around = around
-        self._log = around.log.bind(peer_id=f"{peer:x}")
-        self._reached = trio.Event()
-        self._turn = 0  # index of the URL to use
+        self._settings = settings
+        self._log = settings.log.bind(peer_id=f"{peer:x}")
+        self._connected = trio.Event()
+        self._url_index = 0  # index of the URL to use
 
     @property
     def _url(self) -> str:
-        return self.urls[self._turn % len(self.urls)]
+        return self.urls[self._url_index % len(self.urls)]
 
     async def until_active(self) -> None:
         while self.active_since is None:
-            await self._reached.wait()
+            await self._connected.wait()
 
     def retire(self, seconds: float) -> None:
-        """End after `seconds`: a removed member should still learn of its removal."""
+        """Close the link after `seconds`, in which a removed member can learn of its removal."""
         if not self.is_retiring:
             self.is_retiring = True
             self.scope.deadline = trio.current_time() + seconds
@@ -155,17 +177,23 @@ class MemberLink:
         self.traffic.disconnections += 1
         self._log.warning("peer became inactive (message send to peer failed)", **fields)
 
+    def _stream_opened(self, role: Role, *, for_entries: bool) -> None:
+        log_stream(self._settings.log, self.peer, role, for_entries=for_entries)
+
+    def _stream_lost(self, role: Role, reason: str, *, for_entries: bool) -> None:
+        log_stream(self._settings.log, self.peer, role, for_entries=for_entries, lost=reason)
+
     def _wake_waiting(self) -> None:
         """Wake the tasks that wait for a connection."""
-        self._reached.set()
-        self._reached = trio.Event()
+        self._connected.set()
+        self._connected = trio.Event()
 
-    async def _has_arrived(
+    async def _deliver_snapshot(
         self,
         sending: Awaitable[tuple[SnapshotMetadata, int]],
         failures: tuple[type[Exception], ...],
     ) -> bool:
-        """Send a snapshot, count it, and log how it went; False if it ended with a failure."""
+        """Await `sending`, and count and log the outcome; False if it raised one of `failures`."""
         began, counts = trio.current_time(), self.traffic.snapshots_sent
         counts.under_way += 1
         try:
@@ -174,6 +202,10 @@ class MemberLink:
             counts.failed += 1
             self._log.warning("failed to send database snapshot", error=str(error) or repr(error))
             return False
+        except trio.Cancelled:
+            counts.failed += 1
+            self._log.warning("failed to send database snapshot", error=_CANCELLED)
+            raise
         finally:
             counts.under_way -= 1
         took = trio.current_time() - began
@@ -195,48 +227,51 @@ class PeerLink(MemberLink):
         self,
         peer: NodeID,
         urls: Sequence[str],
-        around: LinkSettings,
-        traffic: Traffic | None = None,
+        settings: LinkSettings,
+        traffic: Traffic,
     ) -> None:
-        super().__init__(peer, urls, around, traffic or Traffic())
-        self.control = PeerSendQueue("control", self.traffic)
-        self.bulk = PeerSendQueue("entries", self.traffic)
-        self.control.overflowed = self.bulk.overflowed = self._tell_dropped
-        self._headers = around.introduction(peer)
-        self._proposals: list[tuple[float, Message]] = []  # with the time since which each waits
-        self._requests: Channel | None = None
-        self._snapshot_asked = trio.Event()
+        super().__init__(peer, urls, settings, traffic)
+        self.control = PeerSendQueue("control", traffic, self._log_dropped)
+        self.bulk = PeerSendQueue("entries", traffic, self._log_dropped)
+        self._headers = settings.introduction(peer)
+        self._stream_headers = {self.control: self._headers, self.bulk: (*self._headers, ENTRIES)}
+        self._proposals: list[tuple[float, Message]] = []  # each with the time it was queued
+        self._rpc_channel: Channel | None = None
+        self._data_scopes: list[trio.CancelScope] = []  # of the channels for entries and snapshots
+        self._snapshot_requested = trio.Event()
         self._snapshot: Message | None = None  # to be sent, or being sent
 
     def send(self, message: Message) -> None:
         """Never waits; may drop the message."""
         if not self.bulk.is_open and message.type is MessageType.PROPOSE:
-            # Raft does not repeat proposals: it takes the other stream, or waits a while for one.
+            # Raft does not resend proposals, so use the control stream, or wait for a connection.
             if not self.control.put(message) and len(self._proposals) < WAITING_PROPOSALS:
                 self._proposals.append((trio.current_time(), message))
         elif message.type in BULK:
-            if (message.entries and not self._is_understood(message)) or not self.bulk.put(message):
-                self._around.raft.unreachable(self.peer)
+            if (message.entries and not self._can_apply(message)) or not self.bulk.put(message):
+                self._settings.raft.unreachable(self.peer)
         elif message.type is MessageType.SNAPSHOT:
             if self._snapshot is None:
                 self._snapshot = message
-                self._snapshot_asked.set()
+                self._snapshot_requested.set()
         else:
             self.control.put(message)
 
-    def _tell_dropped(self, lane: PeerSendQueue, message: Message) -> None:
+    def _log_dropped(self, queue: PeerSendQueue, message: Message) -> None:
         self._log.warning(
             "dropped internal Raft message since sending buffer is full",
             message_type=etcd_name(message.type),
-            **{"from": f"{self._around.own:x}"},
+            **{"from": f"{self._settings.own:x}"},
             remote_peer_id=f"{self.peer:x}",
-            remote_peer_name=lane.name,
+            remote_peer_name=queue.name,
             remote_peer_active=self.active_since is not None,
         )
 
-    def _is_understood(self, message: Message) -> bool:
-        """Whether the member understands all entries; some would stop an older release."""
-        if self._around.formats.of(self.peer) >= LONG_NAMES or not make_long_names(message.entries):
+    def _can_apply(self, message: Message) -> bool:
+        """Whether the member can apply all entries; some would crash an older release."""
+        if self._settings.formats.of(self.peer) >= LONG_NAMES or not make_long_names(
+            message.entries
+        ):
             return True
         self._log.debug("an entry waits until the member runs a later release")
         return False
@@ -244,15 +279,15 @@ class PeerLink(MemberLink):
     @property
     def channel(self) -> Channel | None:
         """The channel for RPCs; None while the member is not connected."""
-        return self._requests if self.active_since is not None else None
+        return self._rpc_channel if self.active_since is not None else None
 
     async def run(self) -> None:
         """Run until `scope` is cancelled.  After a failure, `run` may be called again."""
         try:
             with self.scope:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._carry, self.control)
-                    nursery.start_soon(self._carry, self.bulk)
+                    nursery.start_soon(self._keep_stream_open, self.control)
+                    nursery.start_soon(self._keep_stream_open, self.bulk)
                     nursery.start_soon(self._send_snapshots)
                     nursery.start_soon(self._probe)
         except BaseException:
@@ -264,60 +299,78 @@ class PeerLink(MemberLink):
             # Raft sends this member nothing before it knows the outcome.
             if self._snapshot is not None:
                 self._snapshot = None
-                self._around.raft.snapshot_sent(self.peer, arrived=False)
+                self._settings.raft.snapshot_sent(self.peer, arrived=False)
 
     @property
     def _address(self) -> Address:
-        """The address of the present URL.  Raises BadURL, as members may have odd ones."""
+        """The address of the current URL.  Raises BadURL: `member update` accepts any text."""
         return parse_url(self._url)
+
+    @asynccontextmanager
+    async def _channel(self, address: Address, *, is_control: bool) -> AsyncIterator[Channel]:
+        """Open a channel.  The block of a data channel is cancelled with the control stream."""
+        timeouts, scope = self._settings.timeouts, trio.CancelScope()
+        if not is_control:
+            self._data_scopes.append(scope)
+        try:
+            with scope:
+                ping_timeout = timeouts.ping if is_control else timeouts.stall
+                async with self._settings.channel(address, ping_timeout) as channel:
+                    yield channel
+        finally:
+            if not is_control:
+                self._data_scopes.remove(scope)
 
     # -- Streams
 
-    async def _carry(self, lane: PeerSendQueue) -> None:
+    async def _keep_stream_open(self, queue: PeerSendQueue) -> None:
         """Keep a stream open and send queued messages, until cancelled."""
         failures = 0
         while True:
-            began, turn = trio.current_time(), self._turn
+            began, url_index = trio.current_time(), self._url_index
             try:
                 address = self._address
             except BadURL as error:
-                why = str(error)
+                reason = str(error)
             else:
-                async with self._around.channel(address) as channel:
-                    why = await self._converse(channel, lane)
-            lasted = trio.current_time() - began > 2 * MAX_PAUSE
-            failures = 1 if lasted else failures + 1
-            if self._turn == turn:  # unless the other stream has moved on to the next URL
-                self._turn += 1
-            self._log.debug("lost stream to peer", stream=lane.name, error=why)
-            if lane is self.control and failures == FAILURES_TO_TELL:
-                self._log.warning("prober detected unhealthy status", error=why)
-            with trio.move_on_after(self._around.pause(failures)):
+                reason = _CANCELLED
+                async with self._channel(address, is_control=queue is self.control) as channel:
+                    reason = await self._run_stream(channel, queue)
+            was_stable = trio.current_time() - began > 2 * MAX_PAUSE
+            failures = 1 if was_stable else failures + 1
+            if self._url_index == url_index:  # unless the other stream has moved on to the next URL
+                self._url_index += 1
+            self._log.debug("lost stream to peer", stream=queue.name, error=reason)
+            if queue is self.control and failures == FAILURES_BEFORE_WARNING:
+                self._log.warning("prober detected unhealthy status", error=reason)
+            with trio.move_on_after(self._settings.pause(failures)):
                 # The other stream has a connection, so try again at once.
-                await self._reached.wait()
+                await self._connected.wait()
 
-    async def _converse(self, channel: Channel, lane: PeerSendQueue) -> str:
-        """Run one stream to its end, and return the reason."""
-        why = "the link was stopped"
+    async def _run_stream(self, channel: Channel, queue: PeerSendQueue) -> str:
+        """Open a stream and send on it until it closes; return the reason."""
+        reason = _CANCELLED
         try:
-            async with channel.stream(MESSAGES, metadata=self._headers) as stream:
-                with trio.move_on_after(self._around.options().connect_seconds):
+            async with channel.stream(MESSAGES, metadata=self._stream_headers[queue]) as stream:
+                with trio.move_on_after(self._settings.timeouts.connect):
                     if await stream.receive() is not None:  # the other side has accepted the stream
-                        self._opened(lane, channel, stream)
-                if not lane.is_open:
-                    return "not taken on in time"
-                why = await self._feed(stream, lane)
+                        self._opened(queue, channel, stream)
+                if not queue.is_open:
+                    return "the peer did not accept the stream in time"
+                reason = await self._send_batches(stream, queue)
         except EtcdError as error:
             if is_removal(error):
-                self._around.removed()
-            why = str(error)
+                self._settings.removed()
+            reason = str(error)
         finally:
-            self._closed(lane, why)
-        return why
+            self._closed(queue, reason)
+        return reason
 
-    async def _feed(self, stream: ClientStreamingCall, lane: PeerSendQueue) -> str:
-        """Send batches until the stream ends, or stalls for too long."""
+    async def _send_batches(self, stream: ClientStreamingCall, queue: PeerSendQueue) -> str:
+        """Send batches until the stream closes or stalls; return the reason."""
         ended = "the peer closed the stream"
+        timeouts = self._settings.timeouts
+        stall = timeouts.stall if queue is self.bulk else 2 * timeouts.ping
 
         async def watch(scope: trio.CancelScope) -> None:
             nonlocal ended
@@ -325,51 +378,55 @@ class PeerLink(MemberLink):
                 await stream.receive()
             except EtcdError as error:
                 if is_removal(error):
-                    self._around.removed()
+                    self._settings.removed()
                 ended = str(error)
             scope.cancel()
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(watch, nursery.cancel_scope)
             while True:
-                await lane.wait()
-                if not await moves(stream, 2 * self._around.election_timeout):
-                    ended = "the peer takes nothing: i/o timeout"
+                await queue.wait()
+                if not await makes_progress(stream, stall):
+                    ended = "the peer does not read: i/o timeout"
                     nursery.cancel_scope.cancel()
                 try:
-                    await stream.send(await lane.take())
+                    await stream.send(await queue.take())
                 except (EtcdError, trio.BrokenResourceError):
-                    await trio.sleep_forever()  # `watch` ends this task, and knows the reason
+                    await trio.sleep_forever()  # `watch` gets the reason, and cancels this task
         return ended
 
-    def _opened(self, lane: PeerSendQueue, channel: Channel, stream: ClientStreamingCall) -> None:
-        lane.open(stream)
-        if lane is self.control:
-            self._requests = channel
+    def _opened(self, queue: PeerSendQueue, channel: Channel, stream: ClientStreamingCall) -> None:
+        queue.open(stream)
+        self._stream_opened("writer", for_entries=queue is self.bulk)
+        if queue is self.control:
+            self._rpc_channel = channel
             self._became_active()
         self._wake_waiting()
         proposals, self._proposals = self._proposals, []
         for since, message in proposals:
-            if trio.current_time() - since < PROPOSAL_SECONDS:
+            if trio.current_time() - since < self._settings.timeouts.proposal:
                 self.send(message)
 
-    def _closed(self, lane: PeerSendQueue, why: str) -> None:
-        if not lane.is_open:
+    def _closed(self, queue: PeerSendQueue, reason: str) -> None:
+        if not queue.is_open:
             return
-        lane.close()
-        self._around.raft.unreachable(self.peer)
-        if lane is self.control:
-            self._requests = None
-            self._became_inactive(error=why)
+        queue.close()
+        self._stream_lost("writer", reason, for_entries=queue is self.bulk)
+        self._settings.raft.unreachable(self.peer)
+        if queue is self.control:
+            self._rpc_channel = None
+            for scope in self._data_scopes:
+                scope.cancel()
+            self._became_inactive(error=reason)
 
     async def _probe(self) -> None:
         """Measure the round trip at intervals."""
         while True:
             await self.until_active()
-            if self._requests is not None:
+            if self._rpc_channel is not None:
                 began = trio.current_time()
-                with suppress(EtcdError), trio.move_on_after(PROBE_SECONDS):
-                    await self._requests.unary(VERSION, b"", metadata=self._headers)
+                with suppress(EtcdError), trio.move_on_after(self._settings.timeouts.request):
+                    await self._rpc_channel.unary(VERSION, b"", metadata=self._headers)
                     self.traffic.round_trips.note(trio.current_time() - began)
             await trio.sleep(PROBE_SECONDS)
 
@@ -379,22 +436,25 @@ class PeerLink(MemberLink):
         failures = 0
         while True:
             while self._snapshot is None:
-                self._snapshot_asked = trio.Event()
-                await self._snapshot_asked.wait()
+                self._snapshot_requested = trio.Event()
+                await self._snapshot_requested.wait()
             arrived = False
             with suppress(BadURL):
-                async with self._around.channel(self._address) as channel:
+                async with self._channel(self._address, is_control=False) as channel:
                     arrived = await self._send_snapshot(channel, self._snapshot)
             failures = 0 if arrived else failures + 1
             if failures:  # raft would try again at once
-                await trio.sleep(self._around.pause(failures))
+                await trio.sleep(self._settings.pause(failures))
             self._snapshot = None
-            self._around.raft.snapshot_sent(self.peer, arrived=arrived)
+            self._settings.raft.snapshot_sent(self.peer, arrived=arrived)
 
     async def _send_snapshot(self, channel: Channel, message: Message) -> bool:
-        if self._around.formats.of(self.peer) < self._around.needed_format():
+        settings = self._settings
+        if settings.formats.of(self.peer) < settings.needed_format():
             self._log.warning("failed to send database snapshot", error=str(TooOld()))
             return False
-        sending = send_snapshot(channel, message, self._around.snapshots, self._headers)
+        sending = send_snapshot(
+            channel, message, settings.snapshots, self._headers, settings.timeouts.stall
+        )
         failures = (EtcdError, OSError, ActorStopped, trio.BrokenResourceError)
-        return await self._has_arrived(sending, failures)
+        return await self._deliver_snapshot(sending, failures)

@@ -2,7 +2,7 @@
 
 Inbox     none: messages are put into the links' queues, or dropped.
 Waits on  nothing.
-Restarts  yes: links are made anew, and raft repeats lost messages.  Each link is a child of the
+Restarts  yes: links are recreated, and raft resends lost messages.  Each link is a child of the
           same supervisor, and restarted alone.
 """
 
@@ -26,29 +26,30 @@ from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import BadURL
 
 if TYPE_CHECKING:
-    from trioetcd.server.peer.rafthttp.client import Dialler
+    from trioetcd.server.peer.rafthttp.client import Dialer
     from trioetcd.server.peer.rafthttp.link import EtcdLink
 
 
-MAX_MET = 64  # callers that the membership does not name
-FAREWELL_TIMEOUTS = 3  # election timeouts for which a removed member is still spoken to
-KIND_SECONDS = 1.0  # after which a member that is not reached is asked of which kind it is
+MAX_CALLERS = 64  # members that have called, but are not in the local membership yet
+FAREWELL_TIMEOUTS = 3  # election timeouts for which the link to a removed member stays open
+PROBE_SECONDS = 1.0  # between probes for the kind of a member that is not connected
 
 AnyLink: TypeAlias = "PeerLink | EtcdLink"
 
 
 class Links:
-    """The handle: raft's `Peers`."""
+    """The links to all other members; implements raft's `Peers`."""
 
-    def __init__(self, around: LinkSettings) -> None:
-        self._around = around
+    def __init__(self, settings: LinkSettings) -> None:
+        self._settings = settings
+        self.timeouts = settings.timeouts
         self.traffic = TrafficBook()
-        self._kinds = Kinds(around)
+        self._kinds = MemberKinds(settings)
         self._links: dict[NodeID, AnyLink] = {}
         self._wanted: dict[NodeID, tuple[str, ...]] = {}
-        self._met: dict[NodeID, tuple[str, ...]] = {}
+        self._callers: dict[NodeID, tuple[str, ...]] = {}
         self._changed = trio.Event()
-        self._told: list[NodeID] = []  # etcd members in the last log line about them
+        self._logged_etcd: list[NodeID] = []  # in the last log line about etcd members
 
     def send(self, messages: list[Message]) -> None:
         links = self._links
@@ -57,22 +58,27 @@ class Links:
             if link is not None:
                 link.send(message)
             elif message.type is MessageType.SNAPSHOT:
-                self._around.raft.snapshot_sent(message.to, arrived=False)
+                self._settings.raft.snapshot_sent(message.to, arrived=False)
             elif message.type is MessageType.APPEND:
-                self._around.raft.unreachable(message.to)
+                self._settings.raft.unreachable(message.to)
 
     def follow(self, members: Mapping[NodeID, Sequence[str]]) -> None:
         """Replace the members and their peer URLs; this member's own are ignored."""
-        own = self._around.own
+        own = self._settings.own
         self._wanted = {peer: tuple(urls) for peer, urls in members.items() if peer != own and urls}
         if own in members:
-            self._met.clear()  # the log has named the members, so callers need not be remembered
+            self._callers.clear()  # the membership is known, and includes the callers
         self._changed.set()
 
-    def meet(self, peer: NodeID, urls: Sequence[str]) -> None:
-        """Make a link to a caller that the log here does not name yet."""
-        if peer not in self._wanted and peer not in self._met and urls and len(self._met) < MAX_MET:
-            self._met[peer] = tuple(urls)
+    def add_caller(self, peer: NodeID, urls: Sequence[str]) -> None:
+        """Create a link to a caller that is not in the local membership yet."""
+        if (
+            peer not in self._wanted
+            and peer not in self._callers
+            and urls
+            and len(self._callers) < MAX_CALLERS
+        ):
+            self._callers[peer] = tuple(urls)
             self._changed.set()
 
     def note_kind(self, peer: NodeID, *, etcd_release: str) -> None:
@@ -84,18 +90,18 @@ class Links:
     def etcd_members(self) -> dict[NodeID, str]:
         """The members that are known to run etcd, with their releases."""
         release_of = self._kinds.etcd_release
-        return {peer: release_of(peer) for peer in self._met | self._wanted if release_of(peer)}
+        return {peer: release_of(peer) for peer in self._callers | self._wanted if release_of(peer)}
 
-    def _tell_etcd_members(self) -> None:
-        """Log that the cluster has become mixed, or has ceased to be."""
-        before, self._told = self._told, list(self.etcd_members)
-        if self._told and self._told != before:
-            self._around.log.warning(
+    def _log_etcd_members(self) -> None:
+        """Log when the cluster becomes mixed, and when the last etcd member has left."""
+        before, self._logged_etcd = self._logged_etcd, list(self.etcd_members)
+        if self._logged_etcd and self._logged_etcd != before:
+            self._settings.log.warning(
                 "the cluster has members of Go's etcd: mixed operation is for the time of a move",
-                etcd_members=[f"{member:x}" for member in self._told],
+                etcd_members=[f"{member:x}" for member in self._logged_etcd],
             )
-        elif before and not self._told:
-            self._around.log.info("all members of the cluster are trioetcd's")
+        elif before and not self._logged_etcd:
+            self._settings.log.info("all members of the cluster are trioetcd's")
 
     def link(self, peer: NodeID) -> AnyLink | None:
         return self._links.get(peer)
@@ -122,16 +128,19 @@ class Links:
 
     def introduction(self, peer: NodeID) -> Headers:
         """Metadata for an RPC to a member."""
-        return self._around.introduction(peer)
+        return self._settings.introduction(peer)
 
-    def take_up(self, begin: Callable[[Child], None]) -> None:
-        """Start missing links and end those that are not wanted."""
+    def _reconcile(self, start_child: Callable[[Child], None]) -> None:
+        """Start the missing links, and close those that are outdated or not wanted."""
         self._changed = trio.Event()
-        self._tell_etcd_members()
-        wanted = {**self._met, **self._wanted}
-        for peer, link in list(self._links.items()):
+        self._log_etcd_members()
+        wanted = {**self._callers, **self._wanted}
+        log, known = self._settings.log, dict(self._links)
+        for peer, link in known.items():
             if peer not in wanted:
-                link.retire(FAREWELL_TIMEOUTS * self._around.election_timeout)
+                if not link.is_retiring:
+                    log.info("removed remote peer", removed_remote_peer_id=f"{peer:x}")
+                link.retire(FAREWELL_TIMEOUTS * self._settings.election_timeout)
             elif (
                 link.is_retiring
                 or link.urls != wanted[peer]
@@ -141,22 +150,31 @@ class Links:
                 del self._links[peer]
         for peer, urls in wanted.items():
             if peer not in self._links:
-                link = self._links[peer] = self._made(peer, urls)
+                link = self._links[peer] = self._new_link(peer, urls)
                 run = partial(self._run, link)
-                begin(Child(f"link-{peer:x}", run, Restart.TRANSIENT))
+                start_child(Child(f"link-{peer:x}", run, Restart.TRANSIENT))
+                name, shown = f"{peer:x}", list(urls)
+                if peer not in known:
+                    log.info("added remote peer", remote_peer_id=name, remote_peer_urls=shown)
+                elif known[peer].urls != urls:
+                    log.info(
+                        "updated remote peer",
+                        updated_remote_peer_id=name,
+                        updated_remote_peer_urls=shown,
+                    )
 
-    def _made(self, peer: NodeID, urls: tuple[str, ...]) -> AnyLink:
+    def _new_link(self, peer: NodeID, urls: tuple[str, ...]) -> AnyLink:
         traffic = self.traffic.of(peer)
         if self._kinds.etcd_release(peer):
             return self._kinds.link(peer, urls, traffic)
-        return PeerLink(peer, urls, self._around, traffic)
+        return PeerLink(peer, urls, self._settings, traffic)
 
-    async def _ask_kind(self, link: AnyLink) -> None:
-        """While the member is not connected, ask whether it has changed its program in place."""
+    async def _probe_kind(self, link: AnyLink) -> None:
+        """While the member is not connected, probe whether it runs the other program."""
         while True:
-            await trio.sleep(KIND_SECONDS)
+            await trio.sleep(PROBE_SECONDS)
             if link.active_since is None:
-                release = await self._kinds.ask(link.urls)
+                release = await self._kinds.probe(link.urls)
                 if release is not None and self._links.get(link.peer) is link:
                     self.note_kind(link.peer, etcd_release=release)
 
@@ -165,23 +183,25 @@ class Links:
     ) -> None:
         """Run a link until its member leaves the cluster."""
         task_status.started()
+        self._settings.log.info("started remote peer", remote_peer_id=f"{link.peer:x}")
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._ask_kind, link)
+            nursery.start_soon(self._probe_kind, link)
             await link.run()
             nursery.cancel_scope.cancel()
+        self._settings.log.info("stopped remote peer", remote_peer_id=f"{link.peer:x}")
         if self._links.get(link.peer) is link:
             del self._links[link.peer]
 
     async def run(
-        self, begin: Callable[[Child], None], *, task_status: trio.TaskStatus[Links]
+        self, start_child: Callable[[Child], None], *, task_status: trio.TaskStatus[Links]
     ) -> None:
-        """`begin` has the supervisor take on a link."""
+        """Keep the links up to date.  `start_child` adds a link to the supervisor."""
         try:
-            self.take_up(begin)
+            self._reconcile(start_child)
             task_status.started(self)
             while True:
                 await self._changed.wait()
-                self.take_up(begin)
+                self._reconcile(start_child)
         finally:
             for link in self._links.values():
                 link.scope.cancel()
@@ -190,28 +210,25 @@ class Links:
 
 async def run_links(
     links: Links,
-    begin: Callable[[Child], None],
+    start_child: Callable[[Child], None],
     *,
     task_status: trio.TaskStatus[Links] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    await links.run(begin, task_status=task_status)
+    await links.run(start_child, task_status=task_status)
 
 
-# Knows which members run etcd and which run trioetcd.
-#
-# A member's requests show it.  A member that sends none is asked: both answer `GET /raft/probing`,
-# trioetcd with a header of its own, and with 404 in its first release.
-#
-# The protocol for etcd members is imported when it is needed: most clusters have none.
+class MemberKinds:
+    """Records which members run etcd, and which release.
 
-ASK_SECONDS = 1.0
+    A member's requests show its kind.  One that sends none is probed with `GET /raft/probing`,
+    to which trioetcd responds with a header of its own, or with 404 in its first release.
+    `rafthttp` is imported on demand, since most clusters have no etcd members.
+    """
 
-
-class Kinds:
-    def __init__(self, around: LinkSettings) -> None:
-        self._around = around
+    def __init__(self, settings: LinkSettings) -> None:
+        self._settings = settings
         self._releases: dict[NodeID, str] = {}  # of the etcd members
-        self._dialler: Dialler | None = None
+        self._dialer: Dialer | None = None
 
     def etcd_release(self, peer: NodeID) -> str:
         """The release of etcd that a member runs; empty for trioetcd, or if it is not known."""
@@ -224,18 +241,18 @@ class Kinds:
             self._releases[peer] = etcd_release
         return etcd_release != before
 
-    async def ask(self, urls: Sequence[str]) -> str | None:
-        """Return the `etcd_release` of the member at these URLs; None if there is no answer."""
+    async def probe(self, urls: Sequence[str]) -> str | None:
+        """Return the `etcd_release` of the member at these URLs; None if there is no response."""
         from trioetcd.server.peer.rafthttp.client import BROKEN, FORMAT_HEADER
 
-        with trio.move_on_after(ASK_SECONDS):
-            for url in urls:
+        for url in urls:
+            with trio.move_on_after(2 * self._settings.timeouts.request):  # two requests
                 with suppress(*BROKEN, BadURL, ValueError, KeyError, TypeError):
-                    answer = await self.dialler.ask(url, "GET", "/raft/probing")
-                    if answer.status != 200 or FORMAT_HEADER in answer.headers:
+                    response = await self.dialer.request(url, "GET", "/raft/probing")
+                    if response.status != 200 or FORMAT_HEADER in response.headers:
                         return ""
-                    answer = await self.dialler.ask(url, "GET", "/version")
-                    release: str = json.loads(answer.body)["etcdserver"]
+                    response = await self.dialer.request(url, "GET", "/version")
+                    release: str = json.loads(response.body)["etcdserver"]
                     parse_version(release)
                     return release
         return None
@@ -244,15 +261,17 @@ class Kinds:
         from trioetcd.server.peer.rafthttp.client import Caller
         from trioetcd.server.peer.rafthttp.link import EtcdLink
 
-        around = self._around
-        caller = Caller(around.own, around.own_urls, around.cluster_id, around.release, FORMAT)
-        return EtcdLink(peer, urls, self.etcd_release(peer), around, caller, self.dialler, traffic)
+        settings = self._settings
+        caller = Caller(
+            settings.own, settings.own_urls, settings.cluster_id, settings.release, FORMAT
+        )
+        return EtcdLink(peer, urls, self.etcd_release(peer), settings, caller, self.dialer, traffic)
 
     @property
-    def dialler(self) -> Dialler:
-        """Made at first use: most clusters never need it."""
-        if self._dialler is None:
-            from trioetcd.server.peer.rafthttp.client import dialler_for
+    def dialer(self) -> Dialer:
+        """Created at first use: most clusters never need it."""
+        if self._dialer is None:
+            from trioetcd.server.peer.rafthttp.client import dialer_for
 
-            self._dialler = dialler_for(self._around.network, self._around.tls)
-        return self._dialler
+            self._dialer = dialer_for(self._settings.network, self._settings.tls)
+        return self._dialer

@@ -1,6 +1,6 @@
 """The protocol between trioetcd members: paths of calls, and their metadata.
 
-Members of etcd speak rafthttp instead (see `rafthttp/`).  gRPC over HTTP/2, on the peer port:
+etcd members use rafthttp instead (see `rafthttp/`).  This protocol is gRPC on the peer port:
 
     Messages       raft messages, one batch in each gRPC message; two streams each way (`link.py`)
     Snapshot       raft's SNAPSHOT message, the database in chunks, and its SHA-256
@@ -42,8 +42,9 @@ MAX_MESSAGE_BYTES = 512 << 20  # of one gRPC message between members; etcd's
 _CLUSTER, _FROM, _TO = b"trioetcd-cluster-id", b"trioetcd-from", b"trioetcd-to"
 _VERSION, _URLS = b"trioetcd-version", b"trioetcd-peer-urls"
 _FORMAT = b"trioetcd-format"
+ENTRIES = (b"trioetcd-entries", b"1")  # marks the stream of APPENDs, for the receiver's log
 TOKEN = b"token"  # of the client for which a promotion is forwarded
-_ETCD_WORDS = {"APPEND": "App", "REPLY": "Resp", "PROPOSE": "Prop", "SNAPSHOT": "Snap"}
+_ETCD_NAMES = {"APPEND": "App", "REPLY": "Resp", "PROPOSE": "Prop", "SNAPSHOT": "Snap"}
 
 
 class Introduction(NamedTuple):
@@ -80,8 +81,8 @@ class Introduction(NamedTuple):
             )
             urls = metadata[_URLS.decode()][0].decode()
             version = metadata[_VERSION.decode()][0].decode()
-            said = metadata.get(_FORMAT.decode())
-            known = int(said[0]) if said else FIRST_FORMAT
+            named = metadata.get(_FORMAT.decode())
+            known = int(named[0]) if named else FIRST_FORMAT
             return cls(cluster, sender, to, tuple(filter(None, urls.split(","))), version, known)
         except (KeyError, IndexError, ValueError):
             raise Refused(Status.INVALID_ARGUMENT, "not a call of a member") from None
@@ -150,15 +151,12 @@ def split_messages(batch: bytes, to: NodeID) -> list[Message]:
 
 def etcd_name(kind: MessageType) -> str:
     """etcd's name for a type of message, such as MsgApp."""
-    words = (_ETCD_WORDS.get(word, word.capitalize()) for word in kind.name.split("_"))
-    return "Msg" + "".join(words)
-
-
-# The interface of RPCs to a member, whether it runs etcd or trioetcd.
+    parts = (_ETCD_NAMES.get(word, word.capitalize()) for word in kind.name.split("_"))
+    return "Msg" + "".join(parts)
 
 
 class MemberRPCs(Protocol):
-    """A connected member, which answers the RPCs of `protocol.py`."""
+    """Makes the unary RPCs above to a connected member, whether it runs etcd or trioetcd."""
 
     def unary(
         self,

@@ -18,33 +18,34 @@ MAX_BYTES = 64 << 20  # of entries in the queue; raft's own limit for one member
 DIRECT_BYTES = 256 << 10  # unsent on the stream, above which messages are queued here
 
 
-class Outlet(Protocol):
+class OutgoingStream(Protocol):
     """The open stream: a `ClientStreamingCall`."""
 
     @property
     def unsent(self) -> int: ...
 
     def send_nowait(self, message: bytes) -> None:
-        """Raises EtcdError or trio.BrokenResourceError if the stream is over."""
+        """Raises EtcdError or trio.BrokenResourceError if the stream is closed."""
         ...
 
 
 class PeerSendQueue:
-    """Accepts messages while its stream is open, and drops them while it is closed, because raft
-    repeats all that still matters.
+    """Accepts messages while its stream is open, and drops them otherwise: raft resends.
 
     Only the newest heartbeat is kept, since it replaces the earlier ones.  While the queue is
     empty, messages are sent at once, without a task switch.
     """
 
-    def __init__(self, name: str, traffic: Traffic | None = None) -> None:
+    def __init__(
+        self, name: str, traffic: Traffic, on_overflow: Callable[[PeerSendQueue, Message], None]
+    ) -> None:
+        """`on_overflow` is called with each message that is dropped because the queue is full."""
         self.name = name
-        self._traffic = traffic or Traffic()
+        self._traffic = traffic
         self.is_open = False
         self.dropped = 0
-        # Called with each dropped message.
-        self.overflowed: Callable[[PeerSendQueue, Message], None] = lambda *_: None
-        self._outlet: Outlet | None = None
+        self._on_overflow = on_overflow
+        self._stream: OutgoingStream | None = None
         self._heartbeat: Message | None = None
         self._messages: deque[tuple[Message, int]] = deque()  # with the bytes of its entries
         self._bytes = 0
@@ -55,11 +56,11 @@ class PeerSendQueue:
 
     def put(self, message: Message) -> bool:
         """Never waits; False if the message was dropped."""
-        outlet = self._outlet
-        if outlet is not None and not self._messages and outlet.unsent < DIRECT_BYTES:
+        stream = self._stream
+        if stream is not None and not self._messages and stream.unsent < DIRECT_BYTES:
             data = join_messages((message,))
             try:
-                outlet.send_nowait(data)
+                stream.send_nowait(data)
             except (EtcdError, trio.BrokenResourceError):
                 return self._drop()
             self._traffic.sent_bytes += len(data)
@@ -68,7 +69,7 @@ class PeerSendQueue:
         if not self.is_open:
             return self._drop()
         if self._is_full(size):
-            self.overflowed(self, message)
+            self._on_overflow(self, message)
             return self._drop()
         if message.type is MessageType.HEARTBEAT:
             self._heartbeat = message
@@ -85,19 +86,19 @@ class PeerSendQueue:
         return False
 
     def _is_full(self, size: int) -> bool:
-        """Whether a message does not fit.  An empty queue takes one of any size."""
+        """Whether a message does not fit.  An empty queue accepts one of any size."""
         waiting = self._messages
         return len(waiting) >= MAX_MESSAGES or (bool(waiting) and self._bytes + size > MAX_BYTES)
 
-    def open(self, outlet: Outlet | None = None) -> None:
-        """Accept messages.  Without an outlet, all of them are queued."""
+    def open(self, stream: OutgoingStream | None = None) -> None:
+        """Accept messages.  Without a stream, all of them are queued."""
         self._clear()
         self.is_open = True
-        self._outlet = outlet
+        self._stream = stream
 
     def close(self) -> None:
         self.is_open = False
-        self._outlet = None
+        self._stream = None
         self._clear()
 
     def _clear(self) -> None:

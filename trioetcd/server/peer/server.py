@@ -2,7 +2,7 @@
 
 Each call names the cluster, the sender and the receiver.  Calls from other clusters, from removed
 members and to other members are refused.
-Source: etcd server/etcdserver/api/rafthttp/http.go (checks), api/etcdhttp/peer.go (questions).
+Source: etcd server/etcdserver/api/rafthttp/http.go (checks), api/etcdhttp/peer.go (rpcs).
 """
 
 from __future__ import annotations
@@ -17,7 +17,9 @@ from trioetcd.actors.kernel import Worker
 from trioetcd.actors.raft.codec import MalformedMessage
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.actors.snapshot.transfer import SnapshotTarget
+from trioetcd.server.peer.link import log_stream
 from trioetcd.server.peer.protocol import (
+    ENTRIES,
     MESSAGES,
     SNAPSHOT,
     ClusterMismatch,
@@ -26,14 +28,15 @@ from trioetcd.server.peer.protocol import (
     TooOld,
     split_messages,
 )
-from trioetcd.server.peer.snapshots import receive_snapshot
+from trioetcd.server.peer.snapshots import receive_announcement, receive_database
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import ETCD_VERSION
 
-Question = Callable[[bytes], Awaitable[bytes]]
+RPCHandler = Callable[[bytes], Awaitable[bytes]]
 
 
 class Raft(Protocol):
@@ -46,9 +49,12 @@ class Members(Protocol):
     def is_removed(self, member: NodeID) -> bool: ...
 
 
-class Acquaintances(Protocol):
-    def meet(self, peer: NodeID, urls: Sequence[str]) -> None:
-        """Note a caller of this cluster."""
+class Links(Protocol):
+    @property
+    def timeouts(self) -> PeerTimeouts: ...
+
+    def add_caller(self, peer: NodeID, urls: Sequence[str]) -> None:
+        """Record a member of this cluster that has called."""
         ...
 
     def note_kind(self, peer: NodeID, *, etcd_release: str) -> None:
@@ -63,41 +69,41 @@ class PeerService:
         cluster_id: int,
         raft: Raft,
         members: Members,
-        acquaintances: Acquaintances,
+        links: Links,
         sink: SnapshotTarget,
         worker: Worker,
         log: Log,
-        traffic: TrafficBook | None = None,
-        formats: Formats | None = None,
-        needed_format: Callable[[], int] = lambda: 1,
+        traffic: TrafficBook,
+        formats: Formats,
+        needed_format: Callable[[], int],
     ) -> None:
         """`worker` stores snapshots.
 
         `formats` records the callers' format versions; `needed_format` is the one that a member
         needs to receive this member's state.
         """
-        self._formats = formats or Formats()
+        self._formats = formats
         self._needed_format = needed_format
-        self._traffic = traffic or TrafficBook()
+        self._traffic = traffic
         self._own = own
         self._cluster_id = cluster_id
         self._raft = raft
         self._members = members
-        self._acquaintances = acquaintances
+        self._links = links
         self._sink = sink
         self._worker = worker
         self._log = log
         self._is_receiving = False
 
-    def register(self, registry: Registry, questions: Mapping[str, Question]) -> None:
-        """`questions` are unary calls, by path: request bytes to response bytes."""
+    def register(self, registry: Registry, rpcs: Mapping[str, RPCHandler]) -> None:
+        """`rpcs` are unary calls, by path: request bytes to response bytes."""
         registry.stream(MESSAGES, self.messages, "client_stream")
         registry.stream(SNAPSHOT, self.snapshot, "client_stream")
-        for path, question in questions.items():
-            registry.unary(path, self._checked(question))
+        for path, handler in rpcs.items():
+            registry.unary(path, self._checked(handler))
 
-    def admit(self, context: Context) -> Introduction:
-        """Raises EtcdError."""
+    def validate_caller(self, context: Context) -> Introduction:
+        """Check a call's metadata, and record the caller.  Raises EtcdError."""
         caller = Introduction.of(context.metadata)
         if caller.cluster_id != self._cluster_id:
             self._log.warning(
@@ -128,27 +134,27 @@ class PeerService:
                 error=str(refusal),
             )
             raise refusal
-        self._acquaintances.note_kind(caller.sender, etcd_release="")
-        self._acquaintances.meet(caller.sender, caller.urls)
+        self._links.note_kind(caller.sender, etcd_release="")
+        self._links.add_caller(caller.sender, caller.urls)
         return caller
 
-    def _checked(self, question: Question) -> Callable[[UnaryCall], Awaitable[bytes]]:
-        async def answer(call: UnaryCall) -> bytes:
-            self.admit(call.context)
-            return await question(call.payload)
+    def _checked(self, handler: RPCHandler) -> Callable[[UnaryCall], Awaitable[bytes]]:
+        async def handle(call: UnaryCall) -> bytes:
+            self.validate_caller(call.context)
+            return await handler(call.payload)
 
-        return answer
+        return handle
 
     async def messages(self, stream: ServerStream) -> None:
         """Receive batches of raft messages.
 
-        Those that do not fit into raft's inbox are dropped, because their sender repeats them.
+        Those that do not fit into raft's inbox are dropped, because their sender resends them.
         """
-        caller = self.admit(stream.context)
+        caller = self.validate_caller(stream.context)
         await stream.send(b"")  # tells the sender that the stream is accepted
         traffic = self._traffic.of(caller.sender)
 
-        def take(batch: bytes) -> None:
+        def deliver(batch: bytes) -> None:
             traffic.received_bytes += len(batch)
             try:
                 messages = split_messages(batch, self._own)
@@ -159,18 +165,28 @@ class PeerService:
             if self._members.is_removed(caller.sender):
                 raise Removed
 
-        await stream.consume(take)
+        for_entries = ENTRIES[0].decode() in stream.context.metadata
+        log_stream(self._log, caller.sender, "reader", for_entries=for_entries)
+        reason = "EOF"
+        try:
+            await stream.consume(deliver)
+        except EtcdError as error:
+            reason = str(error)
+            raise
+        finally:
+            log_stream(self._log, caller.sender, "reader", for_entries=for_entries, lost=reason)
 
     async def snapshot(self, stream: ServerStream) -> None:
         """Receive a snapshot, one at a time.  Raft gets the message once the data is durable."""
-        caller = self.admit(stream.context)
-        if self._is_receiving:
-            raise Refused(Status.UNAVAILABLE, "another snapshot is being received")
+        caller = self.validate_caller(stream.context)
+        self._require_idle()
+        message = await receive_announcement(stream)
+        self._require_idle()  # again: a sender that never announces must not block others
         self._is_receiving = True
         try:
             sender = f"{caller.sender:x}"
             self._log.info("receiving database snapshot", remote_snapshot_sender_id=sender)
-            message = await self._receive(stream, self._traffic.of(caller.sender))
+            await self._receive(stream, message, self._traffic.of(caller.sender))
         finally:
             self._is_receiving = False
         assert message.snapshot is not None
@@ -181,18 +197,24 @@ class PeerService:
             incoming_snapshot_index=index,
         )
         if message.to != self._own or not self._raft.step((message,)):
-            raise Refused(Status.UNAVAILABLE, "raft does not take the snapshot now")
+            raise Refused(Status.UNAVAILABLE, "raft did not accept the snapshot")
         await stream.send(b"")
 
-    async def _receive(self, stream: ServerStream, traffic: Traffic) -> Message:
+    def _require_idle(self) -> None:
+        if self._is_receiving:
+            raise Refused(Status.UNAVAILABLE, "another snapshot is being received")
+
+    async def _receive(self, stream: ServerStream, message: Message, traffic: Traffic) -> None:
         """Store a snapshot, and count it."""
         counts, began = traffic.snapshots_received, trio.current_time()
         counts.under_way += 1
         try:
-            message = await receive_snapshot(stream, self._sink, self._worker)
+            await receive_database(
+                stream, message, self._sink, self._worker, self._links.timeouts.stall
+            )
         except BaseException as error:
             counts.failed += 1
-            # For example a full disk, which this member's operator should know.
+            # For example a full disk, which this member's operator should know about.
             if isinstance(error, EtcdError):
                 self._log.warning("failed to save incoming database snapshot", error=str(error))
             raise
@@ -200,4 +222,3 @@ class PeerService:
             counts.under_way -= 1
         counts.succeeded += 1
         counts.durations.note(trio.current_time() - began)
-        return message

@@ -1,11 +1,16 @@
-"""Sends a snapshot to a trioetcd member, at a limited rate and with a checksum.
+"""Sends and receives snapshots between trioetcd members, with a rate limit and a checksum.
 
-The receiver first reports that it is ready.  Then follow raft's message, the chunks, each after the
-byte CHUNK, and END with the SHA-256 and the size of all chunks.
+The receiver first reports that it is ready.  The sender then sends raft's message, the chunks, each
+after the byte CHUNK, and END with the SHA-256 and the size of all chunks.  The receiver confirms
+when the database is durable.
+
+Only a transfer that makes no progress times out.  Opening and syncing a large database may take any
+time; keepalive pings show meanwhile that the other member is alive.
 """
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from hashlib import sha256
 from typing import TYPE_CHECKING
@@ -35,43 +40,45 @@ if TYPE_CHECKING:
 
 
 BYTES_PER_SECOND = 48 << 20
-REST = 3.0  # pause after each chunk, as a multiple of the time it took to make
-MOST_LATE = 0.1  # seconds of delay that are made up for, since a busy event loop delays each chunk
-STALL_SECONDS = 30.0  # in which the receiver must accept data, or confirm the snapshot
+PAUSE_FACTOR = 3.0  # pause after each chunk, as a multiple of the time it took to read
+MAX_CATCH_UP = (
+    0.1  # seconds of delay that are made up for, since a busy event loop delays each chunk
+)
 
 
 async def send_snapshot(
-    channel: Channel, message: Message, source: SnapshotSource, headers: Headers
+    channel: Channel, message: Message, source: SnapshotSource, headers: Headers, stall: float
 ) -> tuple[SnapshotMetadata, int]:
-    """Send the present state, which is that of `message.snapshot` or a later one.
+    """Send the current state, which is at the index of `message.snapshot` or later.
 
-    Returns the snapshot that was sent, and its size, once the receiver has stored it.
+    Returns the snapshot that was sent, and its size, once the receiver has stored it.  `stall`
+    is the number of seconds in which the receiver must accept some data.
 
     Raises:
         EtcdError: the receiver refused it, or the connection broke.
     """
     async with channel.stream(SNAPSHOT, metadata=headers) as stream:
-        await _hear(stream)
+        await _wait_for_receiver(stream)
         outgoing = await source.open()
         try:
             snapshot = RaftSnapshot(outgoing.metadata)
             await stream.send(encode(replace(message, snapshot=snapshot)))
-            size = await _send_chunks(stream, outgoing)
+            size = await _send_chunks(stream, outgoing, stall)
         finally:
             outgoing.close()
-        await _hear(stream)
+        await _wait_for_receiver(stream)
     return outgoing.metadata, size
 
 
-async def _hear(stream: ClientStreamingCall) -> None:
-    """Wait until the receiver reports that it is ready, or has stored it all.  Raises EtcdError."""
-    with trio.move_on_after(STALL_SECONDS):
-        if await stream.receive() is not None:
-            return
-    raise Unavailable("the receiver says nothing", maybe_sent=True)
+async def _wait_for_receiver(stream: ClientStreamingCall) -> None:
+    """Wait until the receiver reports that it is ready, or has stored all.  Raises EtcdError."""
+    if await stream.receive() is None:
+        raise Unavailable("the receiver closed the stream", maybe_sent=True)
 
 
-async def _send_chunks(stream: ClientStreamingCall, outgoing: OutgoingSnapshot) -> int:
+async def _send_chunks(
+    stream: ClientStreamingCall, outgoing: OutgoingSnapshot, stall: float
+) -> int:
     chunks = outgoing.chunks()
     digest, size = sha256(), 0
     due = trio.current_time()
@@ -82,12 +89,12 @@ async def _send_chunks(stream: ClientStreamingCall, outgoing: OutgoingSnapshot) 
             break
         digest.update(chunk)
         size += len(chunk)
-        effort = trio.current_time() - began
-        if not await moves(stream, STALL_SECONDS):
-            raise Unavailable("the receiver takes nothing", maybe_sent=True)
+        cpu_time = trio.current_time() - began
+        if not await makes_progress(stream, stall):
+            raise Unavailable("the receiver does not read: i/o timeout", maybe_sent=True)
         await stream.send(CHUNK + chunk)
-        due = max(due, began - MOST_LATE) + len(chunk) / BYTES_PER_SECOND
-        next_at = max(due, began + (1 + REST) * effort)
+        due = max(due, began - MAX_CATCH_UP) + len(chunk) / BYTES_PER_SECOND
+        next_at = max(due, began + (1 + PAUSE_FACTOR) * cpu_time)
         if trio.current_time() < next_at:
             await trio.sleep_until(next_at)
     await stream.send(END + digest.digest() + size.to_bytes(8, "big"))
@@ -95,7 +102,7 @@ async def _send_chunks(stream: ClientStreamingCall, outgoing: OutgoingSnapshot) 
     return size
 
 
-async def moves(stream: ClientStreamingCall, seconds: float) -> bool:
+async def makes_progress(stream: ClientStreamingCall, seconds: float) -> bool:
     """Wait until more may be sent; False if the receiver accepts nothing for `seconds`."""
     while True:
         unsent = stream.unsent
@@ -106,41 +113,19 @@ async def moves(stream: ClientStreamingCall, seconds: float) -> bool:
             return False
 
 
-# Receives a snapshot from a trioetcd member.  It is used only if its SHA-256 is right.
-
 DIGEST_BYTES, SIZE_BYTES = 32, 8
 
 
 class _Incomplete(Refused):
-    def __init__(self, why: str) -> None:
-        super().__init__(Status.DATA_LOSS, f"snapshot: {why}")
+    def __init__(self, reason: str) -> None:
+        super().__init__(Status.DATA_LOSS, f"snapshot: {reason}")
 
 
-async def receive_snapshot(stream: ServerStream, sink: SnapshotTarget, worker: Worker) -> Message:
-    """Tell the sender to begin, receive the snapshot, and return raft's message about it.
-
-    Raises:
-        EtcdError: the snapshot is incomplete, or cannot be stored.
-    """
+async def receive_announcement(stream: ServerStream) -> Message:
+    """Tell the sender to begin, and return raft's SNAPSHOT message.  Raises EtcdError."""
     await stream.send(b"")
-    message = _announcement(await _next(stream))
-    assert message.snapshot is not None
-    incoming = sink.begin(message.snapshot.metadata)
     try:
-        await _receive_chunks(stream, incoming, worker)
-        await worker.run(incoming.finish)
-    except BaseException as error:
-        with trio.CancelScope(shield=True):
-            await worker.run(incoming.abort)
-        if isinstance(error, OSError | SnapshotBroken):
-            raise _Incomplete(str(error)) from error
-        raise
-    return message
-
-
-def _announcement(data: bytes) -> Message:
-    try:
-        message = decode(data)
+        message = decode(await _next(stream, math.inf))
     except MalformedMessage as error:
         raise Refused(Status.INVALID_ARGUMENT, str(error)) from error
     if message.type is not MessageType.SNAPSHOT or message.snapshot is None:
@@ -148,10 +133,33 @@ def _announcement(data: bytes) -> Message:
     return message
 
 
-async def _receive_chunks(stream: ServerStream, incoming: IncomingSnapshot, worker: Worker) -> None:
+async def receive_database(
+    stream: ServerStream, message: Message, sink: SnapshotTarget, worker: Worker, stall: float
+) -> None:
+    """Receive and store the database that `message` has announced.
+
+    Raises:
+        EtcdError: the database is incomplete, or cannot be stored.
+    """
+    assert message.snapshot is not None
+    incoming = sink.begin(message.snapshot.metadata)
+    try:
+        await _receive_chunks(stream, incoming, worker, stall)
+        await worker.run(incoming.finish)
+    except BaseException as error:
+        with trio.CancelScope(shield=True):
+            await worker.run(incoming.abort)
+        if isinstance(error, OSError | SnapshotBroken):
+            raise _Incomplete(str(error)) from error
+        raise
+
+
+async def _receive_chunks(
+    stream: ServerStream, incoming: IncomingSnapshot, worker: Worker, stall: float
+) -> None:
     digest, size = sha256(), 0
     while True:
-        data = await _next(stream)
+        data = await _next(stream, stall)
         if data[:1] == CHUNK:
             chunk = data[1:]
             digest.update(chunk)
@@ -159,16 +167,16 @@ async def _receive_chunks(stream: ServerStream, incoming: IncomingSnapshot, work
             await worker.run(incoming.write, chunk)
         elif data[:1] == END and len(data) == 1 + DIGEST_BYTES + SIZE_BYTES:
             if data[1:] != digest.digest() + size.to_bytes(SIZE_BYTES, "big"):
-                raise _Incomplete("the checksum is not that of what came")
+                raise _Incomplete("checksum mismatch")
             return
         else:
             raise Refused(Status.INVALID_ARGUMENT, "neither a chunk of a snapshot nor its end")
 
 
-async def _next(stream: ServerStream) -> bytes:
-    with trio.move_on_after(STALL_SECONDS):
+async def _next(stream: ServerStream, stall: float) -> bytes:
+    with trio.move_on_after(stall):
         data = await stream.receive()
         if data is None:
-            raise _Incomplete("the stream ended before its end")
+            raise _Incomplete("the stream closed before the last chunk")
         return data
-    raise _Incomplete("nothing came for too long")
+    raise _Incomplete("the sender is silent: i/o timeout")

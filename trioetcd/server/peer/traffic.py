@@ -1,6 +1,6 @@
 """Counters of messages, bytes and snapshots to and from each other member.
 
-Kept apart from links, which come and go with a member's addresses.
+They are separate from the links, which are replaced when a member's URLs change.
 Source: etcd server/etcdserver/api/rafthttp/metrics.go.
 """
 

@@ -6,16 +6,18 @@ import pytest
 import trio
 
 from trioetcd.actors.raft.types import DeclineReason, Message, MessageType
-from trioetcd.server.peer.rafthttp.link import KEPT_SECONDS, ForeignProposals
+from trioetcd.server.peer.rafthttp.link import ForeignProposals
+
+MAX_AGE = 5.0
 
 
-@pytest.mark.parametrize(("waited", "left"), [(KEPT_SECONDS - 1, 1), (KEPT_SECONDS + 1, 0)])
-async def test_a_write_that_its_client_has_given_up_is_not_done_later(
+@pytest.mark.parametrize(("waited", "left"), [(MAX_AGE - 1, 1), (MAX_AGE + 1, 0)])
+async def test_a_proposal_is_dropped_once_its_client_has_timed_out(
     waited: float, left: int, autojump_clock
 ):
-    """Else it could replace what was written after it."""
-    proposals, message = ForeignProposals(), Message(MessageType.PROPOSE, 1, sender=2)
-    proposals.name(message)
+    """Otherwise it could overwrite a later write."""
+    proposals, message = ForeignProposals(MAX_AGE), Message(MessageType.PROPOSE, 1, sender=2)
+    proposals.number(message)
     proposals.declined(
         Message(MessageType.PROPOSE_REPLY, 2, hint=DeclineReason.NOT_LEADING, context=1)
     )

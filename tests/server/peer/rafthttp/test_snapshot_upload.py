@@ -1,4 +1,4 @@
-"""A snapshot's request is handed on as it comes, whatever its length."""
+"""A snapshot's request is streamed to its handler, whatever its length."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ PIECE = b"x" * 100_000
 @pytest.mark.parametrize(
     "response", [HTTPResponse(204), HTTPResponse(403, b"no", [(b"content-type", b"text/plain")])]
 )
-async def test_it_is_answered_when_all_has_come(response: HTTPResponse):
+async def test_the_response_follows_the_whole_body(response: HTTPResponse):
     client, server = trio.testing.memory_stream_pair()
     got = bytearray()
 
@@ -34,7 +34,7 @@ async def test_it_is_answered_when_all_has_come(response: HTTPResponse):
     async def serve() -> None:
         initial = await first_bytes(server, b"PO")
         assert is_upload(initial)
-        await serve_upload(server, initial, Peer(), upload)
+        await serve_upload(server, initial, Peer(), upload, stall=30.0)
         await server.aclose()
 
     async with trio.open_nursery() as nursery:

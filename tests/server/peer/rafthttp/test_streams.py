@@ -1,11 +1,11 @@
-"""Raft's messages go through both framings of Go's etcd as they were, however they are cut."""
+"""Raft messages round-trip through both of etcd's framings, however the bytes are split."""
 
 from __future__ import annotations
 
 import pytest
 
 from trioetcd.actors.raft.types import TRANSFER, Entry, EntryType, Message, MessageType
-from trioetcd.server.peer.rafthttp.messages import NotUnderstood, from_etcd, to_etcd
+from trioetcd.server.peer.rafthttp.messages import BadMessage, from_etcd, to_etcd
 from trioetcd.server.peer.rafthttp.streams import (
     AppendReader,
     AppendWriter,
@@ -50,7 +50,7 @@ def made(message: Message) -> raftpb.Message:
 
 
 @pytest.mark.parametrize("size", [1, 7, 100_000])
-def test_messages_come_out_as_they_went_in(size: int):
+def test_the_message_stream_round_trips(size: int):
     writer, reader = MessageWriter(), MessageReader()
     data = writer.alive.join([writer.write(made(one)) for one in MESSAGES])
     pieces = [data[at : at + size] for at in range(0, len(data), size)]
@@ -61,7 +61,7 @@ def test_messages_come_out_as_they_went_in(size: int):
 
 
 @pytest.mark.parametrize("size", [1, 7, 100_000])
-def test_appends_come_out_as_they_went_in(size: int):
+def test_the_append_stream_round_trips(size: int):
     messages = [
         append(10, 2, log_term=4),
         append(12, 3),
@@ -79,17 +79,17 @@ def test_appends_come_out_as_they_went_in(size: int):
     assert [from_etcd(one) for piece in pieces for one in reader.feed(piece)] == messages
 
 
-def test_a_request_for_the_leadership_names_who_is_to_lead():
+def test_a_leadership_transfer_names_the_transferee():
     message = Message(MessageType.TRANSFER_LEADER, TWO, ONE, context=3)
     assert made(message).sender == 3
     assert from_etcd(made(message)).context == 3
 
 
-def test_what_only_our_members_say_is_not_sent():
+def test_message_types_that_etcd_lacks_are_not_sent():
     assert to_etcd(Message(MessageType.PROPOSE_REPLY, TWO, ONE)) is None
 
 
 @pytest.mark.parametrize("data", [b"\3", b"\2" + b"\xff" * 8, b"\2" + b"\0" * 7 + b"\1\xff"])
-def test_what_is_no_message_is_refused(data: bytes):
-    with pytest.raises(NotUnderstood):
+def test_malformed_messages_are_refused(data: bytes):
+    with pytest.raises(BadMessage):
         list(AppendReader(ONE, TWO).feed(data))

@@ -60,7 +60,6 @@ from trioetcd.wire.support.log import Log
 
 _SERVICE = "/etcdserverpb.Cluster"
 RETRY_SECONDS = 0.1  # between attempts to have a leader promote a learner
-TRANSFER_SECONDS = 2.0  # to transfer the leadership before the leader is removed
 _ASK_THE_LEADER = (
     "etcdserver: the leader runs etcd, which accepts a forwarded promotion only with a user's "
     "token and from release 3.6: ask the leader directly"
@@ -134,13 +133,13 @@ class ClusterService:
             request.peerURLs, is_learner=request.isLearner, unix_seconds=int(self._unix_seconds())
         )
         if self._strict:
-            with self._telling("add", "majority", requested_member_add=f"{member.id:x}"):
+            with self._logging_refusal("add", "majority", requested_member_add=f"{member.id:x}"):
                 check_add(self._membership, member, self._connected())
         if member.is_learner:
             await self._reads.current()  # a learner may just have been promoted
-            # Members of etcd allow one learner.
-            most = 1 if self._links.etcd_members else self._max_learners
-            check_learners(self._membership, member, most)
+            # etcd members allow one learner.
+            max_learners = 1 if self._links.etcd_members else self._max_learners
+            check_learners(self._membership, member, max_learners)
         await self._change(addition(member))
         response = etcdserverpb.MemberAddResponse(
             member=member.to_message(), members=self._members()
@@ -155,18 +154,20 @@ class ClusterService:
                 self._raft.status.node_id != request.ID
                 and self._links.active_since(request.ID) is None
             )
-            with self._telling("remove", "all", requested_member_remove_id=f"{request.ID:x}"):
+            with self._logging_refusal(
+                "remove", "all", requested_member_remove_id=f"{request.ID:x}"
+            ):
                 check_remove(self._membership, request.ID, connected, is_down=is_down)
         if self._links.etcd_members:
-            await self._lead_elsewhere(request.ID)
+            await self._transfer_leadership_from(request.ID)
         await self._change(removal(request.ID))
         response = etcdserverpb.MemberRemoveResponse(members=self._members())
         return self._headers.write(0) + response.SerializeToString()
 
-    async def _lead_elsewhere(self, leaving: NodeID) -> None:
+    async def _transfer_leadership_from(self, leaving: NodeID) -> None:
         """Transfer the leadership away from a member that is about to be removed.
 
-        Members of Go's etcd disconnect a removed leader at once and lose the proposals that they
+        etcd members disconnect a removed leader at once and lose the proposals that they
         have sent to it, so their clients would wait for the request timeout.
         """
         status = self._raft.status
@@ -180,13 +181,18 @@ class ClusterService:
         successor = next((member for member in reached if member != leaving), None)
         if successor is None:
             return
-        with suppress(EtcdError, ActorStopped), trio.move_on_after(TRANSFER_SECONDS):
+        with (
+            suppress(EtcdError, ActorStopped),
+            trio.move_on_after(2 * self._links.timeouts.election),
+        ):
             if status.is_leader:
                 await transfer_leadership(self._raft, successor, self._log)
                 return
-            wish = Message(MessageType.TRANSFER_LEADER, leaving, status.node_id, context=successor)
-            self._links.send([wish])
-            while status.leader in (leaving, 0):  # noqa: ASYNC110 - no event tells
+            request = Message(
+                MessageType.TRANSFER_LEADER, leaving, status.node_id, context=successor
+            )
+            self._links.send([request])
+            while status.leader in (leaving, 0):  # noqa: ASYNC110 - there is no event for it
                 await trio.sleep(RETRY_SECONDS)
 
     async def member_update(self, call: UnaryCall) -> bytes:
@@ -218,7 +224,7 @@ class ClusterService:
         leader = self._raft.status.leader
         channel = self._links.channel(leader)
         if channel is None:
-            raise Unavailable("the leader is not reached", maybe_sent=False)
+            raise Unavailable("the leader is not connected", maybe_sent=False)
         token = self._token_of(client)  # an etcd leader checks the permission again
         metadata = (*self._links.introduction(leader), *(((TOKEN, token),) if token else ()))
         try:
@@ -227,7 +233,8 @@ class ClusterService:
             if leader == self._raft.status.leader and not self._can_identify(leader, token):
                 raise Refused(errors.Status.FAILED_PRECONDITION, _ASK_THE_LEADER) from None
             raise
-        await self._reads.current()  # so that the response lists the member as a voter
+        with suppress(EtcdError):  # the promotion has succeeded in any case
+            await self._reads.current()  # so that the response lists the member as a voter
 
     def _token_of(self, client: Context) -> bytes:
         given = client.metadata.get(TOKEN.decode()) or client.metadata.get(AUTHORIZATION)
@@ -267,12 +274,12 @@ class ClusterService:
             raise LearnerNotReady
         check_learner_ready(None if learner is None else learner.match, own.match)
         if self._strict:
-            with self._telling("promote", "all", requested_member_remove_id=f"{member:x}"):
+            with self._logging_refusal("promote", "all", requested_member_remove_id=f"{member:x}"):
                 check_promote(self._membership)
         await self._change(promotion(member))
 
     @contextmanager
-    def _telling(self, kind: str, needed: str, **member: str) -> Iterator[None]:
+    def _logging_refusal(self, kind: str, needed: str, **member: str) -> Iterator[None]:
         """Log the reason when a change is refused because it could lose the quorum."""
         why = "not enough healthy members"
         try:
@@ -281,8 +288,8 @@ class ClusterService:
             if isinstance(refusal, UnhealthyCluster):
                 why = f"local member has not been connected to {needed} peers, "
                 why += "reconfigure breaks active quorum"
-            words = f"rejecting member {kind} request; {why}"
-            self._log.warning(words, **member, error=str(refusal))
+            text = f"rejecting member {kind} request; {why}"
+            self._log.warning(text, **member, error=str(refusal))
             raise
 
     def _connected(self) -> set[NodeID]:

@@ -1,6 +1,6 @@
 """Links to etcd members, in etcd's peer protocol (rafthttp).
 
 Raft, the log and the state machine get the same messages and entries from every member, and do not
-know which program it runs.
+know whether it runs etcd or trioetcd.
 Source: etcd server/etcdserver/api/rafthttp.
 """

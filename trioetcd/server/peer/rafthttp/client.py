@@ -20,15 +20,15 @@ from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.stream import TLSStream
 
 READ_BYTES = 256 * 1024
-MAX_ANSWER_BYTES = 100 << 20  # of an answer that is kept whole; etcd's limit for a lease's keys
-LEAST_VERSION = "3.0.0"  # of a cluster that members of 3.x are in
+MAX_RESPONSE_BYTES = 100 << 20  # of a buffered response; etcd's limit for a lease's keys
+MIN_CLUSTER_VERSION = "3.0.0"  # etcd's value
 FORMAT_HEADER = b"x-trioetcd-format"  # sent only by trioetcd members, in requests and responses
 BROKEN = (OSError, trio.BrokenResourceError, trio.ClosedResourceError, h11.ProtocolError)
 
 
 @dataclass(frozen=True)
-class Answer:
-    """Header names are lower case."""
+class Response:
+    """An HTTP response.  Header names are lower case."""
 
     status: int
     headers: dict[bytes, bytes]
@@ -53,7 +53,7 @@ class Caller:
         return (
             (b"x-server-from", b"%x" % self.own),
             (b"x-server-version", self.release.encode()),
-            (b"x-min-cluster-version", LEAST_VERSION.encode()),
+            (b"x-min-cluster-version", MIN_CLUSTER_VERSION.encode()),
             (b"x-raft-to", b"%x" % to),
             (b"x-peerurls", ",".join(self.own_urls).encode()),
             (FORMAT_HEADER, b"%d" % self.format),
@@ -61,10 +61,10 @@ class Caller:
         )
 
 
-class Dialler:
+class Dialer:
     """Connects to peer URLs.
 
-    Over TLS it offers HTTP/1.1 alone, which Go's servers take though they name only h2.
+    Over TLS it offers only HTTP/1.1, which etcd accepts although it advertises only h2.
     """
 
     def __init__(self, network: Network, tls: ClientTLS | None) -> None:
@@ -86,33 +86,33 @@ class Dialler:
         finally:
             await trio.aclose_forcefully(stream)
 
-    async def ask(
+    async def request(
         self, url: str, method: str, path: str, body: bytes = b"", headers: Headers = ()
-    ) -> Answer:
-        """One question.  Raises BadURL, or one of BROKEN."""
+    ) -> Response:
+        """Make one request, and read the whole response.  Raises BadURL, or one of BROKEN."""
         async with self.connection(url) as exchange:
             length = (b"content-length", b"%d" % len(body))
             await exchange.begin(method, path, (*headers, length))
             await exchange.end(body)
-            answer = await exchange.answer()
+            response = await exchange.response()
             parts, size = [], 0
             async for part in exchange.body():
                 parts.append(part)
                 size += len(part)
-                if size > MAX_ANSWER_BYTES:
-                    raise h11.RemoteProtocolError("the answer is too long")
-            return Answer(answer.status, answer.headers, b"".join(parts))
+                if size > MAX_RESPONSE_BYTES:
+                    raise h11.RemoteProtocolError("the response is too long")
+            return Response(response.status, response.headers, b"".join(parts))
 
 
-def dialler_for(network: Network, tls: ClientTLS | None) -> Dialler:
-    """With the certificates of `tls`, which connects to our own members."""
+def dialer_for(network: Network, tls: ClientTLS | None) -> Dialer:
+    """Return a dialer that uses the certificates of `tls`, the settings for trioetcd members."""
     if tls is not None:
         tls = ClientTLS(tls.settings, NullLog(), alpn="http/1.1")
-    return Dialler(network, tls)
+    return Dialer(network, tls)
 
 
 class Exchange:
-    """One request and its answer."""
+    """One request and its response."""
 
     def __init__(self, stream: trio.abc.Stream, address: Address) -> None:
         self._stream = stream
@@ -128,23 +128,23 @@ class Exchange:
         await self._stream.send_all(self._h11.send(h11.Data(data=piece)) or b"")
 
     async def end(self, last: bytes = b"") -> None:
-        """The request is complete."""
+        """Send the last piece of the body, and finish the request."""
         data = (self._h11.send(h11.Data(data=last)) or b"") if last else b""
         data += self._h11.send(h11.EndOfMessage()) or b""
         if data:
             await self._stream.send_all(data)
 
-    async def answer(self) -> Answer:
-        """The answer's head."""
+    async def response(self) -> Response:
+        """Receive the response's status and headers."""
         while True:
             event = await self._next()
             if isinstance(event, h11.Response):
-                return Answer(event.status_code, dict(event.headers))
+                return Response(event.status_code, dict(event.headers))
             if not isinstance(event, h11.InformationalResponse):
-                raise h11.RemoteProtocolError("the connection ended before an answer")
+                raise h11.RemoteProtocolError("the connection closed before a response")
 
     async def body(self) -> AsyncIterator[bytes]:
-        """As it comes, until its end."""
+        """Yield the pieces of the response's body."""
         while True:
             event = await self._next()
             if not isinstance(event, h11.Data):
@@ -160,13 +160,13 @@ class Exchange:
 
 
 def pieces_of(pages: Iterator[bytes], size: int) -> Iterator[bytes]:
-    """The same bytes in pieces of at least `size`, but for the last."""
-    parts, held = [], 0
+    """Join pages into pieces of at least `size` bytes; the last piece may be shorter."""
+    parts, buffered = [], 0
     for page in pages:
         parts.append(page)
-        held += len(page)
-        if held >= size:
+        buffered += len(page)
+        if buffered >= size:
             yield b"".join(parts)
-            parts, held = [], 0
+            parts, buffered = [], 0
     if parts:
         yield b"".join(parts)

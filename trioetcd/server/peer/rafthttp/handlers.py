@@ -18,13 +18,13 @@ from trioetcd.actors.cluster.versions import FORMAT, Formats, parse_version
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.server.peer.protocol import HASH_KV, LEASE_RENEW, LEASE_TIME_TO_LIVE, PROMOTE
-from trioetcd.server.peer.rafthttp.client import FORMAT_HEADER, LEAST_VERSION
+from trioetcd.server.peer.rafthttp.client import FORMAT_HEADER, MIN_CLUSTER_VERSION
 from trioetcd.server.peer.rafthttp.link import EtcdLink
-from trioetcd.server.peer.rafthttp.messages import NotUnderstood, from_etcd, parse
+from trioetcd.server.peer.rafthttp.messages import BadMessage, from_etcd, parse
 from trioetcd.server.peer.rafthttp.rpcs import as_first_field, first_field
 from trioetcd.server.peer.rafthttp.snapshots import SnapshotFiles, SnapshotUnusable
 from trioetcd.server.peer.rafthttp.streams import APPENDS, MESSAGE
-from trioetcd.server.peer.server import Question
+from trioetcd.server.peer.server import RPCHandler
 from trioetcd.wire.errors import (
     EtcdError,
     LearnerNotReady,
@@ -48,7 +48,7 @@ _STREAM = "/raft/stream/"
 _PROMOTE = "/members/promote/"
 _ID_DIGITS = 20  # of a decimal uint64
 _PROMOTION_STATUS = {MemberNotFound: 404, LearnerNotReady: 412, RequestTimeout: 408}
-_MINE = (FORMAT_HEADER, b"%d" % FORMAT)
+_OWN_FORMAT = (FORMAT_HEADER, b"%d" % FORMAT)
 
 
 class Raft(Protocol):
@@ -66,7 +66,9 @@ class _Refused(Exception):
         self.response = HTTPResponse(status, body.encode() + b"\n", headers)
 
 
-class EtcdPages:
+class EtcdHandlers:
+    """Serves the HTTP requests of etcd members."""
+
     def __init__(
         self,
         own: NodeID,
@@ -75,19 +77,19 @@ class EtcdPages:
         links: Links,
         formats: Formats,
         snapshots: SnapshotFiles,
-        questions: Mapping[str, Question],
+        rpcs: Mapping[str, RPCHandler],
         others: HTTPHandler,
         unix_seconds: Callable[[], float],
         log: Log,
     ) -> None:
-        """`questions` are the RPCs of trioetcd members; `others` handles all other paths."""
+        """`rpcs` are the RPCs of trioetcd members; `others` handles all other paths."""
         self._own = own
         self._membership = membership
         self._raft = raft
         self._links = links
         self._formats = formats
         self._snapshots = snapshots
-        self._questions = questions
+        self._rpcs = rpcs
         self._others = others
         self._unix_seconds = unix_seconds
         self._log = log
@@ -120,24 +122,24 @@ class EtcdPages:
         """Add this member's identity.  etcd ignores the status of a stream without a version."""
         cluster = (_CLUSTER_ID, b"%x" % self._membership.cluster_id)
         version = (b"x-server-version", self._membership.own_release.encode())
-        response.add_headers([cluster, version, _MINE])
+        response.add_headers([cluster, version, _OWN_FORMAT])
         return response
 
     # -- Raft
 
-    def _admit(self, request: HTTPRequest) -> NodeID:
+    def _validate(self, request: HTTPRequest) -> NodeID:
         """Check the identity headers and return the sender's id.  Raises _Refused."""
         headers = dict(request.headers)
         try:
             sender = int(headers.get(b"x-server-from", b""), 16)
         except ValueError:
             raise _Refused(400, "invalid X-Server-From") from None
-        if FORMAT_HEADER in headers:  # a trioetcd member that takes this one for an etcd member
+        if FORMAT_HEADER in headers:  # a trioetcd member that mistakes this one for etcd
             self._links.note_kind(sender, etcd_release="")
             raise _Refused(421, "this member speaks gRPC with trioetcd's members")
         release = headers.get(b"x-server-version", b"2.0.0").decode("ascii", "replace")
-        least = headers.get(b"x-min-cluster-version", b"2.0.0").decode("ascii", "replace")
-        if not self._is_compatible(release, least):
+        min_version = headers.get(b"x-min-cluster-version", b"2.0.0").decode("ascii", "replace")
+        if not self._is_compatible(release, min_version):
             self._log.warning(
                 "request sent was ignored due to incompatible version",
                 remote_peer_id=f"{sender:x}",
@@ -159,25 +161,25 @@ class EtcdPages:
             )
             raise _Refused(412, "cluster ID mismatch")
 
-    def _is_compatible(self, release: str, least: str) -> bool:
+    def _is_compatible(self, release: str, min_version: str) -> bool:
         try:
             own = parse_version(self._membership.own_release)[:2]
             return (
-                parse_version(release)[:2] >= parse_version(LEAST_VERSION)[:2]
-                and parse_version(least)[:2] <= own
+                parse_version(release)[:2] >= parse_version(MIN_CLUSTER_VERSION)[:2]
+                and parse_version(min_version)[:2] <= own
             )
         except ValueError:
             return False
 
-    def _meet(self, sender: NodeID, request: HTTPRequest) -> None:
-        """Note that the sender is an etcd member, so that its link uses rafthttp."""
+    def _register_caller(self, sender: NodeID, request: HTTPRequest) -> None:
+        """Record that the sender is an etcd member, so that its link uses rafthttp."""
         urls = _header(request, b"x-peerurls")
         self._links.note_kind(sender, etcd_release=_header(request, b"x-server-version"))
-        self._links.meet(sender, tuple(filter(None, urls.split(","))))
+        self._links.add_caller(sender, tuple(filter(None, urls.split(","))))
         self._formats.note(sender, FORMAT)  # etcd can store names of any length
 
     async def _stream(self, request: HTTPRequest) -> HTTPResponse:
-        sender = self._admit(request)
+        sender = self._validate(request)
         kind = request.path.removeprefix(_STREAM).partition("/")[0]
         if kind not in (MESSAGE, APPENDS):
             raise _Refused(404, "invalid path")
@@ -185,43 +187,43 @@ class EtcdPages:
             raise _Refused(410, "removed member")
         if request.header(b"x-raft-to") != b"%x" % self._own:
             raise _Refused(412, "to field mismatch")
-        self._meet(sender, request)
+        self._register_caller(sender, request)
         link = self._links.link(sender)
         release = _header(request, b"x-server-version")
         if not isinstance(link, EtcdLink) or link.etcd_release != release:
-            raise _Refused(404, "error sender not found")  # until the link is made; it retries
+            raise _Refused(404, "error sender not found")  # etcd retries until the link exists
 
-        async def play(way: BodySender) -> None:
-            await way.begin(200, [])
-            await link.attach(kind, way)
+        async def send_messages(sender: BodySender) -> None:
+            await sender.begin(200, [])
+            await link.attach(kind, sender)
 
-        return HTTPResponse(stream_body=play, long_lived=True)
+        return HTTPResponse(stream_body=send_messages, long_lived=True)
 
     async def _message(self, request: HTTPRequest) -> HTTPResponse:
-        self._admit_to_raft(request)
+        self._validate_to_raft(request)
         try:
             message = from_etcd(parse(request.body))
-        except NotUnderstood as error:
+        except BadMessage as error:
             raise _Refused(400, str(error)) from error
         self._step(message)
         return HTTPResponse(204)
 
-    def _admit_to_raft(self, request: HTTPRequest) -> None:
-        sender = self._admit(request)
+    def _validate_to_raft(self, request: HTTPRequest) -> None:
+        sender = self._validate(request)
         if self._membership.is_removed(sender):
             raise _Refused(403, "cannot process message from removed member", as_json=True)
-        self._meet(sender, request)
+        self._register_caller(sender, request)
 
     def _step(self, message: Message) -> None:
         if message.to != self._own:  # not 403, on which the sender exits as a removed member
             raise _Refused(412, "to field mismatch")
         if not self._raft.step((message,)):
-            raise _Refused(500, "raft does not take the message now")
+            raise _Refused(500, "raft did not accept the message")
 
     async def upload(self, request: HTTPRequest, body: AsyncIterator[bytes]) -> HTTPResponse:
         """Receive a snapshot.  Raft gets the message once the database is complete and durable."""
         try:
-            self._admit_to_raft(request)
+            self._validate_to_raft(request)
             if self._is_receiving:
                 raise _Refused(503, "another snapshot is being received")
             self._is_receiving = True
@@ -237,7 +239,7 @@ class EtcdPages:
         self._log.info("receiving database snapshot", remote_snapshot_sender_id=sender)
         began = trio.current_time()
         try:
-            message = await self._snapshots.take(body)
+            message = await self._snapshots.receive(body)
         except (SnapshotUnusable, OSError) as error:
             self._log.error("failed to save incoming database snapshot", error=str(error))
             raise _Refused(500, str(error)) from error
@@ -250,29 +252,29 @@ class EtcdPages:
         )
         self._step(message)
 
-    # -- Questions
+    # -- RPCs
 
     async def _probing(self, request: HTTPRequest) -> HTTPResponse:
         now = datetime.fromtimestamp(self._unix_seconds(), UTC).isoformat().replace("+00:00", "Z")
         return HTTPResponse(200, json.dumps({"OK": True, "Now": now}).encode(), [_JSON])
 
     async def _renew(self, request: HTTPRequest) -> HTTPResponse:
-        answer = await self._lease(LEASE_RENEW, request.body)
-        return HTTPResponse(200, answer, [_PROTOBUF])
+        response = await self._lease(LEASE_RENEW, request.body)
+        return HTTPResponse(200, response, [_PROTOBUF])
 
     async def _time_to_live(self, request: HTTPRequest) -> HTTPResponse:
         try:
-            asked = first_field(request.body)
+            payload = first_field(request.body)
         except ValueError as error:
             raise _Refused(400, f"error unmarshalling request: {error}") from error
-        answer = await self._lease(LEASE_TIME_TO_LIVE, asked)
-        response = etcdserverpb.LeaseTimeToLiveResponse.FromString(answer)
+        encoded = await self._lease(LEASE_TIME_TO_LIVE, payload)
+        response = etcdserverpb.LeaseTimeToLiveResponse.FromString(encoded)
         response.header.SetInParent()  # the etcd member fills the header in, and panics without one
         return HTTPResponse(200, as_first_field(response.SerializeToString()), [_PROTOBUF])
 
     async def _lease(self, path: str, payload: bytes) -> bytes:
         try:
-            return await self._questions[path](payload)
+            return await self._rpcs[path](payload)
         except LeaseNotFound:
             raise _Refused(404, "lease not found") from None
         except DecodeError as error:
@@ -285,21 +287,21 @@ class EtcdPages:
             self._check_cluster(request)
         try:
             revision = int(json.loads(request.body).get("revision", 0))
-            asked = etcdserverpb.HashKVRequest(revision=revision).SerializeToString()
+            payload = etcdserverpb.HashKVRequest(revision=revision).SerializeToString()
         except (ValueError, TypeError, AttributeError) as error:
             raise _Refused(400, f"error unmarshalling request: {error}") from error
         try:
-            found = etcdserverpb.HashKVResponse.FromString(await self._questions[HASH_KV](asked))
+            found = etcdserverpb.HashKVResponse.FromString(await self._rpcs[HASH_KV](payload))
         except EtcdError as error:
             raise _Refused(400, str(error).removeprefix("etcdserver: ")) from error
-        shown = {
+        fields = {
             # etcd members omit member_id; an alarm that etcd 3.5.1 raises then names no member.
             "header": {"member_id": self._own, "revision": found.header.revision},
             "hash": found.hash,
             "compact_revision": found.compact_revision,
             "hash_revision": found.hash_revision,
         }
-        return HTTPResponse(200, json.dumps(shown).encode(), [_JSON])
+        return HTTPResponse(200, json.dumps(fields).encode(), [_JSON])
 
     async def _promote(self, request: HTTPRequest) -> HTTPResponse:
         """Promote a learner.  The forwarding member has checked its client's permission."""
@@ -307,7 +309,7 @@ class EtcdPages:
         if not (member.isascii() and member.isdigit() and len(member) <= _ID_DIGITS):
             raise _Refused(404, f"member {member} not found in cluster")
         try:
-            await self._questions[PROMOTE](b"%x" % int(member))
+            await self._rpcs[PROMOTE](b"%x" % int(member))
         except MemberNotLearner as error:  # the caller looks for this text
             raise _Refused(412, "membership: can only promote a learner member") from error
         except EtcdError as error:

@@ -18,9 +18,9 @@ from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import DeclineReason, Message, MessageType, NodeID
 from trioetcd.server.peer.link import LinkSettings, MemberLink
-from trioetcd.server.peer.rafthttp.client import BROKEN, Caller, Dialler
+from trioetcd.server.peer.rafthttp.client import BROKEN, Caller, Dialer
 from trioetcd.server.peer.rafthttp.messages import (
-    NotUnderstood,
+    BadMessage,
     from_etcd,
     to_etcd,
     without_v2_requests,
@@ -39,42 +39,42 @@ from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.http import BodySender
 from trioetcd.wire.net.network import BadURL
 
-SILENCE_SECONDS = 5.0  # after which a stream is given up; etcd's
-RETRY_SECONDS = 0.1  # between tries to open a stream; etcd's
-POST_SECONDS = 5.0
-WAITING_POSTS = 64  # messages; etcd's
-SNAPSHOT_PAUSE = 1.0  # seconds after a snapshot that did not arrive
+RETRY_SECONDS = 0.1  # between attempts to open a stream; etcd's value
+SNAPSHOT_PAUSE = 1.0  # seconds after a failed snapshot
+WAITING_POSTS = 64  # messages queued for `POST /raft`; etcd's value
+MAX_MESSAGES = 4096  # queued for one stream; etcd's value
+BATCH_BYTES = 1 << 20  # of messages joined into one write
+ALIVE_SECONDS = 5 / 3  # without a message, after which a link heartbeat is sent; etcd's value
+MAX_KEPT = 1024  # proposals of one etcd member, kept in case raft declines them
 
-FAILURES = (*BROKEN, BadURL, trio.TooSlowError, NotUnderstood)
+FAILURES = (*BROKEN, BadURL, trio.TooSlowError, BadMessage)
 
 
 class EtcdLink(MemberLink):
-    """`run` must be running."""
+    """The link to one etcd member.  Messages are sent and received while `run` is running."""
 
     def __init__(
         self,
         peer: NodeID,
         urls: Sequence[str],
         etcd_release: str,
-        around: LinkSettings,
+        settings: LinkSettings,
         caller: Caller,
-        dialler: Dialler,
+        dialer: Dialer,
         traffic: Traffic,
     ) -> None:
-        super().__init__(peer, urls, around, traffic)
+        super().__init__(peer, urls, settings, traffic)
         self.etcd_release = etcd_release
         self._reads_v2 = is_below(etcd_release, "3.6.0")
         self._caller = caller
-        self._dialler = dialler
-        self._outlets: dict[str, Outlet] = {}
+        self._dialer = dialer
+        self._streams: dict[str, OutgoingStream] = {}
         self._commits = KnownCommits()
-        self._proposals = ForeignProposals()
+        self._proposals = ForeignProposals(settings.timeouts.proposal)
         self._posts_in, self._posts = trio.open_memory_channel[Message](WAITING_POSTS)
         self._snapshots_in, self._snapshots = trio.open_memory_channel[Message](1)
         self._is_sending_snapshot = False
-        self._questions = EtcdRPCs(dialler, caller, lambda: self._url)
-
-    # -- As `PeerLink`
+        self._rpcs = EtcdRPCs(dialer, caller, lambda: self._url, settings.timeouts.request)
 
     def send(self, message: Message) -> None:
         """Queue a message.  Never waits; drops the message if the queue is full."""
@@ -87,14 +87,14 @@ class EtcdLink(MemberLink):
                 self._is_sending_snapshot = True
                 self._snapshots_in.send_nowait(message)
             return
-        outlet = self._outlets.get(APPENDS) if is_append else None
-        outlet = outlet or self._outlets.get(MESSAGE)
+        stream = self._streams.get(APPENDS) if is_append else None
+        stream = stream or self._streams.get(MESSAGE)
         if is_append:
             self._commits.sent(message)
             if not self._reads_v2:
                 message = without_v2_requests(message)
-        if not (self._post(message) if outlet is None else outlet.put(message)) and is_append:
-            self._around.raft.unreachable(self.peer)
+        if not (self._post(message) if stream is None else stream.put(message)) and is_append:
+            self._settings.raft.unreachable(self.peer)
 
     def _post(self, message: Message) -> bool:
         try:
@@ -107,52 +107,54 @@ class EtcdLink(MemberLink):
     @property
     def channel(self) -> EtcdRPCs | None:
         """RPCs to the member; None while it is not connected."""
-        return None if self.active_since is None else self._questions
+        return None if self.active_since is None else self._rpcs
 
     async def run(self) -> None:
-        """Until `scope` is cancelled."""
+        """Run until `scope` is cancelled."""
         try:
             with self.scope:
                 async with trio.open_nursery() as nursery:
-                    nursery.start_soon(self._listen, MESSAGE)
-                    nursery.start_soon(self._listen, APPENDS)
+                    nursery.start_soon(self._keep_receiving, MESSAGE)
+                    nursery.start_soon(self._keep_receiving, APPENDS)
                     nursery.start_soon(self._send_posts)
                     nursery.start_soon(self._send_snapshots)
-                    nursery.start_soon(self._pass_on_proposals)
+                    nursery.start_soon(self._forward_proposals)
         finally:
-            for outlet in self._outlets.values():
-                outlet.scope.cancel()
+            for stream in self._streams.values():
+                stream.scope.cancel()
             if self._is_sending_snapshot:  # raft waits for the outcome
                 self._is_sending_snapshot = False
-                self._around.raft.snapshot_sent(self.peer, arrived=False)
+                self._settings.raft.snapshot_sent(self.peer, arrived=False)
 
     # -- Sending
 
     async def attach(self, kind: str, sender: BodySender) -> None:
-        """Send messages into a stream that the member has opened, until the stream ends."""
+        """Send messages into a stream that the member has opened, until the stream closes."""
         writer = AppendWriter() if kind == APPENDS else MessageWriter()
-        before = self._outlets.get(kind)
-        outlet = self._outlets[kind] = Outlet(writer, self.traffic)
+        before = self._streams.get(kind)
+        stream = self._streams[kind] = OutgoingStream(writer, self.traffic)
         if before is not None:
             before.scope.cancel()
+        self._stream_opened("writer", for_entries=kind == APPENDS)
         if self.active_since is None:
             self._became_active(protocol="rafthttp")
             self._wake_waiting()
         try:
-            await outlet.play(sender)
+            await stream.run(sender)
         finally:
-            if self._outlets.get(kind) is outlet:
-                del self._outlets[kind]
-                self._around.raft.unreachable(self.peer)
-                if not self._outlets:
+            if self._streams.get(kind) is stream:
+                del self._streams[kind]
+                self._stream_lost("writer", "EOF", for_entries=kind == APPENDS)
+                self._settings.raft.unreachable(self.peer)
+                if not self._streams:
                     self._became_inactive()
 
-    async def _pass_on_proposals(self) -> None:
-        own, raft = self._around.own, self._around.raft
+    async def _forward_proposals(self) -> None:
+        own, raft = self._settings.own, self._settings.raft
         while True:
             await self._proposals.are_declined.wait()
             await raft.wait_leader()
-            # Raft appends them, or sends them on.
+            # Raft appends them, or forwards them to the leader.
             raft.step(
                 [
                     replace(message, to=own, sender=own, context=0)
@@ -164,92 +166,99 @@ class EtcdLink(MemberLink):
         introduction = self._caller.introduction(self.peer)
         headers = (*introduction, (b"content-type", b"application/protobuf"))
         async for message in self._posts:
-            made = to_etcd(message)
-            if made is None:
+            converted = to_etcd(message)
+            if converted is None:
                 continue
             try:
-                with trio.fail_after(POST_SECONDS):
-                    data = made.SerializeToString()
-                    answer = await self._dialler.ask(self._url, "POST", "/raft", data, headers)
+                with trio.fail_after(self._settings.timeouts.request):
+                    data = converted.SerializeToString()
+                    response = await self._dialer.request(self._url, "POST", "/raft", data, headers)
             except FAILURES as error:
                 self._failed("post", error)
                 if message.type is MessageType.APPEND:
-                    self._around.raft.unreachable(self.peer)
+                    self._settings.raft.unreachable(self.peer)
             else:
-                if answer.status == 403 and b"removed member" in answer.body:  # or a wrong id
-                    self._around.removed()
+                if response.status == 403 and b"removed member" in response.body:  # or a wrong id
+                    self._settings.removed()
 
     # -- Receiving
 
-    async def _listen(self, kind: str) -> None:
+    async def _keep_receiving(self, kind: str) -> None:
         while True:
             try:
-                await self._hear(kind)
+                await self._receive(kind)
             except FAILURES as error:
                 self._failed(kind, error)
             await trio.sleep(RETRY_SECONDS)
 
     def _failed(self, what: str, error: Exception) -> None:
-        self._turn += 1
+        self._url_index += 1
         self._log.debug("lost stream to peer", stream=what, error=repr(error))
 
-    async def _hear(self, kind: str) -> None:
-        """Open one stream and receive messages until it ends."""
-        own = self._around.own
+    async def _receive(self, kind: str) -> None:
+        """Open one stream and receive messages until it closes."""
+        own, timeouts = self._settings.own, self._settings.timeouts
         reader = AppendReader(self.peer, own) if kind == APPENDS else MessageReader()
-        with trio.fail_after(SILENCE_SECONDS) as scope:
-            async with self._dialler.connection(self._url) as exchange:
+        with trio.fail_after(timeouts.request) as scope:
+            async with self._dialer.connection(self._url) as exchange:
                 path = f"/raft/stream/{kind}/{own:x}"
                 await exchange.begin("GET", path, self._caller.introduction(self.peer))
                 await exchange.end()
-                answer = await exchange.answer()
-                if answer.status == 410:
-                    self._around.removed()
-                if answer.status != 200:
-                    self._log.debug("the peer opens no stream", stream=kind, status=answer.status)
+                response = await exchange.response()
+                if response.status == 410:
+                    self._settings.removed()
+                if response.status != 200:
+                    self._log.debug(
+                        "the peer refused a stream", stream=kind, status=response.status
+                    )
                     return
-                async for data in exchange.body():
-                    scope.deadline = trio.current_time() + SILENCE_SECONDS
-                    self._take(reader, data)
+                self._stream_opened("reader", for_entries=kind == APPENDS)
+                try:
+                    async for data in exchange.body():
+                        scope.deadline = trio.current_time() + timeouts.etcd_stream
+                        self._deliver(reader, data)
+                finally:
+                    reason = "i/o timeout" if scope.cancel_called else "EOF"
+                    self._stream_lost("reader", reason, for_entries=kind == APPENDS)
 
-    def _take(self, reader: AppendReader | MessageReader, data: bytes) -> None:
+    def _deliver(self, reader: AppendReader | MessageReader, data: bytes) -> None:
         self.traffic.received_bytes += len(data)
         messages = []
         for one in reader.feed(data):
-            if one.to == self._around.own:
+            if one.to == self._settings.own:
                 message = from_etcd(one)
                 self._commits.learn(message)
-                self._proposals.name(message)
+                self._proposals.number(message)
                 messages.append(message)
         if messages:
-            self._around.raft.step(messages)
+            self._settings.raft.step(messages)
 
     # -- Snapshots
 
     async def _send_snapshots(self) -> None:
         async for message in self._snapshots:
             arrived = await self._send_snapshot(message)
-            if not arrived:  # raft would ask again at once
+            if not arrived:  # raft would retry at once
                 await trio.sleep(SNAPSHOT_PAUSE)
             self._is_sending_snapshot = False
-            self._around.raft.snapshot_sent(self.peer, arrived=arrived)
+            self._settings.raft.snapshot_sent(self.peer, arrived=arrived)
 
     async def _send_snapshot(self, message: Message) -> bool:
         introduction = self._caller.introduction(self.peer)
         sending = send_snapshot(
-            self._dialler, self._url, introduction, message, self._around.snapshots
+            self._dialer,
+            self._url,
+            introduction,
+            message,
+            self._settings.snapshots,
+            self._settings.timeouts.stall,
         )
-        return await self._has_arrived(sending, (*FAILURES, ActorStopped))
+        return await self._deliver_snapshot(sending, (*FAILURES, ActorStopped))
 
 
-# The queue of messages for one stream that an etcd member has opened.
+class OutgoingStream:
+    """The queue of messages for one stream that an etcd member has opened."""
 
-MAX_MESSAGES = 4096  # that wait; etcd's
-BATCH_BYTES = 1 << 20  # of messages joined into one piece
-ALIVE_SECONDS = 5 / 3  # without a message, after which a link heartbeat is sent; etcd's value
-
-
-class Outlet:
     def __init__(self, writer: MessageWriter | AppendWriter, traffic: Traffic) -> None:
         self._writer = writer
         self._traffic = traffic
@@ -266,15 +275,15 @@ class Outlet:
         self._arrived.set()
         return True
 
-    async def play(self, sender: BodySender) -> None:
-        """Send queued messages until the stream ends or `scope` is cancelled."""
+    async def run(self, sender: BodySender) -> None:
+        """Send queued messages until the stream closes or `scope` is cancelled."""
         with self.scope:
             while True:
                 with trio.move_on_after(ALIVE_SECONDS):
                     await self._arrived.wait()
-                await sender.send(self._take())
+                await sender.send(self._next_batch())
 
-    def _take(self) -> bytes:
+    def _next_batch(self) -> bytes:
         parts, size = [], 0
         while self._messages and size < BATCH_BYTES:
             message = to_etcd(self._messages.popleft())
@@ -311,32 +320,37 @@ class KnownCommits:
                 return
 
 
-KEPT_SECONDS = 5.0  # by then the client's request has nearly timed out
-MAX_KEPT = 1024  # messages
-
-
 class ForeignProposals:
-    """Invariant: `_kept` is in the order of names, which is that of time."""
+    """Proposals of an etcd member that this member received but did not append.
 
-    def __init__(self) -> None:
+    A trioetcd member is notified when its proposal is declined, and proposes it again.  etcd has no
+    such message, so its client would wait for the request timeout.  This member therefore forwards
+    such proposals as soon as it knows the next leader; later it may be removed and ignored.
+
+    Invariant: `_kept` is ordered by number, and so by time of arrival.
+    """
+
+    def __init__(self, max_age: float) -> None:
+        """Proposals are dropped after `max_age` seconds."""
+        self._max_age = max_age
         self._kept: dict[int, tuple[float, Message]] = {}
         self._declined: list[tuple[float, Message]] = []
-        self._last_name = 0
+        self._last_number = 0
         self.are_declined = trio.Event()
 
-    def name(self, message: Message) -> None:
+    def number(self, message: Message) -> None:
         """Number a proposal, so that raft reports it when it does not append it."""
         if message.type is not MessageType.PROPOSE:
             return
         now = trio.current_time()
         while self._kept:
             oldest, (since, _) = next(iter(self._kept.items()))
-            if len(self._kept) < MAX_KEPT and now - since < KEPT_SECONDS:
+            if len(self._kept) < MAX_KEPT and now - since < self._max_age:
                 break
             del self._kept[oldest]
-        self._last_name += 1
-        message.context = self._last_name
-        self._kept[self._last_name] = now, message
+        self._last_number += 1
+        message.context = self._last_number
+        self._kept[self._last_number] = now, message
 
     def declined(self, reply: Message) -> None:
         kept = self._kept.pop(reply.context, None)
@@ -347,9 +361,9 @@ class ForeignProposals:
     def take(self) -> list[Message]:
         """Return the proposals that were declined since the last call, without old ones.
 
-        Done after its client has given up, a write could replace a later one.
+        A write that is applied after its client has timed out could overwrite a later one.
         """
-        oldest = trio.current_time() - KEPT_SECONDS
+        oldest = trio.current_time() - self._max_age
         declined = [message for since, message in self._declined if since > oldest]
         self._declined = []
         self.are_declined = trio.Event()

@@ -54,7 +54,7 @@ _TRANSFER = b"CampaignTransfer"
 _CONTEXT_BYTES = 8
 
 
-class NotUnderstood(ValueError):
+class BadMessage(ValueError):
     """The bytes are not a message that etcd members send each other."""
 
 
@@ -64,7 +64,7 @@ def to_etcd(message: Message) -> raftpb.Message | None:
     number = _TO_ETCD.get(kind)
     if number is None:
         return None
-    made = raftpb.Message(
+    converted = raftpb.Message(
         type=number,
         to=message.to,
         sender=message.context if kind is MessageType.TRANSFER_LEADER else message.sender,
@@ -77,18 +77,18 @@ def to_etcd(message: Message) -> raftpb.Message | None:
         ],
     )
     if kind in _LEADS:  # in replies, etcd has no commit index
-        made.commit = message.commit
+        converted.commit = message.commit
     if message.reject:
-        made.reject = True
+        converted.reject = True
         if kind is MessageType.APPEND_REPLY:
-            made.rejectHint = message.hint
+            converted.rejectHint = message.hint
     if kind in _ROUNDS and message.context:
-        made.context = message.context.to_bytes(_CONTEXT_BYTES, "big")
+        converted.context = message.context.to_bytes(_CONTEXT_BYTES, "big")
     elif kind in _READS:
-        made.entries.add(Data=message.context.to_bytes(_CONTEXT_BYTES, "big"))
+        converted.entries.add(Data=message.context.to_bytes(_CONTEXT_BYTES, "big"))
     elif kind is MessageType.VOTE and message.context == TRANSFER:
-        made.context = _TRANSFER
-    return made
+        converted.context = _TRANSFER
+    return converted
 
 
 def without_v2_requests(append: Message) -> Message:
@@ -137,27 +137,27 @@ class _V3Entry:
 
 
 def parse(data: bytes) -> raftpb.Message:
-    """Raises NotUnderstood."""
+    """Raises BadMessage."""
     try:
         return raftpb.Message.FromString(data)
     except DecodeError as error:
-        raise NotUnderstood(f"error unmarshalling raft message: {error}") from error
+        raise BadMessage(f"error unmarshalling raft message: {error}") from error
 
 
 def parse_entry(data: bytes) -> raftpb.Entry:
-    """Raises NotUnderstood."""
+    """Raises BadMessage."""
     try:
         return raftpb.Entry.FromString(data)
     except DecodeError as error:
-        raise NotUnderstood(f"error unmarshalling raft entry: {error}") from error
+        raise BadMessage(f"error unmarshalling raft entry: {error}") from error
 
 
 def from_etcd(message: raftpb.Message) -> Message:
-    """Raises NotUnderstood."""
+    """Raises BadMessage."""
     kind = _FROM_ETCD.get(message.type)
     if kind is None:
-        raise NotUnderstood(f"raft message of type {message.type}")
-    made = Message(
+        raise BadMessage(f"raft message of type {message.type}")
+    converted = Message(
         kind,
         message.to,
         message.sender,
@@ -170,30 +170,32 @@ def from_etcd(message: raftpb.Message) -> Message:
     )
     if kind in _READS:
         if not message.entries:
-            raise NotUnderstood("a question for the read index that does not name its read")
-        made.context = int.from_bytes(message.entries[0].Data, "big")
+            raise BadMessage("a read index message without a context")
+        converted.context = int.from_bytes(message.entries[0].Data, "big")
     elif kind in _ROUNDS:
-        made.context = int.from_bytes(message.context, "big")
+        converted.context = int.from_bytes(message.context, "big")
     elif kind in _VOTES:
-        made.context = TRANSFER if message.context == _TRANSFER else 0
+        converted.context = TRANSFER if message.context == _TRANSFER else 0
     elif kind is MessageType.TRANSFER_LEADER:
-        made.context = message.sender
+        converted.context = message.sender
     else:
-        made.entries = [Entry(one.Type, one.Term, one.Index, one.Data) for one in message.entries]
+        converted.entries = [
+            Entry(one.Type, one.Term, one.Index, one.Data) for one in message.entries
+        ]
     if kind is MessageType.SNAPSHOT:
-        made.snapshot = _snapshot(message.snapshot)
-    return made
+        converted.snapshot = _snapshot(message.snapshot)
+    return converted
 
 
 def snapshot_to_etcd(message: Message, metadata: SnapshotMetadata, data: bytes) -> raftpb.Message:
-    """Make a MsgSnap that describes the database sent behind it."""
-    made = to_etcd(message)
-    assert made is not None
-    made.snapshot.data = data
-    made.snapshot.metadata.index = metadata.index
-    made.snapshot.metadata.term = metadata.term
-    made.snapshot.metadata.conf_state.CopyFrom(conf_state_message(metadata.conf_state))
-    return made
+    """Make a MsgSnap that describes the database sent after it."""
+    converted = to_etcd(message)
+    assert converted is not None
+    converted.snapshot.data = data
+    converted.snapshot.metadata.index = metadata.index
+    converted.snapshot.metadata.term = metadata.term
+    converted.snapshot.metadata.conf_state.CopyFrom(conf_state_message(metadata.conf_state))
+    return converted
 
 
 def _snapshot(snapshot: raftpb.Snapshot) -> Snapshot:

@@ -21,7 +21,7 @@ from trioetcd.server.peer.protocol import (
     TOKEN,
     VERSION,
 )
-from trioetcd.server.peer.rafthttp.client import BROKEN, Answer, Caller, Dialler
+from trioetcd.server.peer.rafthttp.client import BROKEN, Caller, Dialer, Response
 from trioetcd.wire.errors import (
     EtcdError,
     LearnerNotReady,
@@ -39,16 +39,15 @@ from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import decode, encode
 
-DEFAULT_SECONDS = 5.0
-
 
 @dataclass(frozen=True)
 class EtcdRPCs:
-    """`Asked` of a member at the URL that `url` says."""
+    """`MemberRPCs` for an etcd member."""
 
-    dialler: Dialler
+    dialer: Dialer
     caller: Caller
-    url: Callable[[], str]
+    url: Callable[[], str]  # returns the member's current URL
+    default_timeout: float  # seconds
 
     async def unary(
         self,
@@ -66,32 +65,32 @@ class EtcdRPCs:
             LEASE_TIME_TO_LIVE: self._time_to_live,
             PROMOTE: partial(self._promote, token=dict(metadata).get(TOKEN)),
         }
-        with trio.move_on_after(timeout or DEFAULT_SECONDS):
+        with trio.move_on_after(timeout or self.default_timeout):
             try:
                 return await translations[path](request)
             except (*BROKEN, BadURL) as error:
                 raise Unavailable(str(error) or repr(error), maybe_sent=True) from error
             except (ValueError, KeyError) as error:
-                raise Refused(Status.INTERNAL, f"the peer's answer: {error!r}") from error
+                raise Refused(Status.INTERNAL, f"the peer's response: {error!r}") from error
         raise TimedOut(maybe_sent=True)
 
-    async def _ask(
+    async def _request(
         self, method: str, path: str, body: bytes = b"", kind: bytes = b"application/protobuf"
-    ) -> Answer:
+    ) -> Response:
         headers = ((b"content-type", kind), *self.caller.cluster)
-        return await self.dialler.ask(self.url(), method, path, body, headers)
+        return await self.dialer.request(self.url(), method, path, body, headers)
 
     async def _version(self, request: bytes) -> bytes:
-        answer = await self._ask("GET", "/version")
-        return str(json.loads(answer.body)["etcdserver"]).encode()
+        response = await self._request("GET", "/version")
+        return str(json.loads(response.body)["etcdserver"]).encode()
 
     async def _hash_kv(self, request: bytes) -> bytes:
         revision = etcdserverpb.HashKVRequest.FromString(request).revision
         body = json.dumps({"revision": revision}).encode()
-        answer = await self._ask("GET", "/members/hashkv", body, b"application/json")
-        if answer.status != 200:
-            raise Refused(Status.FAILED_PRECONDITION, _words(answer))
-        found = json.loads(answer.body)
+        response = await self._request("GET", "/members/hashkv", body, b"application/json")
+        if response.status != 200:
+            raise Refused(Status.FAILED_PRECONDITION, _text(response))
+        found = json.loads(response.body)
         at = found["header"].get("revision", 0)
         return etcdserverpb.HashKVResponse(
             header=etcdserverpb.ResponseHeader(revision=at),
@@ -101,76 +100,71 @@ class EtcdRPCs:
         ).SerializeToString()
 
     async def _renew(self, request: bytes) -> bytes:
-        answer = await self._ask("POST", "/leases", request)
-        _check_lease(answer)
-        return answer.body
+        response = await self._request("POST", "/leases", request)
+        _check_lease(response)
+        return response.body
 
     async def _time_to_live(self, request: bytes) -> bytes:
-        answer = await self._ask("POST", "/leases/internal", as_first_field(request))
-        _check_lease(answer)
-        return first_field(answer.body)
+        response = await self._request("POST", "/leases/internal", as_first_field(request))
+        _check_lease(response)
+        return first_field(response.body)
 
     async def _promote(self, request: bytes, token: bytes | None) -> bytes:
         path = f"/members/promote/{int(request, 16)}"
         headers = ((b"authorization", token),) if token else ()
-        answer = await self.dialler.ask(self.url(), "POST", path, headers=headers)
-        if answer.status != 200:
-            raise _promotion_refusal(answer)
+        response = await self.dialer.request(self.url(), "POST", path, headers=headers)
+        if response.status != 200:
+            raise _promotion_refusal(response)
         return b""
 
 
 def as_first_field(message: bytes) -> bytes:
-    """A leasepb.LeaseInternalRequest, or Response, around its only field."""
+    """Wrap a message in a leasepb.LeaseInternalRequest or LeaseInternalResponse."""
     return b"\x0a" + encode(len(message)) + message
 
 
 def first_field(message: bytes) -> bytes:
-    """The inverse.  Raises ValueError."""
+    """Unwrap what `as_first_field` has wrapped.  Raises ValueError."""
     if message[:1] != b"\x0a":
-        raise ValueError("not a message with a message in it")
+        raise ValueError("field 1 is missing")
     size, at = decode(message, 1)
     return message[at : at + size]
 
 
-def _check_lease(answer: Answer) -> None:
-    if answer.status == 404:
+def _check_lease(response: Response) -> None:
+    if response.status == 404:
         raise LeaseNotFound
-    if answer.status != 200:
+    if response.status != 200:
         raise NotPrimaryLessor
 
 
-def _promotion_refusal(answer: Answer) -> EtcdError:
-    words = _words(answer)
-    if answer.status == 404:
+def _promotion_refusal(response: Response) -> EtcdError:
+    text = _text(response)
+    if response.status == 404:
         return MemberNotFound()
-    if "in sync with leader" in words:
+    if "in sync with leader" in text:
         return LearnerNotReady()
-    if "learner member" in words:
+    if "learner member" in text:
         return MemberNotLearner()
     return NotLeader()  # or the user lacks the permission: etcd says only "Internal Server Error"
 
 
-def _words(answer: Answer) -> str:
-    return answer.body.decode("utf-8", "replace").strip()
-
-
-# Asks an etcd member for the members of its cluster.
-#
-# Source: etcd server/etcdserver/cluster_util.go (getClusterFromRemotePeers).
+def _text(response: Response) -> str:
+    return response.body.decode("utf-8", "replace").strip()
 
 
 async def ask_etcd_members(
-    dialler: Dialler,
+    dialer: Dialer,
     url: str,
     timeout: float,  # noqa: ASYNC109
 ) -> etcdserverpb.MemberListResponse | None:
-    """Return None if it does not answer in time."""
+    """Request `GET /members`; None if there is no valid response in time."""
     with trio.move_on_after(timeout):
         try:
-            answer = await dialler.ask(url, "GET", "/members")
-            cluster_id = int(answer.headers[b"x-etcd-cluster-id"], 16)
+            response = await dialer.request(url, "GET", "/members")
+            cluster_id = int(response.headers[b"x-etcd-cluster-id"], 16)
             members = [
-                Member.from_json(json.dumps(one).encode()) for one in json.loads(answer.body)
+                Member.from_json(json.dumps(one).encode()) for one in json.loads(response.body)
             ]
         except (*BROKEN, BadURL, ValueError, KeyError, TypeError):
             return None

@@ -1,4 +1,4 @@
-"""`POST /raft/snapshot`: a request that is far too long to be kept in memory.
+"""`POST /raft/snapshot`: the one request whose body is streamed instead of buffered.
 
 All other requests at the peer port are read whole, by `wire/http1/server.py`.  Each has a
 connection of its own, so that a snapshot is always the first on one.
@@ -18,14 +18,13 @@ from trioetcd.wire.net.streams import end_and_drain
 _LINE = b"POST /raft/snapshot "
 _READ_BYTES = 256 * 1024
 _HEAD_SECONDS = 10.0
-_SILENCE_SECONDS = 30.0  # of the sender, in the middle of its snapshot
 _LINGER_SECONDS = 0.5
 
 Upload = Callable[[HTTPRequest, AsyncIterator[bytes]], Awaitable[HTTPResponse]]
 
 
-def one_by_one(handler: HTTPHandler) -> HTTPHandler:
-    """The same, for one request a connection."""
+def closing_connections(handler: HTTPHandler) -> HTTPHandler:
+    """Wrap a handler so that each connection closes after one request."""
 
     async def handle(request: HTTPRequest) -> HTTPResponse:
         response = await handler(request)
@@ -36,7 +35,7 @@ def one_by_one(handler: HTTPHandler) -> HTTPHandler:
 
 
 async def first_bytes(stream: trio.abc.Stream, initial: bytes) -> bytes:
-    """`initial`, and as much more as it takes to say whether a snapshot comes."""
+    """Extend `initial` until it shows whether the request is a snapshot."""
     with trio.move_on_after(_HEAD_SECONDS):
         while len(initial) < len(_LINE) and _LINE.startswith(initial):
             data = bytes(await stream.receive_some(_READ_BYTES))
@@ -50,8 +49,10 @@ def is_upload(initial: bytes) -> bool:
     return initial.startswith(_LINE)
 
 
-async def serve_upload(stream: trio.abc.Stream, initial: bytes, peer: Peer, upload: Upload) -> None:
-    """Serve one request; then the connection ends."""
+async def serve_upload(
+    stream: trio.abc.Stream, initial: bytes, peer: Peer, upload: Upload, stall: float
+) -> None:
+    """Serve one request; the sender may be silent for `stall` seconds at a time."""
     connection = h11.Connection(h11.SERVER)
     connection.receive_data(initial)
 
@@ -60,7 +61,7 @@ async def serve_upload(stream: trio.abc.Stream, initial: bytes, peer: Peer, uplo
             event = connection.next_event()
             if event is not h11.NEED_DATA:
                 return event
-            with trio.fail_after(_SILENCE_SECONDS):
+            with trio.fail_after(stall):
                 connection.receive_data(bytes(await stream.receive_some(_READ_BYTES)))
 
     async def body() -> AsyncIterator[bytes]:
@@ -82,4 +83,4 @@ async def serve_upload(stream: trio.abc.Stream, initial: bytes, peer: Peer, uplo
         await stream.send_all(reply + (connection.send(h11.EndOfMessage()) or b""))
         await end_and_drain(stream, _LINGER_SECONDS)
     except (h11.ProtocolError, trio.TooSlowError):
-        pass  # the sender tries again
+        pass  # the sender retries

@@ -1,6 +1,8 @@
-"""Sends a snapshot to an etcd member: a MsgSnap, then the database as a bbolt file.
+"""Sends snapshots to etcd members and receives theirs: a MsgSnap, then a bbolt file.
 
-Source: etcd server/etcdserver/api/rafthttp/snapshot_sender.go.
+A bbolt file can be read only when it is complete.  So a received one is stored next to the live
+database until its rows are copied into a new LMDB database.
+Source: etcd server/etcdserver/api/rafthttp/snapshot_sender.go, http.go; api/snap/db.go.
 """
 
 from __future__ import annotations
@@ -23,50 +25,58 @@ from trioetcd.actors.kernel import Worker
 from trioetcd.actors.raft.types import Message, SnapshotMetadata
 from trioetcd.actors.snapshot.transfer import OutgoingSnapshot, SnapshotSource, batches, store_rows
 from trioetcd.actors.wal.disk import Disk, WritableFile
-from trioetcd.server.peer.rafthttp.client import Dialler, pieces_of
-from trioetcd.server.peer.rafthttp.messages import NotUnderstood, from_etcd, parse, snapshot_to_etcd
+from trioetcd.server.peer.rafthttp.client import Dialer, pieces_of
+from trioetcd.server.peer.rafthttp.messages import BadMessage, from_etcd, parse, snapshot_to_etcd
 from trioetcd.server.peer.rafthttp.streams import framed
 from trioetcd.wire.http2.headers import Headers
 
 PIECE_BYTES = 256 * 1024
-REST = 1.0  # pause after each piece, as a multiple of the time it took to make
-STALL_SECONDS = 30.0  # in which the receiver must take something
-STORED_SECONDS = 300.0  # in which the receiver must have stored it all
+PAUSE_FACTOR = 1.0  # pause after each piece, as a multiple of the time it took to build
+SYNC_BYTES_PER_SECOND = 1 << 20  # the slowest disk that a receiver may have
+SYNC_SECONDS = 300.0  # for the receiver to store the file, in addition to the time for its size
 
 
 async def send_snapshot(
-    dialler: Dialler, url: str, introduction: Headers, message: Message, source: SnapshotSource
+    dialer: Dialer,
+    url: str,
+    introduction: Headers,
+    message: Message,
+    source: SnapshotSource,
+    stall: float,
 ) -> tuple[SnapshotMetadata, int]:
-    """Send the state as it is now, which is `message.snapshot`'s or later.
+    """Send the current state, which is at the index of `message.snapshot` or later.
 
-    Returns what was sent, and its bytes, once the receiver has it.  Raises what `Dialler` does.
+    Returns the snapshot that was sent, and its size, once the receiver has stored it.  Raises the
+    errors of `Dialer`, or TooSlowError after `stall` seconds without progress.
     """
     outgoing = await source.open()
     try:
         writer = BoltWriter(lambda: buckets_for_etcd(outgoing))
         for _ in writer.layout():
             await trio.lowlevel.checkpoint()
-        made = snapshot_to_etcd(message, outgoing.metadata, v2_store_of(outgoing))
-        async with dialler.connection(url) as exchange:
-            headers = (
-                *introduction,
-                (b"content-type", b"application/octet-stream"),
-                (b"transfer-encoding", b"chunked"),
-            )
-            await exchange.begin("POST", "/raft/snapshot", headers)
-            await exchange.send(framed(made))
-            began = trio.current_time()
-            for piece in pieces_of(writer.pages(), PIECE_BYTES):
-                await trio.sleep(REST * (trio.current_time() - began))
-                with trio.fail_after(STALL_SECONDS):
-                    await exchange.send(piece)
+        converted = snapshot_to_etcd(message, outgoing.metadata, v2_store_of(outgoing))
+        with trio.fail_after(stall) as progress:
+            async with dialer.connection(url) as exchange:
+                headers = (
+                    *introduction,
+                    (b"content-type", b"application/octet-stream"),
+                    (b"transfer-encoding", b"chunked"),
+                )
+                await exchange.begin("POST", "/raft/snapshot", headers)
+                await exchange.send(framed(converted))
                 began = trio.current_time()
-            with trio.fail_after(STORED_SECONDS):
+                for piece in pieces_of(writer.pages(), PIECE_BYTES):
+                    pause = PAUSE_FACTOR * (trio.current_time() - began)
+                    progress.relative_deadline = pause + stall
+                    await trio.sleep(pause)
+                    await exchange.send(piece)
+                    began = trio.current_time()
+                progress.relative_deadline = SYNC_SECONDS + writer.size / SYNC_BYTES_PER_SECOND
                 await exchange.end()
-                answer = await exchange.answer()
-                words = b"".join([part async for part in exchange.body()])
-            if answer.status != 204:
-                raise h11.RemoteProtocolError(f"{answer.status} {words.decode(errors='replace')}")
+                response = await exchange.response()
+                text = b"".join([part async for part in exchange.body()])
+        if response.status != 204:
+            raise h11.RemoteProtocolError(f"{response.status} {text.decode(errors='replace')}")
     finally:
         outgoing.close()
     return outgoing.metadata, writer.size
@@ -78,12 +88,6 @@ def v2_store_of(outgoing: OutgoingSnapshot) -> bytes:
     version = dict(outgoing.rows(CLUSTER)).get(VERSION_KEY, b"").decode()
     return write_v2_store(members, removed, version)
 
-
-# Receives a snapshot from an etcd member.
-#
-# The database is a bbolt file, which can only be read when it is complete.  It is stored beside the
-# live database until its rows are copied into an LMDB database.
-# Source: etcd server/etcdserver/api/rafthttp/http.go (snapshotHandler), api/snap/db.go.
 
 LENGTH_BYTES = 8
 MAX_MESSAGE_BYTES = 512 << 20  # of raft's message before the database
@@ -103,12 +107,12 @@ class SnapshotFiles:
         self._rows = rows
         self._worker = worker
 
-    async def take(self, body: AsyncIterator[bytes]) -> Message:
-        """Raft's message; the database is kept for it.
+    async def receive(self, body: AsyncIterator[bytes]) -> Message:
+        """Store the database in a request's body, and return raft's message about it.
 
         Raises:
-            SnapshotUnusable: see there.
-            OSError: there is no place for it.
+            SnapshotUnusable: the body is not a snapshot, or has keys of the v2 API.
+            OSError: the database cannot be written.
         """
         message, rest = await _announcement(body)
         assert message.snapshot is not None
@@ -146,13 +150,13 @@ class SnapshotFiles:
                 await self._worker.run(file.close)
 
     async def _convert(self, path: str, metadata: SnapshotMetadata, members: V2Store) -> None:
-        """Batch by batch: the live database commits in between."""
+        """Copy the rows in batches, so that the live database can commit in between."""
         engine = self._rows.engine
         source = await self._worker.run(self._disk.open, path)
         received = await self._worker.run(engine.receive, self._rows.durable_index)
         try:
             reader = await self._worker.run(BoltReader, source, source.size)
-            steps = _filling(received, reader, metadata, members)
+            steps = _copy_rows(received, reader, metadata, members)
             while await self._worker.run(next, steps, False):
                 pass
             await self._worker.run(engine.keep, received, metadata.index)
@@ -164,7 +168,7 @@ class SnapshotFiles:
             source.close()
 
 
-def _filling(
+def _copy_rows(
     engine: Engine, reader: BoltReader, metadata: SnapshotMetadata, members: V2Store
 ) -> Iterator[bool]:
     cluster = dict(reader.rows(CLUSTER.encode())) if CLUSTER.encode() in reader.buckets else {}
@@ -175,7 +179,7 @@ def _filling(
 
 
 async def _announcement(body: AsyncIterator[bytes]) -> tuple[Message, bytes]:
-    """Read the MsgSnap; return it with the bytes received behind it."""
+    """Read the MsgSnap; return it with the bytes received after it."""
     data = bytearray()
     size = LENGTH_BYTES
     async for piece in body:
@@ -187,10 +191,10 @@ async def _announcement(body: AsyncIterator[bytes]) -> tuple[Message, bytes]:
             if len(data) >= size:
                 break
     else:
-        raise SnapshotUnusable("it ends inside raft's message")
+        raise SnapshotUnusable("the body ends inside raft's message")
     try:
         message = from_etcd(parse(bytes(data[LENGTH_BYTES:size])))
-    except NotUnderstood as error:
+    except BadMessage as error:
         raise SnapshotUnusable(str(error)) from error
     if message.snapshot is None:
         raise SnapshotUnusable(f"unexpected raft message: {message.type.name}")

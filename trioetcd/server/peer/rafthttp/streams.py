@@ -14,10 +14,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from struct import Struct
 
-from trioetcd.server.peer.rafthttp.messages import NotUnderstood, parse, parse_entry
+from trioetcd.server.peer.rafthttp.messages import BadMessage, parse, parse_entry
 from trioetcd.wire.pb import raftpb
 
-MAX_BYTES = 512 << 20  # of one message; etcd's
+MAX_BYTES = 512 << 20  # of one message; etcd's limit
 MESSAGE, APPENDS = "message", "msgapp"  # the streams' names, as in their paths
 
 _NUMBER = Struct(">Q")
@@ -72,7 +72,7 @@ class MessageReader:
         self._buffer = bytearray()
 
     def feed(self, data: bytes) -> Iterator[raftpb.Message]:
-        """The messages that end in `data`.  Raises NotUnderstood."""
+        """Yield the messages that `data` completes.  Raises BadMessage."""
         self._buffer += data
         at = 0
         while (end := _frame_end(self._buffer, at)) <= len(self._buffer):
@@ -91,10 +91,10 @@ class AppendReader:
         self._to = to
         self._term = self._index = 0
         self._buffer = bytearray()
-        self._needed = 0  # bytes in the buffer before the next message can be whole
+        self._needed = 0  # bytes in the buffer before the next message can be complete
 
     def feed(self, data: bytes) -> Iterator[raftpb.Message]:
-        """The messages that end in `data`.  Raises NotUnderstood."""
+        """Yield the messages that `data` completes.  Raises BadMessage."""
         buffer = self._buffer
         buffer += data
         at = 0
@@ -114,13 +114,12 @@ class AppendReader:
         del buffer[:at]
 
     def _end(self, at: int) -> int:
-        """Where the message ends that begins at `at`, or a place before that, if beyond what has
-        come."""
+        """Return the end of the message at `at`, or a lower bound if it is incomplete."""
         buffer, kind = self._buffer, self._buffer[at]
         if kind == _FULL:
             return _frame_end(buffer, at + 1)
         if kind != _SHORT:
-            raise NotUnderstood(f"a message of unknown form {kind} on stream {APPENDS}")
+            raise BadMessage(f"a message of unknown form {kind} on stream {APPENDS}")
         at += 1 + _NUMBER.size
         if at > len(buffer):
             return at
@@ -132,7 +131,7 @@ class AppendReader:
         return at + _NUMBER.size
 
     def _read(self, at: int, end: int) -> raftpb.Message:
-        """The message between the two."""
+        """Parse the message in `_buffer[at:end]`."""
         buffer = self._buffer
         if buffer[at] == _FULL:
             return parse(bytes(buffer[at + 1 + _NUMBER.size : end]))
@@ -155,11 +154,11 @@ class AppendReader:
 
 
 def _frame_end(buffer: bytearray, at: int) -> int:
-    """Where the frame that begins at `at` ends, or its length, if beyond what has come."""
+    """Return the end of the frame at `at`, or a lower bound if it is incomplete."""
     start = at + _NUMBER.size
     if start > len(buffer):
         return start
     (size,) = _NUMBER.unpack_from(buffer, at)
     if size > MAX_BYTES:
-        raise NotUnderstood(f"a message of {size} bytes")
+        raise BadMessage(f"a message of {size} bytes")
     return start + int(size)
