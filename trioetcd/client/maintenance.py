@@ -12,7 +12,7 @@ import errno
 import hashlib
 import os
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from os import PathLike
 from typing import Self
@@ -26,7 +26,7 @@ from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
-from trioetcd.wire.support.durable_files import create_file, replace_file
+from trioetcd.wire.support.durable_files import PendingFile
 
 _MAINTENANCE = "/etcdserverpb.Maintenance"
 
@@ -270,32 +270,20 @@ async def save(
 ) -> SavedSnapshot:
     """See `Maintenance.save_snapshot`."""
     name = os.fspath(path)
-    part = f"{name}.part"
     target = trio.Path(name)
     # Renaming a file over a device would remove it.
     if await target.exists() and not await target.is_file():
         raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), name)
-    try:
-        async with await trio.open_file(part, "wb", opener=_private) as file:
-            waiting = bytearray()
-            async for chunk in chunks:
-                waiting += chunk
-                if len(waiting) >= WRITE_BYTES:
-                    await file.write(waiting)
-                    waiting = bytearray()
-                if progress is not None:
-                    progress(chunks.received_bytes, chunks.total_bytes)
-            await file.write(waiting)
-            await file.flush()
-            await trio.to_thread.run_sync(os.fsync, file.fileno())
-        replace_file(part, name)
-    except BaseException:
-        with suppress(FileNotFoundError):
-            os.unlink(part)
-        raise
+    # Only the owner can read the file: it has all data, including password hashes.
+    with PendingFile(name, f"{name}.part") as file:
+        waiting = bytearray()
+        async for chunk in chunks:
+            waiting += chunk
+            if len(waiting) >= WRITE_BYTES:
+                await trio.to_thread.run_sync(file.write, waiting)
+                waiting = bytearray()
+            if progress is not None:
+                progress(chunks.received_bytes, chunks.total_bytes)
+        await trio.to_thread.run_sync(file.write, waiting)
+        await trio.to_thread.run_sync(file.commit)
     return SavedSnapshot(chunks.received_bytes, chunks.version)
-
-
-def _private(name: str, _: int) -> int:
-    """Create a file that only its owner can read, since it has all data, also password hashes."""
-    return create_file(name)
