@@ -349,7 +349,7 @@ OPERATIONS = {
         lambda root: [(root / "tls" / name).exists() for name in ("key.pem", "cert.pem")],
         "fffRRf",
     ),
-    "snapshot save": Operation(with_file("backup"), save_backup, contents_of("backup"), "fR"),
+    "snapshot save": Operation(with_file("backup"), save_backup, contents_of("backup"), "fRf"),
     "audit log": Operation(with_file("audit"), write_audit_line, contents_of("audit"), "d"),
     "log file: compress": Operation(with_file("log"), compress_log, logged_lines, "fRf"),
 }
@@ -460,12 +460,9 @@ def files_that_match(pattern: str | re.Pattern[str], *folders: str) -> list[str]
 
 
 def test_only_durable_files_makes_the_raw_calls():
-    assert files_that_match(RAW_CALL, *PACKAGES) == [
-        "trioetcd/client/maintenance.py",
-        "wire/support/durable_files.py",
-    ]
+    assert files_that_match(RAW_CALL, *PACKAGES) == ["wire/support/durable_files.py"]
 
 
 def test_storage_code_has_no_ctypes():
     folders = "actors", "wire/support", "trioetcd/server/node", "trioetcd/cli/util"
-    assert files_that_match("ctypes", *folders) in ([], ["actors/wal/kernel_sync.py"])
+    assert files_that_match("ctypes", *folders) == []

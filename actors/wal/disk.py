@@ -15,7 +15,6 @@ from collections.abc import Iterable
 from contextlib import closing, suppress
 from typing import Protocol
 
-from trioetcd.actors.wal.kernel_sync import KernelSync, begin_sync, end_sync
 from trioetcd.wire.support import durable_files
 
 # A sync takes a third longer if what was written lies in blocks that were never written before: the
@@ -51,21 +50,6 @@ class WritableFile(Protocol):
 
         Raises:
             OSError: the file has not grown; a part may be written in the space it had already.
-        """
-        ...
-
-    def begin_writeback(self) -> None:
-        """Have the disk begin to write; the next `datasync` waits for that, and flushes it."""
-        ...
-
-    def begin_datasync(self) -> None:
-        """Let the system start with the next `datasync`, if it can do so in the background."""
-        ...
-
-    def is_synced_within(self, seconds: float) -> bool:
-        """Wait so long, at most, for what `begin_datasync` has begun.
-
-        True means that the `datasync` that must follow will not wait for this any more.
         """
         ...
 
@@ -266,12 +250,8 @@ class RealFile:
         self._size = os.fstat(descriptor).st_size  # size when it was opened, or was truncated last
         self._zeroed = offset  # zeros were written up to here
         self._load = DeviceLoad(path)
-        self._begun: KernelSync | None = None  # a sync under way
-        self._begins = fsync  # whether the system may know syncs in the background
 
     def write(self, data: bytes) -> None:
-        if self._begun is not None:
-            self.datasync()  # the one that was begun may leave out what is written now
         end = self._offset + len(data)
         try:
             with self._disk_full_errors:
@@ -291,32 +271,15 @@ class RealFile:
             durable_files.write_all(self._descriptor, bytes(count), offset)
             self._zeroed = offset + count
 
-    def begin_writeback(self) -> None:
-        pass
-
-    def begin_datasync(self) -> None:
-        if self._begins and self._begun is None:
-            self._begun = begin_sync(self._descriptor)
-            self._begins = self._begun is not None
-
-    def is_synced_within(self, seconds: float) -> bool:
-        return self._begun is None or self._begun.is_done_within(seconds)
-
     def datasync(self) -> None:
         if self._fsync:
             with self._disk_full_errors:
-                if self._begun is None:
-                    durable_files.sync_data(self._descriptor)
-                else:
-                    begun, self._begun = self._begun, None
-                    end_sync(begun)
+                durable_files.sync_data(self._descriptor)
 
     def is_disk_busy(self) -> bool:
         return self._fsync and self._load.is_busy()
 
     def truncate(self, size: int) -> None:
-        if self._begun is not None:
-            self.datasync()
         with self._disk_full_errors:
             if size > os.fstat(self._descriptor).st_size:
                 durable_files.allocate(self._descriptor, size)
@@ -334,11 +297,7 @@ class RealFile:
 
     def close(self) -> None:
         self._load.close()
-        try:
-            if self._begun is not None:
-                self.datasync()
-        finally:
-            os.close(self._descriptor)
+        os.close(self._descriptor)
 
 
 class RealReader:

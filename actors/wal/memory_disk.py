@@ -118,15 +118,6 @@ class MemoryFile:
         self._content.write(self._offset, data)
         self._offset += len(data)
 
-    def begin_writeback(self) -> None:
-        pass
-
-    def begin_datasync(self) -> None:
-        pass
-
-    def is_synced_within(self, seconds: float) -> bool:
-        return True
-
     def datasync(self) -> None:
         pass
 

@@ -175,18 +175,6 @@ class LogWriter:
         self._offset += len(data)
         self.written_bytes += len(data)
 
-    def begin_writeback(self) -> None:
-        """Have the disk begin to write what the next `sync` makes durable."""
-        self._file.begin_writeback()
-
-    def begin_sync(self) -> None:
-        """Let the system start with the next `sync`, if it can do so in the background."""
-        self._file.begin_datasync()
-
-    def is_synced_within(self, seconds: float) -> bool:
-        """Wait so long, at most, for what `begin_sync` has begun; `sync` must follow."""
-        return self._file.is_synced_within(seconds)
-
     def sync(self) -> None:
         """Make everything written durable."""
         self._file.datasync()

@@ -16,8 +16,6 @@ from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.actors.wal.memory_disk import FileContent, FileTree, move, put
 from trioetcd.actors.wal.segments import SECTOR_BYTES
 
-STALLS_EVERY = 8  # of so many syncs that are waited for patiently, one takes longer
-
 
 class SimulatedDisk(FileTree["_Inode"]):
     """Files and directories in memory.
@@ -214,7 +212,6 @@ class _File:
         self._inode = inode
         self._offset = offset
         self._boot = disk.boot
-        self._has_begun = False  # a sync that the system does in the background
 
     def _check_open(self) -> None:
         if self._boot != self._disk.boot:
@@ -239,18 +236,8 @@ class _File:
     def is_disk_busy(self) -> bool:
         return False
 
-    def begin_writeback(self) -> None:
-        pass  # a crash may keep any of what was written, with or without this
-
-    def begin_datasync(self) -> None:
-        self._has_begun = True  # a crash until `datasync` is what a crash during it would be
-
-    def is_synced_within(self, seconds: float) -> bool:
-        return not self._has_begun or self._disk.syncs % STALLS_EVERY != 0
-
     def datasync(self) -> None:
         self._check_open()
-        self._has_begun = False
         try:
             self._disk._sync()
         except OSError:

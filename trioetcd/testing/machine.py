@@ -134,15 +134,6 @@ class _MountedFile:
         self._mount.touch()
         self._file.write(data)
 
-    def begin_writeback(self) -> None:
-        self._file.begin_writeback()
-
-    def begin_datasync(self) -> None:
-        self._file.begin_datasync()
-
-    def is_synced_within(self, seconds: float) -> bool:
-        return self._file.is_synced_within(seconds)
-
     def datasync(self) -> None:
         self._mount.sync()
         self._file.datasync()
