@@ -54,10 +54,13 @@ def statements(tree: ast.AST, *, type_only: bool = True) -> Iterator[ast.AST]:
 
 
 @cache
-def imports(path: Path) -> frozenset[str]:
-    """Full names of the modules (and names in them) that a file imports when it runs."""
+def imports(path: Path, *, type_only: bool = False) -> frozenset[str]:
+    """Full names of the modules (and names in them) that a file imports when it runs.
+
+    With `type_only`, also those that it imports only for type checkers.
+    """
     found: set[str] = set()
-    for node in statements(tree_of(ROOT / path), type_only=False):
+    for node in statements(tree_of(ROOT / path), type_only=type_only):
         if isinstance(node, ast.Import):
             found |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and node.module:
@@ -71,10 +74,11 @@ def files_by_module() -> dict[str, Path]:
 
 
 @cache
-def imported_files(path: Path) -> frozenset[Path]:
+def imported_files(path: Path, *, type_only: bool = False) -> frozenset[Path]:
     """The files of this project that a file imports, also inside functions."""
     known = files_by_module()
-    found = {known.get(name) or known.get(name.rpartition(".")[0]) for name in imports(path)}
+    names = imports(path, type_only=type_only)
+    found = {known.get(name) or known.get(name.rpartition(".")[0]) for name in names}
     return frozenset(one for one in found if one is not None and one != path)
 
 

@@ -1,4 +1,4 @@
-"""Folders form no circles: in each one, modules and folders import each other one way."""
+"""Folders are small, and neither they nor modules import each other in a cycle."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.architecture.source import PACKAGES, imported_files, sources
+from tests.architecture.source import PACKAGES, ROOT, imported_files, sources
 
 FILES = sources(*PACKAGES)
+MAX_ENTRIES = 16  # modules and subfolders, without `__init__.py` and generated modules
 
 
 def graph_of(folder: Path) -> dict[str, set[str]]:
@@ -31,11 +32,42 @@ FOLDERS = sorted({parent for path in FILES for parent in path.parents})
 
 
 @pytest.mark.parametrize("folder", FOLDERS, ids=str)
-def test_a_folder_has_no_circle(folder: Path):
+def test_the_children_of_a_folder_form_no_import_cycle(folder: Path):
     try:
         TopologicalSorter(graph_of(folder)).prepare()
     except CycleError as error:
         pytest.fail(" -> ".join(error.args[1]))
+
+
+@pytest.mark.parametrize(
+    ("packages", "type_only"), [(PACKAGES, False), (("wire", "trioetcd/server/api"), True)]
+)
+def test_modules_form_no_import_cycle(packages: tuple[str, ...], type_only: bool):
+    """Imports inside functions count; a package's `__init__.py` only re-exports names."""
+    graph = {
+        path: imported_files(path, type_only=type_only)
+        for path in sources(*packages)
+        if path.name != "__init__.py"
+    }
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError as error:
+        pytest.fail(" -> ".join(map(str, error.args[1])))
+
+
+def is_generated(path: Path) -> bool:
+    return "do not edit" in (ROOT / path).read_text(encoding="utf-8").partition("\n")[0]
+
+
+def test_no_folder_has_too_many_entries():
+    entries: dict[Path, set[str]] = defaultdict(set)
+    for path in sources(*PACKAGES, "scripts"):
+        if path.name != "__init__.py" and not is_generated(path):
+            for entry in (path, *path.parents[:-1]):
+                entries[entry.parent].add(entry.name)
+    sizes = {str(folder): len(names) for folder, names in entries.items()}
+    del sizes["trioetcd/server/node"]
+    assert {folder: size for folder, size in sizes.items() if size > MAX_ENTRIES} == {}
 
 
 def test_imports_are_found():

@@ -6,6 +6,7 @@ import ast
 import re
 import sys
 import tomllib
+from functools import cache
 from importlib.metadata import packages_distributions
 
 import pytest
@@ -36,13 +37,21 @@ def test_other_bounds_are_for_pypy_and_for_the_same_packages():
         assert 'implementation_name == "pypy"' in str(limit.marker)
 
 
-def test_every_dependency_is_locked_at_one_version_within_its_bounds():
+@cache
+def locked_versions() -> dict[str, str]:
     lines = (ROOT / "scripts" / "requirements.txt").read_text().splitlines()
     locked = [Requirement(line) for line in lines if not line.startswith("#")]
     assert all(re.fullmatch(r"==[\w.]+", str(need.specifier)) for need in locked)
-    versions = {canonicalize_name(need.name): str(need.specifier)[2:] for need in locked}
+    return {canonicalize_name(need.name): str(need.specifier)[2:] for need in locked}
+
+
+def locked_version(name: str) -> str:
+    return locked_versions()[canonicalize_name(name)]
+
+
+def test_every_dependency_is_locked_at_one_version_within_its_bounds():
     for need in map(Requirement, (*NEEDS, *DEV_NEEDS)):
-        assert versions[canonicalize_name(need.name)] in need.specifier, need
+        assert locked_version(need.name) in need.specifier, need
 
 
 @pytest.mark.parametrize(
@@ -50,9 +59,9 @@ def test_every_dependency_is_locked_at_one_version_within_its_bounds():
     [
         ("h2", "4.2.0"),  # watches break
         ("protobuf", "6.30.2"),  # the gateway breaks
-        ("PyJWT", "2.10.1"),  # takes a P-384 key for ES256
+        ("PyJWT", "2.10.1"),  # accepts a P-384 key for ES256
         ("h11", "0.14.0"),  # CVE-2025-43859
-        ("dnspython", "2.6.0"),  # CVE-2023-29483 is mended in 2.6.1
+        ("dnspython", "2.6.0"),  # CVE-2023-29483 is fixed in 2.6.1
     ],
 )
 def test_versions_that_do_not_work_are_not_allowed(package, broken):

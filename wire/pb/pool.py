@@ -18,6 +18,8 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.wire.pb.descriptors import FILES
 
+IS_PURE_PYTHON = api_implementation.Type() == "python"  # protobuf's parser, as on PyPy
+
 POOL = descriptor_pool.DescriptorPool()
 for _file in FILES:
     POOL.AddSerializedFile(_file)
@@ -57,7 +59,7 @@ _seen: set[str] = set()
 def align(kind: Any) -> None:
     """Adapt a message's class, and those of the messages in it."""
     descriptor: Any = kind.DESCRIPTOR
-    if api_implementation.Type() != "python" or descriptor.full_name in _seen:
+    if not IS_PURE_PYTHON or descriptor.full_name in _seen:
         return
     _seen.add(descriptor.full_name)
     _refuse_bad_text(kind)

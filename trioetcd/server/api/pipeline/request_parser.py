@@ -9,16 +9,16 @@ from __future__ import annotations
 from typing import TypeVar, cast
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
-from google.protobuf.internal import api_implementation
 from google.protobuf.message import DecodeError, Message
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from trioetcd.wire.errors import Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.server.service import UnaryCall, bad_request
+from trioetcd.wire.pb.pool import IS_PURE_PYTHON
 from trioetcd.wire.pb.varint import encode
 
 # Protobuf's pure-Python parser, which PyPy uses, is more lenient: it accepts six-byte lengths.
-IS_LENIENT = api_implementation.Type() == "python"
+IS_LENIENT = IS_PURE_PYTHON
 INVALID = "proto: cannot parse invalid wire-format data"  # for more fields than are decoded
 
 M = TypeVar("M", bound=Message)

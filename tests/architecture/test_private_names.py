@@ -1,0 +1,116 @@
+"""A library's private names are used in one adapter module, and only at tested versions."""
+
+from __future__ import annotations
+
+import ast
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+from packaging.version import Version
+
+from tests.architecture.source import (
+    PACKAGES,
+    ROOT,
+    imported_files,
+    imports,
+    imports_any,
+    sources,
+    tree_of,
+)
+from tests.architecture.test_packaging import NEEDS, locked_version
+
+ADAPTERS = {
+    "trio": "trioetcd/trio_internals.py",
+    "h2": "wire/grpc/server/h2_adapter.py",
+    "hpack": "wire/http2/headers.py",
+    "protobuf": "wire/pb/pool.py",
+    "pyOpenSSL": "wire/tls/pyopenssl_adapter.py",
+}
+# Modules without an underscore that their libraries do not document.
+INTERNAL_MODULES = ("google.protobuf.internal", "hpack.huffman_table", "hpack.table")
+# Python and py-lmdb document these in spite of the underscore.
+DOCUMENTED = {"_asdict", "_current_frames", "_exit", "_fields", "_getframe", "_make", "_replace"}
+DOCUMENTED |= {"_thread", "_Database"}
+# The built-in half of `signal`, which loads and runs faster.
+BUILT_IN = {"_signal"}
+
+
+def is_private(name: str) -> bool:
+    return re.fullmatch(r"_[a-zA-Z]\w*", name) is not None
+
+
+def is_self(node: ast.AST) -> bool:
+    return isinstance(node, ast.Name) and node.id in ("self", "cls")
+
+
+@cache
+def defined_in(path: Path) -> set[str]:
+    """Names of the functions, variables and own attributes that a file defines."""
+    found = set()
+    for node in ast.walk(tree_of(ROOT / path)):
+        match node:
+            case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name):
+                found.add(name)
+            case ast.Name(id=name, ctx=ast.Store()):
+                found.add(name)
+            case ast.Attribute(value=owner, attr=name) if is_self(owner):
+                found.add(name)
+    return found
+
+
+def foreign_private_names(path: Path) -> set[str]:
+    """Private names that a file uses, and that neither it nor our modules it imports define."""
+    used = set()
+    for node in ast.walk(tree_of(ROOT / path)):
+        match node:
+            case ast.Attribute(value=owner, attr=name) if not is_self(owner):
+                used.add(name)
+            case ast.Call(
+                func=ast.Name(id="getattr" | "hasattr" | "setattr"),
+                args=[owner, ast.Constant(value=str(name)), *_],
+            ) if not is_self(owner):
+                used.add(name)
+    for name in imports(path):
+        if not name.startswith("trioetcd"):
+            used |= set(name.split("."))
+    found = set(filter(is_private, used)) - DOCUMENTED - BUILT_IN
+    if found:
+        found -= defined_in(path).union(*map(defined_in, imported_files(path, type_only=True)))
+    return found | imports_any(path, *INTERNAL_MODULES)
+
+
+def test_only_adapters_use_private_names_of_libraries():
+    found = {
+        path.as_posix(): names
+        for path in sources(*PACKAGES)
+        if (names := foreign_private_names(path))
+    }
+    assert {path: names for path, names in found.items() if path not in ADAPTERS.values()} == {}
+    assert set(found) == set(ADAPTERS.values())
+
+
+@pytest.mark.parametrize("library", ADAPTERS)
+def test_the_version_bound_ends_at_the_tested_minor_release(library: str):
+    need = next(need for need in map(Requirement, NEEDS) if need.name == library)
+    major, minor, *_ = Version(locked_version(library)).release
+    assert f"<{major}.{minor + 1}" in map(str, need.specifier)
+
+
+def test_the_server_does_not_import_the_adapter_for_trio():
+    adapter = Path(ADAPTERS["trio"])
+    server = sources("wire", "actors", "trioetcd/server", "trioetcd/cli/serve")
+    assert [path for path in server if adapter in imported_files(path)] == []
+
+
+def test_the_scan_finds_each_way_to_use_a_private_name(tmp_path: Path):
+    sample = tmp_path / "sample.py"
+    sample.write_text(
+        "from trio._core import run\nimport hpack.table\n"
+        "class A:\n"
+        "    def f(self, other, task):\n"
+        "        self._own = other._own, task._status, getattr(task, '_scope'), task._replace()\n"
+    )
+    assert foreign_private_names(sample) == {"_core", "hpack.table", "_status", "_scope"}
