@@ -232,6 +232,11 @@ def in_asyncio(value: Any) -> Any:
     return value if proxy is None else proxy(value)
 
 
+def proxy_of_async_methods(value: object) -> Any:
+    """The asyncio version of another object of Trio's side, such as a simulated cluster."""
+    return proxy_class(type(value), Proxy, _method)(value)
+
+
 @cache  # building a method takes longer than a call
 def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
     is_block, is_iterated = hasattr(kind, "__aenter__"), hasattr(kind, "__anext__")

@@ -1,8 +1,8 @@
-"""pytest fixtures: `etcd`, `etcd_client`, `etcd_aio_client`, `etcd_cluster`.
+"""pytest fixtures, which pytest finds by itself where trioetcd is installed.
 
-A test in Trio, by way of pytest-trio or of anyio's plugin, gets a node on its own loop, and so on
-its own clock: with `autojump_clock` an hour takes no time.  Any other test, also of asyncio, gets a
-server on a thread, and `etcd_client` blocks.
+A Trio test, under pytest-trio or anyio's plugin, gets a node on its own loop and so on its own
+clock: with `autojump_clock` an hour takes no time.  Any other test, also of asyncio, gets a server
+on a thread, and `etcd_client` blocks.
 
     async def test_in_trio(etcd_client):       def test_elsewhere(etcd_client):
         await etcd_client.put("a", "1")            etcd_client.put("a", "1")
@@ -10,13 +10,15 @@ server on a thread, and `etcd_client` blocks.
     async def test_in_asyncio(etcd_aio_client):
         await etcd_aio_client.put("a", "1")
 
-pytest finds them by itself where trioetcd is installed.
+Every pytest run imports this module, so it imports the rest of trioetcd only inside the fixtures.
 """
 
 from __future__ import annotations
 
 import inspect
-from collections.abc import AsyncIterator, Iterator
+import sys
+from collections.abc import AsyncIterator, Iterator, Sequence
+from importlib.machinery import ModuleSpec, PathFinder
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -28,12 +30,33 @@ if TYPE_CHECKING:
     from trioetcd.testing.server import Server
 
 
+class _PlainImporter:
+    """Imports trioetcd from its cached bytecode.
+
+    pytest's import hook would parse and rewrite the asserts of every module in a package that
+    contains a plugin, which takes seconds.
+    """
+
+    @staticmethod
+    def find_spec(name: str, path: Sequence[str] | None, target: Any = None) -> ModuleSpec | None:
+        return PathFinder.find_spec(name, path) if name.startswith("trioetcd.") else None
+
+
+def pytest_addoption() -> None:
+    """The first hook of a run: pytest has installed its import hook, and loaded no conftest.py."""
+    sys.meta_path.insert(0, _PlainImporter)
+
+
+def pytest_unconfigure() -> None:
+    sys.meta_path.remove(_PlainImporter)
+
+
 def _chosen(request: pytest.FixtureRequest, in_trio: str, elsewhere: str) -> Any:
     return request.getfixturevalue(in_trio if _is_in_trio(request) else elsewhere)
 
 
 def _is_in_trio(request: pytest.FixtureRequest) -> bool:
-    """Whether the test runs there."""
+    """Whether the requesting test runs in Trio."""
     if not inspect.iscoroutinefunction(getattr(request, "function", None)):
         return False
     if "anyio_backend" in request.fixturenames:
@@ -74,12 +97,12 @@ def etcd_aio_client(request: pytest.FixtureRequest) -> Iterator[Client]:
 
 @pytest.fixture
 def etcd_cluster(request: pytest.FixtureRequest) -> Cluster | Server:
-    """An etcd of three members: a `Cluster`, or a `Server` with its `urls`."""
+    """An etcd of three members: a `Cluster`, or a `Server`."""
     found: Cluster | Server = _chosen(request, "etcd_node_cluster", "etcd_server_cluster")
     return found
 
 
-# -- Tests of Trio
+# -- Trio tests
 
 
 @pytest.fixture
@@ -127,3 +150,38 @@ def etcd_server_cluster() -> Iterator[Server]:
 
     with serve(3) as server:
         yield server
+
+
+# -- Servers that tests share
+
+
+@pytest.fixture(scope="session")
+def etcd_session() -> Iterator[Server]:
+    """A `Server` of one member for the whole session."""
+    from trioetcd.testing.server import serve
+
+    with serve() as server:
+        yield server
+
+
+@pytest.fixture(scope="session")
+def etcd_session_cluster() -> Iterator[Server]:
+    """A `Server` of three members for the whole session."""
+    from trioetcd.testing.server import serve
+
+    with serve(3) as server:
+        yield server
+
+
+@pytest.fixture
+def etcd_shared(etcd_session: Server) -> Iterator[Server]:
+    """`etcd_session`, which is reset after the test."""
+    yield etcd_session
+    etcd_session.reset()
+
+
+@pytest.fixture
+def etcd_shared_cluster(etcd_session_cluster: Server) -> Iterator[Server]:
+    """`etcd_session_cluster`, which is reset after the test."""
+    yield etcd_session_cluster
+    etcd_session_cluster.reset()

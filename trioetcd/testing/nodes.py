@@ -2,86 +2,152 @@
 
     async with open_cluster(3) as cluster, cluster.client() as client:
         await client.put("a", "1")
-        await cluster.stop(cluster.leader)  # as if its machine had lost power
+        await cluster.stop(cluster.leader)  # as if its process were killed
         await client.put("a", "2")
 
-Under Trio's MockClock all of it keeps the test's time; nothing runs on a thread, not even the
+Under Trio's MockClock everything follows the test's time; nothing runs on a thread, not even the
 hashing of passwords.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+import errno
+import logging
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
+from weakref import WeakKeyDictionary
 
 import trio
 
+from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.client.client import Client, open_client
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.embedded_node import serve_clients
+from trioetcd.server.node.embedded_node import StandardLog, serve_clients
 from trioetcd.server.node.node import Node, open_node
-from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.memory_network import MemoryNetwork, MemoryStream
+from trioetcd.wire.net.network import Address, NetworkError
 from trioetcd.wire.support.tasks import background_tasks
 
-LEADER_SECONDS = 30.0  # for one to be elected, and known to all
-LOOK_SECONDS = 0.01
+LEADER_SECONDS = 30.0  # for a leader to be elected, or a member to rejoin
+POLL_SECONDS = 0.01
+LOGGER = "trioetcd.testing"
+
+# Faults that a test causes are no reason to write to standard error.
+logging.getLogger(LOGGER).addHandler(logging.NullHandler())
+
+
+@dataclass
+class _Member:
+    """What outlives a member's stop: its settings, ports and storage."""
+
+    settings: NodeSettings
+    listen: tuple[str, ...]  # after the first start, with the ports that were chosen
+    disk: MemoryDisk = field(default_factory=MemoryDisk)
+    engine: MemoryEngine = field(default_factory=MemoryEngine)
+    scope: trio.CancelScope | None = None  # while it starts or runs
+    node: Node | None = None  # while it serves
+    side: int = 0  # members reach only those on the same side of a partition
 
 
 class Cluster:
-    """A cluster in the program.  Iterate over its running members, or index it by their number."""
+    """A cluster in the program.  Iterate over its running members, or index it by their number.
+
+    The methods accept a member as its `Node` or by its name: `member0`, `member1` and so on.
+    """
 
     def __init__(self, nursery: trio.Nursery, network: MemoryNetwork, names: list[str]) -> None:
         self.names = names
         self._nursery = nursery
         self._network = network
-        self._nodes: dict[str, Node] = {}
-        self._scopes: dict[str, trio.CancelScope] = {}
-        self._ended: dict[str, trio.Event] = {}
+        self._members: dict[str, _Member] = {}
+        self._peer_connections = WeakKeyDictionary[MemoryStream, tuple[str, str]]()
 
     def __iter__(self) -> Iterator[Node]:
-        return iter(list(self._nodes.values()))
+        nodes = (self._members[name].node for name in self.names)
+        return iter([node for node in nodes if node is not None])
 
     def __len__(self) -> int:
-        return len(self._nodes)
+        return sum(1 for _ in self)
 
     def __getitem__(self, place: int) -> Node:
-        """Raises KeyError: it was stopped."""
-        return self._nodes[self.names[place]]
+        """Raises KeyError: the member is stopped."""
+        node = self._members[self.names[place]].node
+        if node is None:
+            raise KeyError(self.names[place])
+        return node
 
     @property
     def urls(self) -> list[str]:
-        """The client URLs of all members, if `open_cluster` was told to listen."""
+        """The client URLs of the running members, if `open_cluster` was given `listen`."""
         return [url for node in self for url in node.client_urls]
 
     @property
     def leader(self) -> Node:
-        """The member that leads.  Raises LookupError: there is none, or not all members know it."""
-        leaders = [node for node in self if node.parts.raft.status.is_leader]
-        known = {node.parts.raft.status.leader for node in self}
-        if len(leaders) != 1 or known != {leaders[0].member_id}:
-            raise LookupError("the cluster has no leader")
-        return leaders[0]
-
-    async def wait_leader(self) -> Node:
-        """Wait until all running members know one leader, and return it.
+        """The leader that all running members follow; in a partition, those of the majority.
 
         Raises:
-            trio.TooSlowError: they do not come to agree.
+            LookupError: there is none.
+        """
+        for node in self:
+            side = self._side_of(self._member(node))
+            followed = {one.node.parts.raft.status.leader for one in side if one.node is not None}
+            is_leader = node.parts.raft.status.is_leader
+            if is_leader and followed == {node.member_id} and self._is_majority(side):
+                return node
+        raise LookupError("the cluster has no leader")
+
+    async def wait_leader(self) -> Node:
+        """Wait until there is a `leader`, and return it.
+
+        Raises:
+            trio.TooSlowError: there is none after 30 s.
         """
         with trio.fail_after(LEADER_SECONDS):
             while True:
                 try:
                     return self.leader
                 except LookupError:
-                    await trio.sleep(LOOK_SECONDS)
+                    await trio.sleep(POLL_SECONDS)
 
-    async def stop(self, node: Node) -> None:
-        """Stop a member at once, as if its machine had lost power."""
-        [name] = [name for name, one in self._nodes.items() if one is node]
-        self._scopes[name].cancel()
-        await self._ended[name].wait()
+    async def stop(self, node: Node | str, *others: Node | str) -> None:
+        """Stop members at once, as if their processes were killed.  They keep their data."""
+        members = [self._member(one) for one in (node, *others)]
+        for member in members:
+            if member.scope is not None:
+                member.scope.cancel()
+        await _until(lambda: all(member.scope is None for member in members))
+
+    async def start(self, *nodes: Node | str) -> None:
+        """Start stopped members with their data and ports; without arguments, all of them.
+
+        It waits until they serve, except for members that cannot reach a majority.
+
+        Raises:
+            trio.TooSlowError: they do not serve after 30 s.
+        """
+        for member in [self._member(one) for one in nodes or self.names]:
+            if member.scope is None:
+                member.scope = trio.CancelScope()
+                self._nursery.start_soon(self._run, member, member.scope)
+        await _until(lambda: not any(map(self._is_rejoining, self._members.values())))
+
+    def partition(self, node: Node | str, *others: Node | str) -> None:
+        """Cut these members off from the other members, until `heal`.  Clients still reach all."""
+        members = [self._member(one) for one in (node, *others)]
+        side = 1 + max(member.side for member in self._members.values())
+        for member in members:
+            member.side = side
+        for stream, ends in list(self._peer_connections.items()):
+            if self._are_parted(*ends):
+                stream.reset()
+
+    def heal(self) -> None:
+        """Remove all partitions."""
+        for member in self._members.values():
+            member.side = 0
 
     @asynccontextmanager
     async def client(self) -> AsyncIterator[Client]:
@@ -90,6 +156,28 @@ class Cluster:
         async with open_client(*urls, network=self._network.host("client")) as client:
             yield client
 
+    def _member(self, node: Node | str) -> _Member:
+        name = node.parts.settings.name if isinstance(node, Node) else node
+        if name not in self._members:
+            raise ValueError(f"there is no member {name!r}, only {', '.join(self.names)}")
+        return self._members[name]
+
+    def _side_of(self, member: _Member) -> list[_Member]:
+        """The members that run or start, and that this one can reach."""
+        return [one for one in self._members.values() if one.side == member.side and one.scope]
+
+    def _is_majority(self, members: list[_Member]) -> bool:
+        return 2 * len(members) > len(self.names)
+
+    def _is_rejoining(self, member: _Member) -> bool:
+        is_starting = member.scope is not None and member.node is None
+        return is_starting and self._is_majority(self._side_of(member))
+
+    def _are_parted(self, name: str, other: str) -> bool:
+        return other in self._members and self._members[name].side != self._members[other].side
+
+    # -- The task of a member
+
     async def run_member(
         self,
         settings: NodeSettings,
@@ -97,24 +185,86 @@ class Cluster:
         *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
-        name = settings.name
-        network = self._network.host(name)
-        self._ended[name] = trio.Event()
+        """Run a member for the first time."""
+        scope = trio.CancelScope()
+        member = self._members[settings.name] = _Member(settings, listen, scope=scope)
+        await self._run(member, scope, task_status)
+
+    async def _run(
+        self,
+        member: _Member,
+        scope: trio.CancelScope,
+        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+    ) -> None:
         try:
-            with trio.CancelScope() as scope:
-                self._scopes[name] = scope
-                async with (
-                    open_node(settings, network=network, password_worker=InlineWorker()) as node,
-                    serve_clients(node, _client_url(name), network=network),
-                    serve_clients(node, *listen) as urls,
-                ):
-                    node.client_urls = tuple(urls)
-                    self._nodes[name] = node
+            with scope:
+                async with self._open(member) as node:
+                    member.node, member.listen = node, node.client_urls
                     task_status.started()
                     await trio.sleep_forever()
         finally:
-            self._nodes.pop(name, None)
-            self._ended[name].set()
+            member.node = member.scope = None
+
+    @asynccontextmanager
+    async def _open(self, member: _Member) -> AsyncIterator[Node]:
+        name, in_memory = member.settings.name, member.settings.data_dir is None
+        async with (
+            open_node(
+                member.settings,
+                log=StandardLog(LOGGER),
+                disk=member.disk if in_memory else None,
+                engine=member.engine if in_memory else None,
+                network=_PeerNetwork(self, name),
+                password_worker=InlineWorker(),
+            ) as node,
+            serve_clients(node, _client_url(name), network=self._network.host(name)),
+            serve_clients(node, *member.listen) as urls,
+        ):
+            node.client_urls = tuple(urls)
+            yield node
+
+
+class SingleNode(Cluster):
+    """One member whose settings are used as they are, on the real network."""
+
+    @asynccontextmanager
+    async def _open(self, member: _Member) -> AsyncIterator[Node]:
+        in_memory = member.settings.data_dir is None
+        async with open_node(
+            member.settings,
+            listen=member.listen,
+            log=StandardLog(LOGGER),
+            disk=member.disk if in_memory else None,
+            engine=member.engine if in_memory else None,
+        ) as node:
+            yield node
+
+
+class _PeerNetwork:
+    """The network as one member sees it: connections do not cross a partition."""
+
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        self._cluster = cluster
+        self._name = name
+        self._host = cluster._network.host(name)
+
+    async def listen(self, address: Address) -> list[trio.abc.Listener[trio.abc.Stream]]:
+        return await self._host.listen(address)
+
+    async def connect(self, address: Address) -> trio.abc.Stream:
+        stream = await self._host.connect(address)
+        if self._cluster._are_parted(self._name, address.host):
+            stream.reset()
+            raise NetworkError(errno.EHOSTUNREACH, f"dial tcp {address}: connect: no route to host")
+        self._cluster._peer_connections[stream] = self._name, address.host
+        return stream
+
+
+async def _until(condition: Callable[[], bool]) -> None:
+    with trio.fail_after(LEADER_SECONDS):
+        await trio.lowlevel.checkpoint()
+        while not condition():  # noqa: ASYNC110
+            await trio.sleep(POLL_SECONDS)
 
 
 def _client_url(name: str) -> str:
@@ -125,42 +275,55 @@ def _client_url(name: str) -> str:
 async def open_cluster(
     size: int = 3, *, settings: NodeSettings | None = None, listen: tuple[str, ...] = ()
 ) -> AsyncIterator[Cluster]:
-    """A cluster of this many members, in memory; it has a leader when the block begins.
+    """A cluster of `size` members, in memory; it has a leader when the block begins.
 
-    Each has these settings, but for its name and URLs, and also listens at the URLs in `listen`
-    (port 0: any free one).  A data directory has one in it for each.  What the block raises is
-    raised as it is.
+    Each member has these settings, except for its name and URLs, and also listens at the URLs in
+    `listen` (port 0: any free one).  With a data directory, each member uses a subdirectory.  An
+    exception in the block propagates unchanged.
 
     Raises:
-        StartError: a port is taken, or the storage cannot be used.
+        StartError: a port is in use, or the storage cannot be used.
     """
-    if size < 1:
-        raise ValueError(f"a cluster has one member or more, not {size}")
     if isinstance(listen, str):
         raise TypeError(f"URLs to listen at are a tuple: ({listen!r},)")
-    names = [f"member{number}" for number in range(size)]
-    members: dict[str, tuple[str, ...]] = {name: (f"http://{name}:2380",) for name in names}
-    async with background_tasks() as nursery:
-        cluster = Cluster(nursery, MemoryNetwork("cluster"), names)
-        try:
-            async with trio.open_nursery() as starting:
-                for name in names:
-                    own = _own(settings or NodeSettings(), name, members)
-                    starting.start_soon(nursery.start, cluster.run_member, own, listen)
-        except ExceptionGroup as failures:  # most likely the same of all
-            raise failures.exceptions[0] from None
-        await cluster.wait_leader()
+    async with open_members(Cluster, member_settings(size, settings), [listen] * size) as cluster:
         yield cluster
 
 
-def _own(settings: NodeSettings, name: str, members: dict[str, tuple[str, ...]]) -> NodeSettings:
-    """The settings of one member: the shared ones, with its name, URLs and folders."""
-    return replace(
-        settings,
-        name=name,
-        data_dir=settings.data_dir and settings.data_dir / name,
-        wal_dir=settings.wal_dir and settings.wal_dir / name,
-        peer_urls=members[name],
-        client_urls=(_client_url(name),),
-        initial_cluster=members,
-    )
+@asynccontextmanager
+async def open_members(
+    kind: type[Cluster], settings: list[NodeSettings], listen: Sequence[Sequence[str]]
+) -> AsyncIterator[Cluster]:
+    """Like `open_cluster`, with the settings and URLs of each member."""
+    async with background_tasks() as nursery:
+        cluster = kind(nursery, MemoryNetwork("cluster"), [own.name for own in settings])
+        try:
+            async with trio.open_nursery() as starting:
+                for own, urls in zip(settings, listen, strict=True):
+                    starting.start_soon(nursery.start, cluster.run_member, own, tuple(urls))
+        except ExceptionGroup as failures:  # most likely the same for all members
+            raise failures.exceptions[0] from None
+        if kind is Cluster:  # a single node may be part of a cluster with a leader elsewhere
+            await cluster.wait_leader()
+        yield cluster
+
+
+def member_settings(size: int, shared: NodeSettings | None) -> list[NodeSettings]:
+    """The settings of each member: the shared ones, with its name, URLs and directories."""
+    if size < 1:
+        raise ValueError(f"a cluster has one member or more, not {size}")
+    shared = shared or NodeSettings()
+    names = [f"member{number}" for number in range(size)]
+    peers: dict[str, tuple[str, ...]] = {name: (f"http://{name}:2380",) for name in names}
+    return [
+        replace(
+            shared,
+            name=name,
+            data_dir=shared.data_dir and shared.data_dir / name,
+            wal_dir=shared.wal_dir and shared.wal_dir / name,
+            peer_urls=peers[name],
+            client_urls=(_client_url(name),),
+            initial_cluster=peers,
+        )
+        for name in names
+    ]

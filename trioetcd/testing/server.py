@@ -1,4 +1,4 @@
-"""A node, or a cluster, on a thread of its own: for tests and programs that are not async.
+"""A node or a cluster on a thread of its own, for tests and programs that do not use Trio.
 
 with trioetcd.testing.serve() as server:
     server.client.put("a", "1")            # blocks
@@ -7,32 +7,49 @@ with trioetcd.testing.serve() as server:
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
 from typing import TypeVar
+
+import trio
 
 from trioetcd import blocking
 from trioetcd.blocking.client import Client as BlockingClient
 from trioetcd.client.bridge.thread import Loop, Portal
 from trioetcd.client.client import Client, open_client
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
-from trioetcd.testing.nodes import open_cluster
+from trioetcd.server.node.node import Node
+from trioetcd.testing.nodes import (
+    LEADER_SECONDS,
+    Cluster,
+    SingleNode,
+    member_settings,
+    open_members,
+)
+from trioetcd.wire.errors import LeaseNotFound, NoAnswer
 
 ANY_PORT = "http://127.0.0.1:0"
 ENDED = "the server has ended, and its client with it"
+RESET_ATTEMPTS = 3  # the first write after a fault may still meet a broken connection
 T = TypeVar("T")
 
 
 class Server:
-    """A node or cluster on another thread, with a blocking `client`."""
+    """A node or cluster on another thread, with a blocking `client`.
 
-    def __init__(self, portal: Portal, urls: list[str], client: Client) -> None:
-        self.urls = urls  # one a member
-        self.client: blocking.Client = BlockingClient(lambda: portal)
+    It has the methods of `Cluster` that cause faults; here they block.
+    """
+
+    def __init__(
+        self, portal: Portal, urls: list[str], client: Client, cluster: Cluster | None = None
+    ) -> None:
+        self.urls = urls  # of all members, in order; they stay the same after a restart
+        self.names = [] if cluster is None else cluster.names  # of all members
+        self.client: blocking.Client = BlockingClient(lambda: portal, view=lambda: client)
         self._portal = portal
         self._client = client
+        self._cluster = cluster
 
     @property
     def url(self) -> str:
@@ -43,38 +60,108 @@ class Server:
         """Await `function(client)` on that thread, with a Trio client.  Raises what it raises."""
         return self._portal.run(partial(function, self._client))
 
+    @property
+    def leader(self) -> Node:
+        """The leader, to pass to `stop` or `partition`.  Raises LookupError if there is none."""
+        return self._call(lambda cluster: cluster.leader)
+
+    def wait_leader(self) -> Node:
+        """Wait until there is a `leader`, and return it.  Raises TimeoutError after 30 s."""
+        return self._await(Cluster.wait_leader)
+
+    def stop(self, node: Node | str, *others: Node | str) -> None:
+        """Stop members at once, as if their processes were killed.  They keep their data."""
+        self._await(lambda cluster: cluster.stop(node, *others))
+
+    def start(self, *nodes: Node | str) -> None:
+        """Start stopped members with their data and ports; without arguments, all of them.
+
+        It waits until they serve, except for members that cannot reach a majority.
+        """
+        self._await(lambda cluster: cluster.start(*nodes))
+
+    def partition(self, node: Node | str, *others: Node | str) -> None:
+        """Cut these members off from the other members, until `heal`.  Clients still reach all."""
+        self._call(lambda cluster: cluster.partition(node, *others))
+
+    def heal(self) -> None:
+        """Remove all partitions."""
+        self._call(Cluster.heal)
+
+    def reset(self) -> None:
+        """Prepare for the next test: undo all faults, and delete all keys, leases, users and roles.
+
+        The revision keeps growing.  Authentication must be off.
+        """
+        self.heal()
+        self.start()
+        self.wait_leader()
+        for _ in range(RESET_ATTEMPTS - 1):
+            with suppress(NoAnswer):
+                return self.run(_delete_everything)
+        self.run(_delete_everything)
+
+    def _call(self, function: Callable[[Cluster], T]) -> T:
+        async def call(cluster: Cluster) -> T:
+            return function(cluster)
+
+        return self._await(call)
+
+    def _await(self, function: Callable[[Cluster], Awaitable[T]]) -> T:
+        assert self._cluster is not None
+        try:
+            return self._portal.run(partial(function, self._cluster), is_limited=False)
+        except trio.TooSlowError:
+            raise TimeoutError(f"the cluster has no leader after {LEADER_SECONDS:g} s") from None
+
+
+async def _delete_everything(client: Client) -> None:
+    await client.delete_prefix("")
+    for lease in await client.leases():
+        with suppress(LeaseNotFound):
+            await client.revoke_lease(lease)
+    for user in await client.auth.users():
+        await client.auth.delete_user(user)
+    for role in await client.auth.roles():
+        await client.auth.delete_role(role)
+
 
 @contextmanager
 def serve(
-    members: int = 1, *, settings: NodeSettings | None = None, listen: str = ANY_PORT
+    members: int = 1,
+    *,
+    settings: NodeSettings | None = None,
+    listen: str | Sequence[str] = ANY_PORT,
 ) -> Iterator[Server]:
-    """`with`: this many members on another thread, in memory unless the settings say otherwise.
+    """`with`: run this many members on another thread, in memory unless the settings say otherwise.
+
+    `listen` is a URL or a list of them (port 0: any free one).  With as many URLs as members, each
+    member gets one; otherwise each listens at all of them.
 
     Raises:
-        StartError: a port is taken, or the storage cannot be used.
-        ExceptionGroup: at the end: a part has failed meanwhile.
+        StartError: a port is in use, or the storage cannot be used.
+        ExceptionGroup: on exit, if a member has crashed.
     """
-    urls: list[str] = []
-    loop = Loop(_open(members, settings, listen, urls), ended=ENDED)
+    urls = [listen] if isinstance(listen, str) else list(listen)
+    if not urls:
+        raise ValueError("a server needs a URL to listen at")
+    urls_of_members = [[url] for url in urls] if len(urls) == members else [urls] * members
+    loop = Loop(_open(members, settings, urls_of_members), ended=ENDED)
     loop.start()
     try:
-        yield Server(Portal(loop), urls, loop.value)
+        cluster, client, all_urls = loop.value
+        yield Server(Portal(loop), all_urls, client, cluster)
     finally:
         loop.stop()
 
 
 @asynccontextmanager
 async def _open(
-    members: int, settings: NodeSettings | None, listen: str, urls: list[str]
-) -> AsyncIterator[Client]:
-    """A client of them; their URLs are added to `urls`."""
-    async with AsyncExitStack() as stack:
-        if members == 1:
-            node = await stack.enter_async_context(open_node(settings, listen=[listen]))
-            urls += node.client_urls
-        else:
-            cluster = await stack.enter_async_context(
-                open_cluster(members, settings=settings, listen=(listen,))
-            )
-            urls += cluster.urls
-        yield await stack.enter_async_context(open_client(*urls))
+    members: int, settings: NodeSettings | None, listen: list[list[str]]
+) -> AsyncIterator[tuple[Cluster, Client, list[str]]]:
+    if members == 1:
+        opened = open_members(SingleNode, [settings or NodeSettings()], listen)
+    else:
+        opened = open_members(Cluster, member_settings(members, settings), listen)
+    async with opened as cluster, open_client(*cluster.urls) as client:
+        yield cluster, client, cluster.urls

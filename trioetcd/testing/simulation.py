@@ -6,10 +6,12 @@ simulated, and all random numbers come from the seed, so a run can be repeated.
 
 from __future__ import annotations
 
+import inspect
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from typing import TypeVar
+from functools import partial
+from typing import Any, Literal, TypeVar
 
 import trio
 import trio.testing
@@ -24,6 +26,12 @@ from trioetcd.wire.support.tasks import background_tasks, is_in_trio
 
 LEADER_SECONDS = 60.0  # within which a majority that can talk elects a leader
 POLL_SECONDS = 0.05  # between two checks for a leader
+
+_NOT_ASYNC = (
+    "simulate() needs an `async def` program: code that blocks cannot run on a virtual clock.  "
+    "Test it with the fixture `etcd_cluster`, or with `trioetcd.testing.serve(3)`"
+)
+_ASYNCIO_IN_TRIO = ("no running event loop", "unrecognized yield message")  # parts of the errors
 
 T = TypeVar("T")
 Hosts = str | Collection[str]
@@ -212,23 +220,40 @@ def simulate(
     *args: object,
     seed: int,
     members: int = 3,
+    backend: Literal["trio", "asyncio"] = "trio",
     trace: Callable[[str], None] | None = None,
 ) -> T:
-    """Run `async_fn(cluster, *args)` beside a new cluster, and return what it returns.
+    """Run `async_fn(cluster, *args)` together with a new cluster, and return what it returns.
 
     It replaces `trio.run`: the clock is virtual, so a minute of waiting takes no time, and the
     same seed gives the same run.  The functions of the module `random` are seeded, too.  `trace`
     is called with a line for all that happens, as in `trace=print`.
 
-    What the program takes from elsewhere is not simulated: real time, threads, sockets,
-    `os.urandom`, and the order of sets of strings, which `PYTHONHASHSEED` sets.
+    With `backend="asyncio"` it replaces `asyncio.run`: the program uses asyncio, and
+    `cluster.client()` is a client of `trioetcd.aio`.
 
-    What `async_fn` raises is raised as it is, with a note that names the seed.
+    Not simulated are real time, threads, sockets, `os.urandom`, and the order of sets of strings,
+    which `PYTHONHASHSEED` sets.
+
+    An exception of `async_fn` propagates unchanged, with a note that names the seed.
+
+    Raises:
+        TypeError: `async_fn` is not async.
+        RuntimeError: `backend="asyncio"` on a Python that trio-asyncio does not support.
     """
     if is_in_trio():
         raise RuntimeError("simulate() replaces trio.run(): call it where no event loop runs")
     if members < 1:
         raise ValueError(f"a cluster has one member or more, not {members}")
+
+    program = partial(_call_program, async_fn, args)
+    if backend == "asyncio":
+        from trioetcd.testing.asyncio_programs import import_trio_asyncio, run_in_asyncio
+
+        import_trio_asyncio()
+        program = partial(run_in_asyncio, program)
+    elif backend != "trio":
+        raise ValueError(f'backend is "trio" or "asyncio", not {backend!r}')
 
     async def main() -> T:
         async with background_tasks() as nursery:
@@ -236,7 +261,7 @@ def simulate(
             await nursery.start(cluster._network.run)
             cluster.start()
             await cluster.wait_leader()
-            result = await async_fn(cluster, *args)
+            result = await program(cluster)
             cluster._check()
             return result
 
@@ -245,7 +270,24 @@ def simulate(
             return trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
     except Exception as error:
         error.add_note(f"simulated with seed={seed}, members={members}")
+        if backend == "trio" and any(text in str(error) for text in _ASYNCIO_IN_TRIO):
+            error.add_note('for an asyncio program, pass backend="asyncio"')
         raise
+
+
+async def _call_program(
+    async_fn: Callable[..., Awaitable[T]], args: tuple[object, ...], cluster: Any
+) -> T:
+    """Await the program; a plain function is accepted only if it returns an awaitable."""
+    try:
+        awaitable = async_fn(cluster, *args)
+    except Exception as error:
+        if inspect.iscoroutinefunction(async_fn):  # its arguments are wrong
+            raise
+        raise TypeError(_NOT_ASYNC) from error
+    if not inspect.isawaitable(awaitable):
+        raise TypeError(_NOT_ASYNC)
+    return await awaitable
 
 
 @contextmanager

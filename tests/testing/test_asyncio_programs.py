@@ -1,0 +1,99 @@
+"""`simulate` with asyncio programs, and with programs that it cannot run."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from contextlib import suppress
+
+import pytest
+
+from tests import asyncio_in_trio
+from trioetcd import LeaseLost, aio
+from trioetcd.testing import simulate
+
+
+def simulate_asyncio(program, **options):
+    asyncio_in_trio.needed()
+    return simulate(program, **{"seed": 1, "members": 1, "backend": "asyncio"} | options)
+
+
+def test_a_seed_repeats_a_run_also_through_sets_of_tasks():
+    async def program(cluster):
+        order = []
+
+        async def wait(number):
+            try:
+                await asyncio.sleep(3600)
+            finally:
+                order.append(number)
+
+        async with cluster.client() as client:
+            assert isinstance(client, aio.Client)
+            cluster.kill(await cluster.wait_leader())
+            await cluster.wait_leader()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(1), asyncio.TaskGroup() as group:
+                    for number in range(20):
+                        group.create_task(wait(number))
+            puts = [asyncio.create_task(client.put("a", one)) for one in range(20)]
+            for put in asyncio.as_completed(puts):
+                await put
+            return order, await client.text("a"), asyncio.get_running_loop().time()
+
+    def run(seed):
+        lines = []
+        return simulate_asyncio(program, seed=seed, members=3, trace=lines.append), lines
+
+    assert run(1) == run(1) != run(2)
+
+
+def test_time_is_virtual_and_a_lost_lock_cancels_its_block():
+    async def program(cluster):
+        async with cluster.client() as client:
+            await client.put("a", 1, ttl=600)
+            await asyncio.sleep(700)
+            assert await client.get("a") is None
+            async with client.lock("l", ttl=5):
+                cluster.cut("client")
+                await asyncio.sleep(3600)
+
+    with pytest.raises(LeaseLost) as raised:
+        simulate_asyncio(program)
+    assert "seed=1" in raised.value.__notes__[-1]
+
+
+def test_tasks_that_the_program_leaves_behind_are_cancelled():
+    async def idle(cluster):
+        async with cluster.client("idle") as client, client.lock("l"):
+            await asyncio.Event().wait()
+
+    async def program(cluster):
+        tasks = [asyncio.create_task(one) for one in (idle(cluster), cluster.disturb(100))]
+        await asyncio.sleep(1)
+        return tasks
+
+    assert all(task.cancelled() for task in simulate_asyncio(program))
+
+
+def test_without_trio_asyncio_one_line_says_so(monkeypatch):
+    monkeypatch.setitem(sys.modules, "trio_asyncio", None)
+    with pytest.raises(RuntimeError, match=r"^.*trio-asyncio.*Python 3\.\d+$"):
+        simulate(asyncio.sleep, seed=1, backend="asyncio")
+
+
+def test_an_asyncio_program_on_trio_is_told_the_argument():
+    with pytest.raises(Exception, match='backend="asyncio"'):
+        simulate(lambda _: asyncio.sleep(1), seed=1, members=1)
+
+
+def uses_the_client(cluster):
+    with cluster.client() as client:
+        client.put("a", 1)
+
+
+@pytest.mark.parametrize("program", [uses_the_client, lambda cluster: cluster.names])
+@pytest.mark.parametrize("run", [simulate, simulate_asyncio])
+def test_code_that_blocks_is_rejected(run, program):
+    with pytest.raises(TypeError, match="async def"):
+        run(program, seed=1, members=1)
