@@ -92,7 +92,7 @@ def test_one_forged_result_among_many_is_found(seed: int):
         check_replay(history, log_of(log))
 
 
-def test_where_many_answers_were_lost_the_log_tells_what_became_of_the_writes():
+def test_the_log_decides_writes_whose_responses_were_lost():
     """A search that had to try each of them everywhere would not end."""
     history, log = [], [put(2, b"0")]
     for time in range(1, 100):
@@ -134,7 +134,7 @@ def test_a_right_watch_passes():
     )
 
 
-def test_a_watch_of_one_key_hears_of_no_other():
+def test_a_watch_of_one_key_receives_no_other():
     check_watch(
         watching(Delivery(3, (EVENTS[1],)), Delivery(4, (EVENTS[3],)), start=3, key=K, end=b""),
         log_of(EVENTS),
@@ -187,7 +187,7 @@ def test_a_wrong_watch_is_found(name: str):
         check_watch(BAD_WATCHES[name](), log_of(EVENTS), complete_to=5)
 
 
-def test_two_who_hold_a_lock_at_once_are_found_out():
+def test_two_concurrent_lock_holders_are_detected():
     first, second = (
         LockOwnership("a", 5, began=1.0, ended=2.0),
         LockOwnership("b", 6, began=2.0, ended=3.0),

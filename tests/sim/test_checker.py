@@ -206,7 +206,7 @@ def test_a_deletion_of_a_range_takes_all_that_is_in_it():
             check_replay([puts, both(wrong)], whole)
 
 
-def test_each_deletion_was_asked_for_whoever_else_may_have_done_it():
+def test_every_deletion_needs_a_request_of_its_own():
     """Two of unknown fate could both have done the first; only one of them the second."""
     puts = [
         op(0, 1, Put(K, b"1"), WriteResult(2)),

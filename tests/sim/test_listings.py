@@ -55,7 +55,7 @@ def check(*listings: Listing, compacted: int = 0) -> None:
         listing(ALL, NEWER, B, C, count=3, revision=3),
     ],
 )
-def test_what_is_exact_is_accepted(exact: Listing):
+def test_an_exact_listing_is_accepted(exact: Listing):
     check(exact)
 
 
@@ -74,7 +74,7 @@ def test_what_is_exact_is_accepted(exact: Listing):
         (Listing(1, (ALL,), False, 5, refusal=FutureRevision()), "it had been seen"),
     ],
 )
-def test_what_is_not_is_found_out(wrong: Listing, words: str):
+def test_an_inexact_listing_is_detected(wrong: Listing, words: str):
     with pytest.raises(Violation, match=words):
         check(wrong)
 

@@ -35,7 +35,7 @@ def inside(
     nursery.start_soon(entered)
 
 
-def test_while_it_stands_still_others_go_on_and_then_its_clock_is_ahead():
+def test_others_run_during_a_pause_after_which_the_clock_is_ahead():
     beats: list[float] = []
 
     async def beat() -> None:
@@ -80,7 +80,7 @@ def test_what_arrives_meanwhile_is_found_before_a_deadline_that_has_passed():
     assert found == [7, 10]
 
 
-def test_one_that_is_killed_ends_though_it_stands_still():
+def test_a_paused_process_can_be_killed():
     async def play(process: PausableProcess, nursery: trio.Nursery) -> None:
         scope, ended = trio.CancelScope(), trio.Event()
 
@@ -134,7 +134,7 @@ def test_a_sync_on_the_event_loop_stops_the_process_for_as_long_as_the_disk_hang
     assert times == [5, 5, 5]
 
 
-def test_a_sync_on_a_thread_stops_nobody_and_knows_how_long_it_took():
+def test_a_sync_on_a_thread_blocks_no_task_and_sees_its_duration():
     class Chance:
         def expovariate(self, rate: float) -> float:
             return 0.0

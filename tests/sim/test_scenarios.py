@@ -78,7 +78,7 @@ def test_a_leader_that_cannot_be_heard_is_replaced_and_steps_down():
     run_scenario(2, what)
 
 
-def test_a_leader_that_stood_still_renews_no_lease_before_it_has_heard_the_others():
+def test_a_leader_that_was_paused_renews_no_lease_without_a_quorum():
     """They have another by now, who has ended the lease."""
 
     async def what(cluster: Cluster) -> None:
@@ -108,7 +108,7 @@ def test_a_leader_that_stood_still_renews_no_lease_before_it_has_heard_the_other
     run_scenario(4, what)
 
 
-def test_a_machine_whose_clock_begins_anew_at_every_boot_gives_out_no_lease_twice():
+def test_a_clock_that_resets_at_every_boot_causes_no_duplicate_lease_id():
     async def what(cluster: Cluster) -> None:
         member = cluster.members[0]
         member.has_battery = False
@@ -127,7 +127,7 @@ def test_a_machine_whose_clock_begins_anew_at_every_boot_gives_out_no_lease_twic
     run_scenario(6, what)
 
 
-def test_a_right_that_was_taken_back_is_worth_nothing_at_a_member_that_stood_still():
+def test_a_revoked_permission_is_denied_at_a_member_that_was_paused():
     async def what(cluster: Cluster) -> None:
         old = cluster.rng.choice(cluster.members)
         others = [one for one in cluster.members if one is not old]
@@ -181,7 +181,7 @@ def test_without_a_majority_nothing_is_acknowledged_and_old_reads_are_answered()
     run_scenario(3, what)
 
 
-def test_a_member_that_is_told_to_stop_while_it_waits_for_a_leader_does():
+def test_a_member_can_be_stopped_while_it_waits_for_a_leader():
     """As its process does: see tests/cli/serve/test_main.py."""
 
     async def what(cluster: Cluster) -> None:

@@ -26,19 +26,21 @@ def read(text: str) -> etcdserverpb.RangeRequest:
     order=st.integers(0, 2),
     keys_only=st.booleans(),
 )
-def test_what_is_written_is_read_again(key: bytes, limit: int, order: int, keys_only: bool):
+def test_messages_survive_a_round_trip_through_json(
+    key: bytes, limit: int, order: int, keys_only: bool
+):
     message = etcdserverpb.RangeRequest(key=key, limit=limit, sort_order=order, keys_only=keys_only)
     assert from_json(etcdserverpb.RangeRequest, read_first(to_json(message))) == message
 
 
 @given(st.text(max_size=40))
-def test_no_text_is_too_odd_to_be_refused_or_read(text: str):
+def test_any_text_is_parsed_or_rejected(text: str):
     with suppress(BadJSON):
         read(text)
 
 
 @given(st.binary(max_size=40))
-def test_neither_are_any_bytes(data: bytes):
+def test_any_bytes_are_parsed_or_rejected(data: bytes):
     with suppress(BadJSON):
         list(read_values(data))
 
@@ -58,7 +60,7 @@ def test_a_byte_that_is_no_utf_8_is_named_as_go_names_it():
         (r'{"key":"\ud800"}', "illegal base64 data at input byte 0"),
     ],
 )
-def test_half_a_letter_is_refused_and_no_failure(body: str, words: str):
+def test_a_lone_surrogate_is_rejected_without_a_crash(body: str, words: str):
     with pytest.raises(BadJSON, match=f"^{re.escape(words)}"):
         from_json(etcdserverpb.RangeRequest, read_first(body.encode()))
     assert read_first(rb'["\ud83d\ude00", {"\ud800x": "\udc00"}]') == ["😀", {"�x": "�"}]
@@ -104,7 +106,7 @@ def test_every_route_has_a_request_and_a_response():
         assert response_of(route).DESCRIPTOR.name.endswith("Response")
 
 
-def test_a_long_answer_is_made_json_in_pieces():
+def test_a_long_response_is_encoded_in_pieces():
     """It was made at once: everybody waited for a listing of a million keys."""
     kvs = [mvccpb.KeyValue(key=b"k%d" % at, value=b"v" * (at % 50)) for at in range(5000)]
     listing = etcdserverpb.RangeResponse(kvs=kvs, count=5000, more=True)

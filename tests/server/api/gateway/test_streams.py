@@ -72,7 +72,7 @@ async def test_a_refusal_is_an_error_in_a_line():
 
 
 @pytest.mark.parametrize("limit", [b"1S", b"0000000001000m"])
-async def test_time_that_runs_out_before_any_answer_is_told_as_of_a_single_call(
+async def test_a_deadline_before_the_first_response_is_reported_as_for_a_unary_call(
     limit: bytes, autojump_clock: trio.testing.MockClock
 ):
     assert await answer(wait, limit) == (504, [LATE])
@@ -119,7 +119,7 @@ async def test_a_server_that_stops_lets_a_keep_alive_be_answered():
     assert (response.long_lived, response.stop) == (False, None)
 
 
-async def test_a_server_that_stops_refuses_who_waits_for_a_lock():
+async def test_shutdown_fails_a_call_that_waits_for_a_lock():
     async def lock(call: UnaryCall) -> bytes:
         await trio.sleep_forever()
         raise AssertionError

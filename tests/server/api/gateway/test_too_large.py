@@ -61,7 +61,7 @@ IN_CHUNKS = b"Transfer-Encoding: chunked\r\n\r\nffff\r\n" + bytes(0xFFFF)
 
 @pytest.mark.parametrize("path", GATEWAY)
 @pytest.mark.parametrize("request_body", [ANNOUNCED, IN_CHUNKS], ids=["announced", "in chunks"])
-async def test_the_gateway_says_so_in_json_over_http1(
+async def test_the_gateway_rejects_a_large_body_in_json_over_http1(
     path: str, request_body: bytes, autojump_clock
 ):
     head, body = await over_http1(path, request_body)
@@ -76,7 +76,9 @@ async def test_the_gateway_says_so_in_json_over_http1(
 @pytest.mark.parametrize(
     ("path", "options"), [("/version", {}), ("/v3/kv/put", {"hosts": ["other"]})]
 )
-async def test_others_are_told_in_plain_words_over_http1(path: str, options, autojump_clock):
+async def test_other_endpoints_reject_a_large_body_in_plain_text_over_http1(
+    path: str, options, autojump_clock
+):
     head, body = await over_http1(path, ANNOUNCED, **options)
 
     assert head.startswith(b"HTTP/1.1 413 ")
@@ -103,7 +105,7 @@ def too_much(stream: int) -> bytes:
 
 
 @pytest.mark.parametrize("path", GATEWAY)
-async def test_the_gateway_says_so_in_json_over_http2(path: str, autojump_clock):
+async def test_the_gateway_rejects_a_large_body_in_json_over_http2(path: str, autojump_clock):
     async with over_http2(access()) as peer:
         await peer.hello()
         await peer.send(post(1, path), too_much(1), data(1, b"more", end=False))
@@ -146,7 +148,7 @@ async def test_a_client_may_leave_while_it_is_refused(autojump_clock):
         assert (await peer.response(5)).body == b"page"
 
 
-async def test_pages_refuse_without_words_over_http2(autojump_clock):
+async def test_other_endpoints_reject_a_large_body_without_a_message_over_http2(autojump_clock):
     async with over_http2(access()) as peer:
         await peer.hello()
         await peer.send(post(1, "/version"), too_much(1))

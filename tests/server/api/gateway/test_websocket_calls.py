@@ -119,7 +119,7 @@ async def test_documents_are_requests_however_they_are_cut(messages):
         ('{"crea', "invalid character '\\n' in string literal"),
     ],
 )
-async def test_a_first_document_that_is_none_is_told_and_ends_it(message, words):
+async def test_a_malformed_first_document_is_reported_and_closes_the_socket(message, words):
     async with connected(Service()) as client:
         await client.say(message)
 
@@ -127,7 +127,7 @@ async def test_a_first_document_that_is_none_is_told_and_ends_it(message, words)
         assert await client.hear() == ENDED
 
 
-async def test_behind_a_document_that_is_none_nothing_is_read_and_the_watch_goes_on():
+async def test_after_a_malformed_document_nothing_is_read_and_the_watch_continues():
     async with connected(Service()) as client:
         await client.say(create(), "garbage", create())
         assert await result(client) == nth(1)
@@ -136,7 +136,7 @@ async def test_behind_a_document_that_is_none_nothing_is_read_and_the_watch_goes
         assert await client.hear() == ("close", 1000)
 
 
-async def test_a_document_cannot_come_in_pieces_without_end():
+async def test_the_number_of_pieces_of_a_document_is_limited():
     async with connected(Service()) as client:
         await client.say(*["["] * (MAX_PIECES + 2))
 
@@ -158,7 +158,7 @@ async def test_paths_are_those_of_posts(path):
         assert await result(client) == nth(1)
 
 
-async def test_a_unary_call_is_answered_and_ends_it():
+async def test_a_unary_call_closes_the_socket_after_its_response():
     async with connected(Service(), "/v3/kv/range") as client:
         await client.say('{"key":"YQ=="}')
 
@@ -166,7 +166,7 @@ async def test_a_unary_call_is_answered_and_ends_it():
         assert await client.hear() == ENDED
 
 
-async def test_a_path_that_is_none_is_not_found():
+async def test_an_unknown_path_is_not_found():
     async with connected(Service(), "/v3/nothing") as client:
         assert client.head.startswith(b"HTTP/1.1 404")
 
@@ -183,7 +183,7 @@ async def test_a_slow_client_holds_little_memory():
         assert service.sent == held < 1 << 20
 
 
-async def test_a_server_that_stops_says_so(autojump_clock: trio.testing.MockClock):
+async def test_shutdown_is_reported_to_the_client(autojump_clock: trio.testing.MockClock):
     service = Service()
     async with connected(service) as client:
         await client.say(create())

@@ -17,7 +17,7 @@ from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.server.api.observe import request_summary
 from trioetcd.server.api.observe.request_summary import MAX_CHARACTERS, summarize
-from trioetcd.server.api.observe.slow_requests import LINES, SlowRequestLog
+from trioetcd.server.api.observe.slow_requests import MAX_LINES, SlowRequestLog
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.node import Node, start_node
@@ -133,14 +133,14 @@ def test_a_forwarded_batch_knows_its_whole_time_alone():
     assert stages_of().durations(13.0) == {"forward": 3.0}
 
 
-async def test_a_slow_disk_is_not_drowned_in_words(autojump_clock):
+async def test_slow_request_lines_are_rate_limited(autojump_clock):
     log = Remembering()
     slow = SlowRequestLog(log, lambda: 0.0)
-    for _ in range(LINES + 5):
-        slow._say("request stats", {})
-    assert len(log.warnings) == LINES
+    for _ in range(MAX_LINES + 5):
+        slow._warn("request stats", {})
+    assert len(log.warnings) == MAX_LINES
     await trio.sleep(1.5)
-    slow._say("request stats", {})
+    slow._warn("request stats", {})
     assert log.warnings[-1][1] == {"not logged before": 5}
 
 
@@ -174,7 +174,7 @@ async def test_a_long_listing_is_logged_by_its_range_and_counted(autojump_clock)
     assert fields["response"].startswith(f"range_response_count:{SLICE_KEYS + 1} size:")
 
 
-def test_passwords_and_values_in_transactions_are_not_said():
+def test_passwords_and_values_in_transactions_are_not_logged():
     put = etcdserverpb.PutRequest(key=b"k", value=b"secret")
     compare = etcdserverpb.Compare(key=b"k", value=b"secret", target=etcdserverpb.Compare.VALUE)
     txn = etcdserverpb.TxnRequest(
@@ -188,7 +188,7 @@ def test_passwords_and_values_in_transactions_are_not_said():
     assert said == 'name:"root" password_size:6'
 
 
-def test_long_requests_are_cut_and_broken_ones_say_nothing():
+def test_long_requests_are_truncated_and_malformed_ones_are_omitted():
     put = etcdserverpb.PutRequest(key=b"k" * 10_000)
     said = summarize("/etcdserverpb.KV/Put", put.SerializeToString())
     assert len(said) == MAX_CHARACTERS + 1
@@ -196,7 +196,7 @@ def test_long_requests_are_cut_and_broken_ones_say_nothing():
     assert summarize("/nobody/knows", b"") == ""
 
 
-def test_of_a_long_request_no_more_is_looked_at_than_is_said(monkeypatch):
+def test_only_the_logged_part_of_a_long_request_is_formatted(monkeypatch):
     """The state machine stands still meanwhile."""
     seen: list[bytes] = []
     quoted = request_summary._quoted
@@ -210,7 +210,7 @@ def test_of_a_long_request_no_more_is_looked_at_than_is_said(monkeypatch):
     assert len(seen) < MAX_CHARACTERS
 
 
-def test_a_value_without_a_name_is_said_as_its_number():
+def test_an_unknown_enum_value_is_logged_as_its_number():
     """These words are put together where entries are applied: an error there ends the member."""
     request = etcdserverpb.AuthRoleGrantPermissionRequest(name="r")
     request.perm.MergeFromString(b"\x08\x09\x12\x01a")

@@ -31,7 +31,7 @@ def asked(host: bytes = b"h:2379", origin: bytes = b"", **more) -> HTTPRequest:
         (b"", 421),
     ],
 )
-async def test_only_known_hosts_may_be_meant(host: bytes, status: int):
+async def test_only_listed_hosts_are_accepted(host: bytes, status: int):
     access = OriginPolicy(pages, None, hosts=["etcd.example.com", "::1"])
     assert (await access.handle(asked(host))).status == status
     assert (await access.handle(asked(host, peer=Peer(secure=True)))).status == 200
@@ -49,7 +49,7 @@ async def test_only_listed_origins_are_allowed():
     assert (await access.handle(asked(origin=b"http://bad"))).headers == []
 
 
-async def test_whoever_asks_for_options_is_told_them_and_nothing_else():
+async def test_an_options_request_gets_only_cors_headers():
     response = await OriginPolicy(pages, None).handle(asked(method="OPTIONS"))
     assert (response.status, response.body) == (200, b"")
     assert dict(response.headers)[b"access-control-allow-methods"] == (
@@ -57,7 +57,7 @@ async def test_whoever_asks_for_options_is_told_them_and_nothing_else():
     )
 
 
-async def test_a_name_that_would_count_for_nothing_is_refused_at_the_gateway():
+async def test_the_gateway_rejects_a_certificate_whose_common_name_it_would_ignore():
     """etcd's CVE of a gateway that calls in its own name: who has one must use gRPC."""
     counts = True
     access = OriginPolicy(pages, Gateway(Registry()), names_count=lambda: counts)
@@ -74,5 +74,5 @@ async def test_a_name_that_would_count_for_nothing_is_refused_at_the_gateway():
     assert await status("/v3/kv/range", "alice") == 501
 
 
-async def test_without_a_gateway_its_paths_are_pages():
+async def test_without_a_gateway_its_paths_go_to_the_other_endpoints():
     assert (await OriginPolicy(pages, None).handle(asked())).body == b"page"

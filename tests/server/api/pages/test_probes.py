@@ -35,13 +35,13 @@ async def page(node: Node, target: str, method: str = "GET") -> tuple[int, bytes
         ("/readyz/linearizable_read?verbose", b"[+]linearizable_read ok\nok\n"),
     ],
 )
-async def test_a_member_that_is_well_says_so(target: str, body: bytes):
+async def test_a_healthy_member_passes_all_probes(target: str, body: bytes):
     async with open_node(NodeSettings()) as node:
         assert await page(node, target) == (200, body)
         assert (await page(node, target, "POST"))[0] == 405
 
 
-async def test_a_check_that_there_is_not_has_no_page():
+async def test_an_unknown_check_is_not_found():
     async with open_node(NodeSettings()) as node:
         assert (await page(node, "/livez/linearizable_read"))[0] == 404
 

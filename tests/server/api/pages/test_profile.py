@@ -40,7 +40,7 @@ async def test_the_time_is_bounded(query: str):
     assert response.status == 400
 
 
-async def test_never_two_at_once(autojump_clock):
+async def test_only_one_profile_runs_at_a_time(autojump_clock):
     page = ProfilePage(Thread(), Sampler)
     statuses: list[int] = []
 
@@ -54,7 +54,7 @@ async def test_never_two_at_once(autojump_clock):
     assert (await page(asked("seconds=1"))).status == 200
 
 
-async def test_who_goes_away_ends_the_profile(autojump_clock):
+async def test_a_disconnect_stops_the_profile(autojump_clock):
     page = ProfilePage(Thread(), Sampler)
     with trio.move_on_after(1):
         await page(asked("seconds=60"))
@@ -74,7 +74,7 @@ async def test_stacks_are_folded_with_the_thread_first():
     assert stack
 
 
-async def test_without_the_flag_there_is_no_page():
+async def test_the_profile_endpoint_requires_its_flag():
     async with open_node(NodeSettings()) as node:
         assert (await node.web.handle(asked("seconds=1"))).status == 404
     async with open_node(NodeSettings(profiles=True)) as node:

@@ -45,7 +45,7 @@ NEGATIVE = "proto: negative length found during unmarshaling"
         (b"\x1a\x01a", "proto: wrong wireType = 2 for field Lease"),
     ],
 )
-def test_broken_bytes_get_etcds_words(data: bytes, words: str):
+def test_malformed_requests_get_etcds_error_messages(data: bytes, words: str):
     for read in (parse, parse_flat):
         with pytest.raises(Refused) as refused:
             read(pb.PutRequest, call_of(data))
@@ -65,7 +65,9 @@ GRANT = pb.LeaseGrantRequest(TTL=-1, ID=3)
         (b"\xc3\x3e\xc0\x3e\x01\xcc\x3e\x08" + b"\xff" * 9 + b"\x01\x10\x03", GRANT),  # a group
     ],
 )
-def test_what_only_etcds_decoder_takes_is_written_anew(data: bytes, understood: Message):
+def test_a_request_that_only_etcds_decoder_accepts_is_encoded_again(
+    data: bytes, understood: Message
+):
     for read in (parse, parse_flat):
         call = call_of(data)
         assert read(type(understood), call) == understood
@@ -78,7 +80,7 @@ def test_a_name_that_is_no_text_is_refused_as_by_later_releases():
 
 
 @pytest.mark.parametrize("depth", [51, 129, 3000])
-def test_transactions_in_transactions_have_an_end(depth: int):
+def test_the_nesting_of_transactions_is_limited(depth: int):
     data = b""
     for _ in range(depth):
         data = b"\x22" + encode(len(data)) + data
@@ -87,7 +89,7 @@ def test_transactions_in_transactions_have_an_end(depth: int):
         parse(pb.TxnRequest, call_of(data))
 
 
-def test_on_a_stream_the_words_in_front_are_others():
+def test_errors_on_a_stream_have_another_prefix():
     with pytest.raises(Refused) as refused:
         parse_streamed(pb.WatchRequest, b"\x08\x01")
     words = "proto: wrong wireType = 0 for field CreateRequest"
@@ -104,7 +106,7 @@ def test_on_a_stream_the_words_in_front_are_others():
         b"\xc3\x3e\xc0\x3e\x01\xc4\x3e",
     ],
 )
-def test_fields_of_newer_clients_are_no_fault(unknown: bytes):
+def test_fields_of_newer_clients_are_accepted(unknown: bytes):
     put = pb.PutRequest(key=b"a", value=b"1")
     for read in (parse, parse_flat):
         message = read(pb.PutRequest, call_of(put.SerializeToString() + unknown))
@@ -134,7 +136,7 @@ def test_lists_of_numbers_may_be_packed_or_not():
         parse_streamed(pb.WatchRequest, b"\x0a\x03\x2a\x01\x80")
 
 
-def test_looking_at_odd_bytes_ends_after_so_many_fields():
+def test_the_number_of_decoded_fields_is_limited():
     many = b"\xc0\x3e\x01" * MAX_FIELDS
     assert parse(pb.PutRequest, call_of(many + b"\x08\x05")) == pb.PutRequest()
     call = call_of(many + b"\x8a\x80\x80\x80\x80\x00\x01a")

@@ -12,7 +12,7 @@ from trioetcd.wire.pb import etcdserverpb
 
 @pytest.mark.parametrize("revision", [0, 1, 127, 128, 2**40, 2**63 - 1])
 @pytest.mark.parametrize("term", [0, 2, 2**64 - 1])
-def test_it_reads_back(revision: int, term: int):
+def test_a_written_header_parses_to_the_same_fields(revision: int, term: int):
     status = SimpleNamespace(term=1)
     writer = HeaderWriter(2**64 - 1, 7, status)
     writer.write(1)

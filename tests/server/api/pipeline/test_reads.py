@@ -123,7 +123,7 @@ async def nothing(peer: RawPeer) -> None:
 
 
 @pytest.mark.parametrize("end", [half_close, reset_streams])
-async def test_a_list_that_nobody_waits_for_is_let_go_at_once(
+async def test_an_abandoned_list_is_released_at_once(
     node: Node, end: Callable[[RawPeer], Awaitable[None]], autojump_clock
 ):
     async with connected(node) as peer:
@@ -172,9 +172,7 @@ async def stay(node: Node, task_status: trio.TaskStatus[RawPeer]) -> None:
 # -- Clients that stand still, and slow ones
 
 
-async def test_a_client_that_stands_still_is_refused_and_holds_up_nobody(
-    node: Node, autojump_clock
-):
+async def test_a_stalled_client_is_rejected_and_blocks_no_other(node: Node, autojump_clock):
     async with connected(node) as peer:
         streams = await ask(peer, 40)
         began = trio.current_time()
@@ -193,7 +191,7 @@ async def test_a_client_that_stands_still_is_refused_and_holds_up_nobody(
         assert pb.RangeResponse.FromString((await peer.response(again)).body[5:]).count == KEYS
 
 
-def test_its_refusal_says_the_limit():
+def test_the_error_for_a_stalled_client_names_the_limit():
     assert ClientStalled.text.endswith(f"took nothing for {STALL_SECONDS:.0f} seconds")
 
 
@@ -266,7 +264,7 @@ async def test_a_watch_that_is_not_read_keeps_no_list_of_its_connection_waiting(
 # -- Limits
 
 
-async def test_one_connection_leaves_room_for_others(node: Node, autojump_clock):
+async def test_one_connection_leaves_capacity_for_others(node: Node, autojump_clock):
     async with connected(node) as peer:
         streams = await ask(peer, LISTS_PER_CONNECTION + AHEAD + 5)
         assert held(node)[1] == LISTS_PER_CONNECTION
@@ -274,7 +272,7 @@ async def test_one_connection_leaves_room_for_others(node: Node, autojump_clock)
         await lists(node)
 
 
-async def test_lists_take_turns_when_there_are_more_than_places(node: Node, autojump_clock):
+async def test_lists_take_turns_when_there_are_more_than_slots(node: Node, autojump_clock):
     answered = 0
 
     async def one() -> None:
@@ -294,7 +292,7 @@ async def test_lists_take_turns_when_there_are_more_than_places(node: Node, auto
 
 @pytest.mark.parametrize("path", [RANGE, TXN])
 @pytest.mark.parametrize("turns", range(6))
-async def test_a_compaction_beside_a_list_takes_no_key_from_it(
+async def test_a_compaction_during_a_list_removes_no_key_from_it(
     node: Node, path: str, turns: int, autojump_clock
 ):
     """At each moment between the question and the answer."""
@@ -339,7 +337,7 @@ async def test_a_stalled_range_stream_gives_its_pin_back(node: Node, autojump_cl
     assert held(node) == (0, 0)
 
 
-async def test_a_range_stream_that_is_read_slowly_goes_on(node: Node, autojump_clock):
+async def test_a_range_stream_that_is_read_slowly_completes(node: Node, autojump_clock):
     stream = FakeStream(reading=False)
     stream.ask(pb.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString())
     handler = node.registry.methods[STREAM.encode()].stream

@@ -85,7 +85,7 @@ async def txn(caller: Caller, **fields):
 # -- Who somebody is
 
 
-async def test_a_token_lives_on_while_it_is_used(node: Node, autojump_clock):
+async def test_a_token_does_not_expire_while_it_is_used(node: Node, autojump_clock):
     alice = await log_in(node, "alice")
     for _ in range(3):
         await trio.sleep(299)
@@ -95,7 +95,7 @@ async def test_a_token_lives_on_while_it_is_used(node: Node, autojump_clock):
     assert len(node.parts.tokens) == 0, "swept"
 
 
-async def test_a_new_password_and_a_deleted_user_end_tokens(node: Node):
+async def test_changing_a_password_or_deleting_a_user_invalidates_tokens(node: Node):
     root, alice, bob = [await log_in(node, name) for name in ("root", "alice", "bob")]
     await done(root, "UserChangePassword", name="alice", password="another")
     assert await alice.get(b"a") == InvalidAuthToken.text
@@ -105,7 +105,7 @@ async def test_a_new_password_and_a_deleted_user_end_tokens(node: Node):
     await auth(root, "AuthStatus")
 
 
-async def test_disabling_ends_all_tokens_and_lets_everybody_in(node: Node):
+async def test_disabling_auth_invalidates_tokens_and_allows_all_calls(node: Node):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     await done(root, "AuthDisable")
     assert not isinstance(await Caller(node).put(b"z"), str)
@@ -115,7 +115,7 @@ async def test_disabling_ends_all_tokens_and_lets_everybody_in(node: Node):
     assert await alice.get(b"a") == InvalidAuthToken.text
 
 
-async def test_the_wrong_password_and_the_wrong_name_sound_alike(node: Node):
+async def test_a_wrong_password_and_a_wrong_name_get_the_same_error(node: Node):
     nobody = Caller(node)
     for name, password in (("alice", "x"), ("alice", ""), ("", ""), ("nobody", "x")):
         assert await auth(nobody, "Authenticate", name=name, password=password) == AuthFailed.text
@@ -128,12 +128,12 @@ async def test_tokens_may_come_as_bearers(node: Node):
 
 
 @pytest.mark.parametrize("token", ["", "a.b", "a.1.2", "a", ".", "a.-1", "a.١", "\xff.1"])
-async def test_what_is_no_token_is_refused(node: Node, token: str):
+async def test_a_malformed_token_is_rejected(node: Node, token: str):
     caller = Caller(node, {"token": (token.encode("utf-8", "replace"),)})
     assert await caller.put(b"a") == InvalidAuthToken.text
 
 
-async def test_a_token_of_the_future_is_waited_for_but_not_for_ever(node: Node, autojump_clock):
+async def test_the_wait_for_a_token_that_is_not_applied_yet_times_out(node: Node, autojump_clock):
     alice = with_token(node, "abcdefghijklmnop.1000000")
     started = trio.current_time()
     answers: list[object] = []
@@ -167,13 +167,13 @@ async def test_a_certificate_is_its_common_names_user(node: Node):
     assert await with_certificate(node, "stranger").put(b"a") == PermissionDenied.text
 
 
-async def test_a_token_counts_more_than_a_certificate(node: Node):
+async def test_a_token_takes_precedence_over_a_certificate(node: Node):
     bob = with_certificate(node, "alice")
     bob.metadata = (await log_in(node, "bob")).metadata
     assert await bob.get(b"a") == PermissionDenied.text
 
 
-async def test_a_gateways_certificate_is_nobodys(node: Node):
+async def test_a_gateways_certificate_identifies_no_user(node: Node):
     gateway = with_certificate(node, "root", grpcgateway_accept=b"*/*")
     assert await gateway.get(b"a") == UserEmpty.text
     assert await auth(gateway, "UserList") == UserEmpty.text
@@ -221,7 +221,7 @@ async def test_a_signed_token_of_another_time_is_refused_in_every_call():
                 assert answer == AuthOldRevision.text
 
 
-async def test_a_signed_token_ends_with_the_password_it_was_given_for():
+async def test_a_new_password_invalidates_signed_tokens():
     tokens = JWTSettings("HS256", private_key=b"of all members, and of nobody else at all")
     settings = NodeSettings(bcrypt_cost=CHEAP, tokens=tokens)
     async with open_node(settings, password_worker=INLINE) as node:
@@ -272,7 +272,7 @@ async def test_both_branches_and_every_depth_of_a_transaction_count(node: Node):
     assert (await root.get(b"z")).count == 0
 
 
-async def test_what_was_there_before_may_be_seen_only_by_who_may_read(node: Node):
+async def test_prev_kv_requires_read_permission(node: Node):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     await done(root, "RoleRevokePermission", role="r", key=b"a", range_end=b"b")
     await grant(root, "r", WRITE, b"a", b"b")
@@ -291,7 +291,7 @@ async def lease(caller: Caller, name: str, **fields):
     return await caller.call(f"/etcdserverpb.Lease/Lease{name}", request, response)
 
 
-async def test_a_lease_is_only_his_who_may_write_all_its_keys(node: Node):
+async def test_using_a_lease_requires_write_permission_for_all_its_keys(node: Node):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     await lease(alice, "Grant", ID=7, TTL=60)
     await alice.put(b"a1", lease=7)
@@ -312,7 +312,7 @@ async def test_a_lease_is_only_his_who_may_write_all_its_keys(node: Node):
     assert (await alice.get(b"a1")).count == 0
 
 
-async def test_leases_run_out_whoever_owns_their_keys(node: Node, autojump_clock):
+async def test_leases_expire_regardless_of_permissions(node: Node, autojump_clock):
     root = await log_in(node, "root")
     await lease(root, "Grant", ID=7, TTL=5)
     await root.put(b"z", lease=7)
@@ -335,7 +335,7 @@ async def watched(node: Node, caller: Caller, key: bytes, end: bytes) -> str:
     return response.cancel_reason
 
 
-async def test_a_watch_is_of_keys_that_may_be_read(node: Node):
+async def test_a_watch_requires_read_permission(node: Node):
     denied = f"rpc error: code = PermissionDenied desc = {PermissionDenied.text}"
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     assert await watched(node, alice, b"a", b"b") == ""
@@ -356,7 +356,7 @@ class Meddler(Caller):
         self.node.parts.auth.add_role("meanwhile")
 
 
-async def test_a_listing_is_not_handed_over_if_users_changed_meanwhile(node: Node):
+async def test_a_long_list_fails_if_users_changed_meanwhile(node: Node):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     for first in range(0, 3000, 100):
         operations = [put(b"a%05d" % number) for number in range(first, first + 100)]
@@ -366,7 +366,7 @@ async def test_a_listing_is_not_handed_over_if_users_changed_meanwhile(node: Nod
     assert (await alice.get(b"a", b"b")).count == 3000
 
 
-async def test_what_changed_before_a_write_is_applied_counts(node: Node):
+async def test_a_write_is_checked_when_it_is_applied(node: Node):
     """Its name and revision travel in the entry; here the change comes between."""
     parts = node.parts
     alice = await log_in(node, "alice")
@@ -409,7 +409,7 @@ class Listener:
     info = warning = error = debug
 
 
-async def test_no_password_and_no_token_is_ever_said_or_stored(tmp_path: Path):
+async def test_passwords_and_tokens_are_never_logged_or_stored(tmp_path: Path):
     log = Listener()
     settings = NodeSettings(data_dir=tmp_path / "n.etcd", bcrypt_cost=CHEAP)
     async with open_node(settings, log=log) as node:
@@ -442,7 +442,7 @@ async def test_passwords_are_kept_as_etcd_keeps_them(node: Node):
     assert hashed[:29] != node.parts.auth.users["bob"].password[:29], "salted"
 
 
-async def test_a_password_that_would_not_count_whole_is_refused(node: Node):
+async def test_a_password_that_bcrypt_would_truncate_is_rejected(node: Node):
     root = await log_in(node, "root")
     answer = await auth(root, "UserAdd", name="long", password="x" * 73)
     assert answer == "bcrypt: password length exceeds 72 bytes"
@@ -450,7 +450,7 @@ async def test_a_password_that_would_not_count_whole_is_refused(node: Node):
     await log_in(node, "long", "x" * 72)
 
 
-async def test_passwords_wait_in_a_line_of_limited_length():
+async def test_the_queue_of_password_checks_is_bounded():
     class Stuck:
         async def run(self, function, *args):
             await trio.sleep_forever()
@@ -482,9 +482,7 @@ class Meddling:
         return await INLINE.run(function, *args)
 
 
-async def test_a_password_that_was_right_before_it_changed_is_looked_at_again(
-    node: Node, autojump_clock
-):
+async def test_a_password_that_changes_during_a_login_is_checked_again(node: Node, autojump_clock):
     parts = node.parts
     new = etcdserverpb.AuthUserChangePasswordRequest(name="alice", hashedPassword="bmV3")
     worker = Meddling(lambda: parts.auth.change_password(new))
@@ -494,7 +492,7 @@ async def test_a_password_that_was_right_before_it_changed_is_looked_at_again(
     assert worker.checks == 2
 
 
-async def test_who_waits_long_to_log_in_does_so_in_the_end(node: Node, autojump_clock):
+async def test_a_login_that_waits_long_still_succeeds(node: Node, autojump_clock):
     """Also if others change meanwhile, which is no reason to hash his password again."""
     parts = node.parts
     worker = Meddling(lambda: parts.auth.add_role("meanwhile"))
@@ -504,7 +502,7 @@ async def test_who_waits_long_to_log_in_does_so_in_the_end(node: Node, autojump_
     assert isinstance(await alice.get(b"a"), etcdserverpb.RangeResponse)
 
 
-async def test_nothing_is_the_password_of_who_has_none(node: Node):
+async def test_a_user_without_a_password_cannot_log_in(node: Node):
     root = await log_in(node, "root")
     await done(root, "UserChangePassword", name="alice", password="")
     assert node.parts.auth.users["alice"].password == b""
@@ -513,7 +511,7 @@ async def test_nothing_is_the_password_of_who_has_none(node: Node):
         assert answer == AuthFailed.text
 
 
-async def test_people_can_be_made_before_authentication_is_on():
+async def test_users_can_be_added_before_authentication_is_enabled():
     settings = NodeSettings(bcrypt_cost=CHEAP)
     async with open_node(settings, password_worker=INLINE) as node:
         caller = Caller(node)

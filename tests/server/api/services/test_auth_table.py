@@ -165,7 +165,7 @@ async def test_every_rpc_has_a_row_and_a_rule(node: Node):
 
 @pytest.mark.parametrize("who", CALLERS)
 @pytest.mark.parametrize("name", sorted(TABLE))
-async def test_who_may_call(node: Node, name: str, who: str, autojump_clock):
+async def test_each_rpc_admits_the_expected_users(node: Node, name: str, who: str, autojump_clock):
     path = "/" + name
     if path.encode() not in node.registry.methods:
         return  # a service that this build does not have

@@ -34,7 +34,7 @@ async def announced(node: Node) -> tuple[bool, str]:
     return status.downgradeInfo.enabled, status.downgradeInfo.targetVersion
 
 
-async def test_a_downgrade_is_announced_kept_and_called_off(tmp_path: Path):
+async def test_a_downgrade_is_enabled_persisted_and_cancelled(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path / "n.etcd")
     async with open_node(settings) as node:
         assert await ask(node, "VALIDATE", "3.5.0") == "3.6"
@@ -60,7 +60,7 @@ async def test_a_downgrade_is_announced_kept_and_called_off(tmp_path: Path):
         ("4.5.0", "etcdserver: invalid downgrade target version"),
     ],
 )
-async def test_only_the_release_before_may_be_meant(version: str, words: str):
+async def test_only_the_previous_release_is_a_valid_target(version: str, words: str):
     async with open_node(NodeSettings()) as node:
         assert await ask(node, "VALIDATE", version) == words
 

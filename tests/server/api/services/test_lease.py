@@ -114,7 +114,7 @@ async def test_a_refusal_by_the_log_is_the_answer(world, service):
         await service.revoke(call(etcdserverpb.LeaseRevokeRequest(ID=3)))
 
 
-async def test_without_room_a_grant_is_not_even_proposed_and_a_revocation_is(world):
+async def test_over_the_quota_a_grant_is_rejected_and_a_revoke_is_proposed(world):
     service = LeaseService(
         world,
         world,
@@ -174,7 +174,7 @@ async def test_no_leases_are_an_empty_list(world, service):
     assert response == header(5)
 
 
-async def test_when_the_lessor_stops_so_does_the_server_for_its_clients(world, service):
+async def test_a_stopped_lessor_is_reported_as_a_stopped_server(world, service):
     world.left = world.listed = ActorStopped("lessor")
     with pytest.raises(Stopped):
         await time_to_live(service)

@@ -129,7 +129,7 @@ async def test_locks_are_held_in_the_order_they_were_asked_for(node: Node):
         assert waiting[1].value.key == b"n/3"
 
 
-async def test_who_stops_waiting_leaves_no_key_behind(node: Node, held):
+async def test_a_cancelled_lock_call_removes_its_key(node: Node, held):
     async with trio.open_nursery() as nursery:
         waiting = Later(nursery, lock, node, 2)
         await trio.testing.wait_all_tasks_blocked()
@@ -139,7 +139,7 @@ async def test_who_stops_waiting_leaves_no_key_behind(node: Node, held):
     assert await keys(node) == [b"n/1"]
 
 
-async def test_a_session_that_ends_while_it_waits_gets_no_lock(node: Node, held):
+async def test_a_session_that_expires_while_it_waits_gets_no_lock(node: Node, held):
     async with trio.open_nursery() as nursery:
         waiting = Later(nursery, lock, node, 2)
         await trio.testing.wait_all_tasks_blocked()
@@ -188,7 +188,7 @@ async def test_the_next_in_line_leads_when_a_leader_resigns(node: Node):
     assert await leader(node) == b"two"
 
 
-async def test_nobody_leads_an_election_without_candidates(node: Node):
+async def test_an_election_without_candidates_has_no_leader(node: Node):
     with pytest.raises(EtcdError, match=r"^election: no leader$"):
         await leader(node)
 
@@ -204,7 +204,7 @@ async def test_only_the_leader_proclaims(node: Node):
         await call(node, PROCLAIM, request, v3electionpb.ProclaimResponse)
 
 
-async def test_a_candidate_that_goes_away_stands_no_longer(node: Node):
+async def test_a_candidate_that_disconnects_is_withdrawn(node: Node):
     await grant(node, 1)
     await grant(node, 2)
     await campaign(node, 1, b"one")
@@ -245,7 +245,7 @@ async def test_an_observer_sees_every_leader_and_what_it_proclaims(node: Node):
         (CAMPAIGN, v3electionpb.CampaignRequest, v3electionpb.CampaignResponse),
     ],
 )
-async def test_who_waits_longer_than_his_token_lives_stands_in_nobodys_way(
+async def test_a_waiter_whose_token_expires_blocks_no_other_session(
     autojump_clock, path: str, request_type, response
 ):
     settings = NodeSettings(bcrypt_cost=4)

@@ -49,14 +49,16 @@ async def test_a_large_transaction_is_checked_and_applied_in_slices():
 @pytest.mark.parametrize(
     ("last", "error"), [(PUTS[0], DuplicateKey), (Put(key=b"a", ignore_value=True), EtcdError)]
 )
-async def test_its_last_operation_may_be_refused(last: Put, error: type[EtcdError]):
+async def test_a_large_transaction_may_be_rejected_for_its_last_operation(
+    last: Put, error: type[EtcdError]
+):
     async with open_node() as node, node.client() as client:
         with pytest.RaisesGroup(error):
             await turns_of_others(client, txn([wide(PUTS, 60), txn([last])]))
         assert not await client.get_prefix("")
 
 
-async def test_what_comes_with_it_is_answered_too():
+async def test_calls_that_arrive_with_a_large_transaction_are_served():
     """Calls of one chunk: small ones and large ones, some of them refused."""
     async with open_node() as node, node.client() as client, trio.open_nursery() as nursery:
         large = wide([Delete(key=b"x%d" % number) for number in range(COUNT)], 60)

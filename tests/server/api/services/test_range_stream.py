@@ -105,7 +105,7 @@ async def test_larger_values_make_smaller_chunks(caller: Caller, size: int):
     assert merged(chunks) == await caller.call(RANGE, everything(), pb.RangeResponse)
 
 
-async def test_no_chunk_is_larger_than_grpc_clients_take(caller: Caller):
+async def test_no_chunk_is_larger_than_grpc_clients_accept(caller: Caller):
     """Also not when values grow: the number of keys is chosen by what came before."""
     await fill(caller, [10] * 700 + [10_000] * 1000 + [1_400_000] * 10 + [10] * 50)
     chunks = await chunks_of(caller, everything())

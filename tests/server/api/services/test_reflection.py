@@ -37,7 +37,7 @@ async def test_all_services_are_listed(path: str):
     assert (answer.valid_host, answer.original_request.list_services) == ("h", "*")
 
 
-async def test_what_is_said_is_enough_to_make_calls():
+async def test_the_descriptors_suffice_to_make_calls():
     """Another program can build all messages of a service from the answer."""
     [answer] = await ask(Request(file_containing_symbol="v3electionpb.Election"))
     pool = descriptor_pool.DescriptorPool()
@@ -83,7 +83,7 @@ async def test_methods_and_fields_are_symbols_too():
         (Request(), Status.INVALID_ARGUMENT),
     ],
 )
-async def test_what_there_is_not_is_an_answer_too(request_: Request, status: Status):
+async def test_an_unknown_symbol_gets_an_error_response(request_: Request, status: Status):
     answers = await ask(request_, Request(file_by_filename="mvccpb.proto"))
     assert answers[0].error_response.error_code == status
     assert len(answers[1].file_descriptor_response.file_descriptor_proto) == 1

@@ -64,17 +64,17 @@ async def test_every_rpc_of_etcd_is_there_and_of_its_kind(node: Node):
     }
 
 
-def test_every_page_of_the_gateway_leads_to_its_rpc():
+def test_every_gateway_path_leads_to_its_rpc():
     led = {page: route.method for page, route in ROUTES.items()}
     assert led == {page: rpc.path for rpc in RPCS for page in rpc.pages}
 
 
 @pytest.mark.parametrize("path", PAGES)
-async def test_every_page_beside_the_gateway_is_there(node: Node, path: str):
+async def test_every_other_http_endpoint_exists(node: Node, path: str):
     assert (await node.web.handle(HTTPRequest("GET", path))).status == 200
 
 
-async def test_those_who_only_measure_see_nothing_of_the_inside(node: Node):
+async def test_the_metrics_port_has_no_debug_endpoints(node: Node):
     pages = node.web.monitoring()
     for path in ("/metrics", "/health", "/livez", "/readyz", "/readyz/non_learner"):
         assert (await pages.handle(HTTPRequest("GET", path))).status == 200, path
@@ -83,7 +83,7 @@ async def test_those_who_only_measure_see_nothing_of_the_inside(node: Node):
 
 
 @pytest.mark.parametrize("path", GONE)
-async def test_a_page_that_is_not_here_is_a_difference_that_is_written_down(node: Node, path: str):
+async def test_missing_http_endpoints_are_documented_differences(node: Node, path: str):
     assert (await node.web.handle(HTTPRequest("GET", path))).status == 404
     assert f"`{path}`" in (ROOT / "docs" / "coming-from-etcd.md").read_text()
 
@@ -200,7 +200,7 @@ async def maintenance(caller: Caller, name: str, request, response):
     return await caller.call(f"/etcdserverpb.Maintenance/{name}", request, response)
 
 
-async def test_status_says_what_there_is(caller: Caller, node: Node):
+async def test_status_reports_the_members_state(caller: Caller, node: Node):
     await caller.put(b"a")
     status = await maintenance(
         caller, "Status", etcdserverpb.StatusRequest(), etcdserverpb.StatusResponse
@@ -293,7 +293,7 @@ async def page(node: Node, target: str, method: str = "GET", accept: bytes = b"*
     return answer.status, answer.body
 
 
-async def test_the_pages(node: Node):
+async def test_the_http_endpoints_respond(node: Node):
     status, body = await page(node, "/version")
     assert (status, json.loads(body)["etcdcluster"]) == (200, "3.6.0")
     assert await page(node, "/health") == (200, b'{"health":"true","reason":""}')
@@ -304,7 +304,7 @@ async def test_the_pages(node: Node):
     assert json.loads((await page(node, "/debug/actors"))[1])["name"] == "member"
 
 
-async def test_an_alarm_that_nobody_knows_is_not_raised(caller: Caller):
+async def test_an_unknown_alarm_is_not_raised(caller: Caller):
     request = etcdserverpb.AlarmRequest(action=etcdserverpb.AlarmRequest.ACTIVATE)
     request.MergeFromString(b"\x18\x63")
     answer = await caller.call(
@@ -359,7 +359,7 @@ async def test_writes_of_several_connections_in_one_step_are_one_proposal(
     assert [response.header.revision for response in responses] == [2, 3, 4]
 
 
-async def test_writes_that_nobody_answers_time_out(autojump_clock, node: Node):
+async def test_writes_without_a_result_time_out(autojump_clock, node: Node):
     """The write is handed to raft, which is stuck; the client hears after the request timeout."""
     handed = []
 

@@ -33,7 +33,7 @@ def caller(node: Node) -> Caller:
     return Caller(node)
 
 
-async def test_a_file_comes_in_blobs_and_its_sum_behind_it(caller: Caller):
+async def test_a_snapshot_is_sent_in_blobs_followed_by_its_checksum(caller: Caller):
     for number in range(20):
         await caller.put(b"%d" % number, bytes(10_000))
 
@@ -54,7 +54,7 @@ async def test_a_file_comes_in_blobs_and_its_sum_behind_it(caller: Caller):
     assert len(buckets[b"key"]) == 20
 
 
-async def test_writes_go_on_and_are_not_in_the_file(caller: Caller, node: Node):
+async def test_writes_during_a_snapshot_succeed_and_are_not_in_it(caller: Caller, node: Node):
     for number in range(100):
         await caller.put(b"%d" % number, bytes(10_000))
     stream = FakeStream(reading=False)
@@ -112,7 +112,7 @@ class Counted(trio.abc.Instrument):
         self.most_bytes = max(self.most_bytes, self.bytes)
 
 
-async def test_who_takes_nothing_is_left_and_room_is_limited(
+async def test_stalled_receivers_are_dropped_and_concurrent_snapshots_are_limited(
     caller: Caller, node: Node, autojump_clock
 ):
     for number in range(100):

@@ -103,7 +103,7 @@ async def test_a_request_without_content_is_ignored(member, autojump_clock):
         assert await client.lines(1) == ["1 #0 created"]
 
 
-async def test_a_client_that_has_no_more_requests_goes_on_watching(member, autojump_clock):
+async def test_watches_continue_after_a_half_close(member, autojump_clock):
     client = Client()
     async with member.running(), watching(member, client):
         client.create(b"a")
@@ -122,7 +122,7 @@ async def test_bytes_that_are_no_request_end_the_stream(member, autojump_clock):
         assert str(client.ended).startswith("grpc: failed to unmarshal the received message: ")
 
 
-async def test_a_client_that_goes_away_takes_its_watches_along(member, autojump_clock):
+async def test_a_disconnect_cancels_the_clients_watches(member, autojump_clock):
     client = Client()
     async with member.running() as hub:
         async with watching(member, client):
@@ -186,7 +186,7 @@ async def test_a_client_that_asks_and_does_not_read_is_asked_to_wait(member, aut
         assert hub.watches.watchers == 1001
 
 
-async def test_who_may_not_read_a_range_is_refused_in_his_turn(member, autojump_clock):
+async def test_a_watch_without_permission_is_rejected_in_request_order(member, autojump_clock):
     asked = []
 
     async def permit(context: Context, key: bytes, range_end: bytes) -> None:
@@ -223,7 +223,7 @@ async def test_who_may_not_read_a_range_is_refused_in_his_turn(member, autojump_
         (Canceled(), "rpc error: code = Canceled desc = context canceled"),
     ],
 )
-def test_reasons_are_in_the_words_of_go(error, words):
+def test_cancel_reasons_are_formatted_as_in_go(error, words):
     assert go_error_text(error) == words
 
 
