@@ -14,7 +14,7 @@ from trioetcd.server.peer.traffic import Traffic
 MIB = 1 << 20
 
 
-def open_lane() -> PeerSendQueue:
+def open_queue() -> PeerSendQueue:
     queue = PeerSendQueue("test", Traffic(), lambda queue, message: None)
     queue.open()
     return queue
@@ -26,7 +26,7 @@ async def taken(queue: PeerSendQueue) -> list[Message]:
 
 
 async def test_messages_leave_the_queue_in_order():
-    queue = open_lane()
+    queue = open_queue()
     sent = [append(index, b"entry") for index in range(3)]
     assert all(map(queue.put, sent))
     assert await taken(queue) == sent
@@ -34,7 +34,7 @@ async def test_messages_leave_the_queue_in_order():
 
 
 async def test_taking_waits_for_a_message():
-    queue = open_lane()
+    queue = open_queue()
     batches: list[list[Message]] = []
 
     async def take() -> None:
@@ -49,7 +49,7 @@ async def test_taking_waits_for_a_message():
 
 
 async def test_only_the_newest_heartbeat_is_kept():
-    queue = open_lane()
+    queue = open_queue()
     for commit in range(1000):
         queue.put(heartbeat(commit, context=commit))
     assert len(queue) == 1
@@ -57,7 +57,7 @@ async def test_only_the_newest_heartbeat_is_kept():
 
 
 async def test_a_heartbeat_overtakes_queued_messages():
-    queue = open_lane()
+    queue = open_queue()
     queue.put(append(1))
     queue.put(heartbeat(1))
     kinds = [message.type for message in await taken(queue)]
@@ -65,7 +65,7 @@ async def test_a_heartbeat_overtakes_queued_messages():
 
 
 async def test_a_batch_ends_when_it_is_large_enough():
-    queue = open_lane()
+    queue = open_queue()
     for index in range(5):
         queue.put(append(index, bytes(BATCH_BYTES // 2)))
     assert [indexes(await taken(queue)) for _ in range(3)] == [[0, 1], [2, 3], [4]]
@@ -78,7 +78,7 @@ def test_a_closed_queue_drops_messages():
 
 
 def test_closing_the_stream_empties_the_queue():
-    queue = open_lane()
+    queue = open_queue()
     queue.put(append(1, b"old"))
     queue.put(heartbeat(1))
     queue.close()
@@ -88,16 +88,16 @@ def test_closing_the_stream_empties_the_queue():
 
 
 def test_the_queue_is_limited_in_messages():
-    queue = open_lane()
+    queue = open_queue()
     assert all(queue.put(append(index)) for index in range(MAX_MESSAGES))
     assert not queue.put(append(0))
     assert len(queue) == MAX_MESSAGES
 
 
 def test_the_queue_is_limited_in_bytes():
-    queue = open_lane()
+    queue = open_queue()
     fill(queue)
-    assert not queue.put(append(0, b"x"))
+    assert not queue.put(append(1, b"x"))
     assert queue.put(append(0))
 
 
@@ -107,14 +107,22 @@ def fill(queue: PeerSendQueue) -> None:
 
 
 async def test_taking_a_batch_frees_capacity():
-    queue = open_lane()
+    queue = open_queue()
     fill(queue)
     await queue.take()
     assert queue.put(append(0, bytes(MIB)))
-    assert not queue.put(append(0, b"x"))
+    assert not queue.put(append(1, b"x"))
 
 
 def test_an_empty_queue_accepts_a_message_above_its_limit():
-    queue = open_lane()
+    queue = open_queue()
     assert queue.put(append(0, bytes(MAX_BYTES + 1)))
     assert not queue.put(append(1, b"x"))
+
+
+async def test_a_resent_append_is_not_queued_behind_its_first_copy():
+    queue = PeerSendQueue("test", Traffic(), lambda queue, message: None)
+    queue.open()
+    for message in (append(1, b"a"), append(1, b"a"), append(1, b"a", b"b"), append(3), append(3)):
+        assert queue.put(message)
+    assert [len(one.entries) for one in split_messages(await queue.take(), 2)] == [1, 2, 0, 0]

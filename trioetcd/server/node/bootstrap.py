@@ -22,7 +22,7 @@ from trioetcd.wire.net.network import Network
 from trioetcd.wire.tls.factory import ClientTLS
 
 
-async def refuse_second_beginning(
+async def refuse_second_bootstrap(
     settings: NodeSettings, network: Network, tls: ClientTLS | None, rng: random.Random
 ) -> None:
     """Raises StartError if another member says that this one has served before."""

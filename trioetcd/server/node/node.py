@@ -24,7 +24,7 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.server.api.pages.endpoints import ClientPages
 from trioetcd.server.api.services.maintenance import transfer_leadership
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.bootstrap import refuse_second_beginning
+from trioetcd.server.node.bootstrap import refuse_second_bootstrap
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.corruption import Inconsistent
 from trioetcd.server.node.embedded_node import StandardLog, accepting, bound, open_node_client
@@ -242,7 +242,7 @@ async def start_node(
             if settings.joins:
                 joining = await _find_cluster(settings, seams.network, tls, seams.rng)
             else:
-                await refuse_second_beginning(settings, seams.network, tls.client, seams.rng)
+                await refuse_second_bootstrap(settings, seams.network, tls.client, seams.rng)
         storage = open_storage(settings, seams.disk, open_engine, joining)
         stack.callback(_close, storage)
         log = log.bind(local_member_id=f"{storage.member_id:x}")
@@ -305,7 +305,12 @@ async def _find_cluster(
 ) -> Joining:
     try:
         return await find_cluster(
-            network, tls.client, rng, settings.name, settings.bootstrap_cluster
+            network,
+            tls.client,
+            rng,
+            settings.name,
+            settings.bootstrap_cluster,
+            settings.election_timeout,
         )
     except CannotJoin as error:
         raise StartError(str(error)) from error

@@ -43,7 +43,7 @@ async def find_cluster(
     rng: random.Random,
     name: str,
     configured: Mapping[str, Sequence[str]],
-    election_timeout: float = 1.0,
+    election_timeout: float,
 ) -> Joining:
     """Ask the members that --initial-cluster describes, one after the other.
 

@@ -46,6 +46,7 @@ class PeerSendQueue:
         self.dropped = 0
         self._on_overflow = on_overflow
         self._stream: OutgoingStream | None = None
+        self._previous: Message | None = None  # the last message that was sent or queued
         self._heartbeat: Message | None = None
         self._messages: deque[tuple[Message, int]] = deque()  # with the bytes of its entries
         self._bytes = 0
@@ -56,7 +57,7 @@ class PeerSendQueue:
 
     def put(self, message: Message) -> bool:
         """Never waits; False if the message was dropped."""
-        stream = self._stream
+        stream, previous, self._previous = self._stream, self._previous, message
         if stream is not None and not self._messages and stream.unsent < DIRECT_BYTES:
             data = join_messages((message,))
             try:
@@ -68,7 +69,10 @@ class PeerSendQueue:
         size = data_bytes(message.entries)
         if not self.is_open:
             return self._drop()
+        if previous is not None and _is_resent(message, previous):
+            return True
         if self._is_full(size):
+            self._previous = previous
             self._on_overflow(self, message)
             return self._drop()
         if message.type is MessageType.HEARTBEAT:
@@ -102,7 +106,7 @@ class PeerSendQueue:
         self._clear()
 
     def _clear(self) -> None:
-        self._heartbeat = None
+        self._previous = self._heartbeat = None
         self._messages.clear()
         self._bytes = 0
 
@@ -126,3 +130,16 @@ class PeerSendQueue:
         data = join_messages(batch)
         self._traffic.sent_bytes += len(data)
         return data
+
+
+def _is_resent(message: Message, previous: Message) -> bool:
+    """Whether an APPEND has the same entries as the message before it.
+
+    Raft resends a probe after every heartbeat.  On a narrow link the copies would be queued faster
+    than they are sent, and delay all later entries.
+    """
+    return (
+        message.type is previous.type is MessageType.APPEND
+        and (message.term, message.index) == (previous.term, previous.index)
+        and len(message.entries) == len(previous.entries) > 0
+    )
