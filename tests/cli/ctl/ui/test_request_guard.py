@@ -77,6 +77,25 @@ async def test_clusters_are_told_to_the_session_alone(browser: Browser):
     assert (await browser.ask("/")).status == 200  # the page itself, which then says so
 
 
+@pytest.mark.parametrize(
+    "other",
+    [
+        b"theme=dark blue",
+        b'json={"a": 1}',
+        b'open="',
+        b"bare",
+        b"a[0]=\xfc",
+        b"path=/",
+        b"ui=stale",
+    ],
+)
+async def test_cookies_of_other_programs_are_ignored(browser: Browser, other: bytes):
+    for cookies in ([other, COOKIE[1]], [COOKIE[1], other]):
+        assert (await browser.ask(API, (b"cookie", b"; ".join(cookies)))).status == 200
+        assert (await browser.ask(API, *((b"cookie", one) for one in cookies))).status == 200
+    assert (await browser.ask(API, (b"cookie", other))).status == 401
+
+
 @pytest.mark.parametrize("host", [b"example.com:2385", b"", b"127.0.0.1.example.com", b"[::1"])
 async def test_a_name_that_leads_here_is_refused(browser: Browser, host: bytes):
     for target in ("/", API, "/static/app.js"):

@@ -1,8 +1,8 @@
-"""Checks requests: only the page in the browser that got the token is answered.
+"""Rejects every request that is not from our own page, in the browser that has the token.
 
 A page of another site may send requests here, through a name that resolves to this machine (DNS
 rebinding) or with the cookie.  So the host must be a name of the loopback interface, an origin must
-be this server's, and every answer about a cluster needs the cookie.  Ports are not compared:
+be this server's, and every request for cluster data needs the cookie.  Ports are not compared:
 through a tunnel the browser sees another one.
 Source: RFC 6454 (Origin), RFC 6265bis (SameSite), W3C Fetch Metadata (Sec-Fetch-Site).
 """
@@ -12,7 +12,6 @@ from __future__ import annotations
 from dataclasses import dataclass
 from hashlib import sha256
 from hmac import compare_digest
-from http.cookies import CookieError, SimpleCookie
 from urllib.parse import urlsplit
 
 from trioetcd.wire.http import HTTPRequest
@@ -48,7 +47,7 @@ class Guard:
 
     @property
     def edition(self) -> str:
-        """A part of the addresses of cached files, which is new at each start of the server."""
+        """A part of the URLs of cached files that changes whenever the server starts."""
         return sha256(self.session.encode()).hexdigest()[:16]
 
     def stranger(self, request: HTTPRequest) -> str:
@@ -68,12 +67,14 @@ class Guard:
         return _same(given, self.token)
 
     def has_session(self, request: HTTPRequest) -> bool:
-        """Whether a cookie has the secret of the session."""
-        try:
-            cookies = SimpleCookie((request.header(b"cookie") or b"").decode("latin-1"))
-        except CookieError:
-            return False
-        return self.cookie in cookies and _same(cookies[self.cookie].value, self.session)
+        """Whether a cookie has the session's secret.
+
+        The browser also sends the cookies of all other programs on this host.  They may have any
+        syntax, which `http.cookies` would reject, or the same name as ours.
+        """
+        headers = (value.decode("latin-1") for name, value in request.headers if name == b"cookie")
+        cookies = (cookie.strip() for header in headers for cookie in header.split(";"))
+        return any(_same(cookie, f"{self.cookie}={self.session}") for cookie in cookies)
 
     @property
     def set_cookie(self) -> tuple[bytes, bytes]:
