@@ -122,8 +122,7 @@ class Endpoint:
     def _make_context(self, key_pair: KeyPair | None, roots: Roots | None) -> SSL.Context:
         """Raises TLSError, and pyOpenSSL's errors for an unusable key pair."""
         context = SSL.Context(SSL.TLS_SERVER_METHOD if self._is_server else SSL.TLS_CLIENT_METHOD)
-        # At security level 1, OpenSSL refuses to send a certificate with SHA-1 or a small key.
-        level = 0 if key_pair is not None and _own_deprecations(key_pair) else 1
+        level = 1 if key_pair is None or all(map(_passes_security_level_1, key_pair.chain)) else 0
         _restrict_protocol(context, self._settings, level)
         # Peers are verified once, in a full handshake: no resumption, no renegotiation.
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
@@ -192,6 +191,15 @@ def _own_deprecations(key_pair: KeyPair) -> list[Deprecation]:
             certificate = parse_certificate(der)
             found += deprecations_of(certificate, is_root=certificate.is_self_issued)
     return found
+
+
+def _passes_security_level_1(der: bytes) -> bool:
+    """At that level OpenSSL refuses even to send a certificate with a weak hash or a small key."""
+    with suppress(Malformed):
+        certificate = parse_certificate(der)
+        is_supported = certificate.signature_algorithm is not None
+        return is_supported and not deprecations_of(certificate, is_root=False)
+    return False
 
 
 def _restrict_protocol(context: SSL.Context, settings: TLSSettings, security_level: int) -> None:
