@@ -52,6 +52,7 @@ from trioetcd.actors.raft.types import (
     data_bytes,
 )
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support.log import Log, NullLog
 from trioetcd.wire.support.timing import long_steps
 
 INBOX_CALLS = 256
@@ -165,6 +166,7 @@ class ApplyActor:
         compacted_keys: int = 0,
         compaction_pause: float = 0,
         inline_steps: bool = False,
+        log: Log | None = None,
     ) -> None:
         """A compaction examines `compacted_keys` in a step, and then pauses for `compaction_pause`
         seconds; 0 selects the default."""
@@ -173,6 +175,7 @@ class ApplyActor:
         self.inbox = Inbox("mvcc", calls=INBOX_CALLS, inline_steps=inline_steps)
         self.applier = applier
         self.pins = applier.store.pins
+        self.log = log or NullLog()
         self.compactions = CompactionTimes()
         self.index_waiters = IndexWaiters()
         self.is_installing = False  # a leader's snapshot is being installed
@@ -249,7 +252,7 @@ class _Apply:
         self._entries: list[Entry] = []  # committed and not applied yet
         self._snapshot: SnapshotMetadata | None = None  # to install after the entries
         self._compaction = BackgroundCompaction(
-            self._store, handle.pins, handle.compactions, self._now
+            self._store, handle.compactions, self._now, handle.log
         )
         self._compact_at = -math.inf  # the earliest time for the next step of a compaction
         self._compaction_waiters: list[WaitCompacted | WaitCompactionIdle] = []

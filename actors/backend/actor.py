@@ -1,7 +1,7 @@
 """Backend actor: commits applied changes to the database in the background.
 
 Inbox     16 calls (flush, defragment, install, read ahead); one notice (there are changes).
-Waits on  nothing.
+Waits on  its worker thread.
 Restarts  no: after a failed commit the disk cannot be trusted.
 """
 
@@ -11,6 +11,7 @@ import math
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any, Protocol
 
@@ -18,10 +19,12 @@ import trio
 
 from trioetcd.actors.backend.backend import Backend, Layer, limit_bytes
 from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.backend.engine import MapFull, Snapshot
-from trioetcd.actors.kernel import Call, Inbox, Notice, Worker
+from trioetcd.actors.backend.engine import Engine, MapFull, Row, Snapshot, size_fields
+from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, Worker
 from trioetcd.wire.errors import Refused, Status
+from trioetcd.wire.go import show_duration
 from trioetcd.wire.support.invariant import invariant
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.timing import Histogram, doubling, long_steps
 
 INBOX_CALLS = 16
@@ -41,6 +44,9 @@ QUOTA_SHARE = 1024  # the quota counts committed changes, so it may be exceeded 
 LARGE_COMMIT_BYTES = 2 << 20  # other fdatasyncs wait some milliseconds for so much
 
 
+# Messages
+
+
 @dataclass(frozen=True, slots=True)
 class Flush(Call[int]):
     """Commit everything that has been applied.  The answer is the durable log index."""
@@ -55,7 +61,7 @@ class Defragment(Call[None]):
 class ReadAhead(Call[bool]):
     """Read the next part of the database into memory.  The answer is whether more follow."""
 
-    at: int
+    offset: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,30 +88,30 @@ class CommitTimes(Protocol):
     def note(self, seconds: float) -> None: ...
 
 
+class LargeWrites(Protocol):
+    """Returns a context in which the WAL expects a busy disk; `WalActor.during_large_writes`."""
+
+    def __call__(self, calm_seconds: float = ...) -> AbstractContextManager[None]: ...
+
+
+# Handle
+
+
 class BackendActor:
     """Handle of the backend actor, for other tasks."""
 
-    def __init__(self, backend: Backend, batch_rows: int) -> None:
-        """Make the handle.
-
-        The actor commits at the latest when `batch_rows` changes, or BATCH_BYTES, are pending.
-        """
+    def __init__(self, backend: Backend, batch_rows: int, large_writes: LargeWrites) -> None:
+        """A batch is full, and committed at once, with `batch_rows` changes or BATCH_BYTES."""
         self.inbox = Inbox("backend", calls=INBOX_CALLS)
         self.backend = backend
         self.batch_rows = batch_rows
+        self.large_writes = large_writes
         self.is_defragmenting = False
         self.defragmentations = Histogram(doubling(0.1, 13))
         self.snapshots = Histogram(doubling(0.01, 17))  # seconds from opening to closing
-        self.defragmenting: Callable[[], None] = lambda: None  # called when one begins
-        self.defragmented: Callable[[float], None] = lambda _: None  # called with its seconds
-        # Entered while much is written to the disk.
-        self.large_writes: Callable[[], AbstractContextManager[None]] = nullcontext
-        # Entered while a large commit is written, all of which is on the disk at the end.
-        self.large_commits: Callable[[], AbstractContextManager[None]] = nullcontext
         self.changed_at = -math.inf  # Trio's time
         self._clock = trio.lowlevel.current_clock()
         self._is_notified = False
-        backend.engine.released = self.changed
 
     def changed(self) -> None:
         """Report applied changes.
@@ -130,17 +136,22 @@ class BackendActor:
         """Make everything that has been applied durable, and return its log index."""
         return await self.inbox.call(Flush())
 
-    async def open_snapshot(self) -> Snapshot:
+    async def open_snapshot(self, *, read_ahead: bool = True) -> Snapshot:
         """Open a snapshot of everything that has been applied.
 
-        The database is read into memory first, on the worker.  The snapshot's rows are read on the
-        event loop, which would otherwise wait for the disk.
+        With `read_ahead`, the worker first reads the database into memory.  The snapshot's rows are
+        read on the event loop, which would otherwise wait for the disk.
         """
-        at = 0
-        while await self.inbox.call(ReadAhead(at)):
-            at += READ_AHEAD_BYTES
+        offset = 0
+        while read_ahead and await self.inbox.call(ReadAhead(offset)):
+            offset += READ_AHEAD_BYTES
         await self.flush()
-        return self.backend.engine.snapshot()
+        return _OpenSnapshot(self)
+
+    def close_unused_files(self) -> None:
+        """Have the worker close files that a defragmentation or a snapshot has left, if any."""
+        if self.backend.engine.has_unused_files():
+            self.changed()  # every commit begins by closing them
 
     async def defragment(self) -> None:
         """Return unused pages to the file system.
@@ -148,17 +159,7 @@ class BackendActor:
         Raises:
             Refused: the compact copy could not be written; the database has not changed.
         """
-        began = trio.current_time()
-        self.is_defragmenting = True
-        self.defragmenting()
-        try:
-            with self.large_writes():
-                await self.inbox.call(Defragment())
-        finally:
-            self.is_defragmenting = False
-        took = trio.current_time() - began
-        self.defragmentations.note(took)
-        self.defragmented(took)
+        await self.inbox.call(Defragment())
 
     async def install(
         self,
@@ -170,97 +171,189 @@ class BackendActor:
         await self.inbox.call(Install(index, prepare, restore))
 
 
+class _OpenSnapshot:
+    """A Snapshot that may be the last reader of a replaced file, which the worker must close."""
+
+    def __init__(self, handle: BackendActor) -> None:
+        self._handle = handle
+        self._snapshot = handle.backend.engine.snapshot()
+
+    def rows(self, bucket: str) -> Iterator[Row]:
+        return self._snapshot.rows(bucket)
+
+    def close(self) -> None:
+        self._snapshot.close()
+        self._handle.close_unused_files()
+
+
 async def run_backend(
     handle: BackendActor,
     worker: Worker,
     *,
     schedule: CommitSchedule,
     times: CommitTimes,
+    directory: str,
+    log: Log,
     task_status: trio.TaskStatus[BackendActor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Commit changes when `schedule` says so, or when a batch is full.
 
-    `worker` must be a single thread.  A cancelled actor makes a last commit before it ends.
+    `worker` must be a single thread.  `directory` is the database's, for the log.  A cancelled
+    actor makes a last commit before it stops.
     """
-    backend = handle.backend
+    actor = _Committer(handle, worker, schedule, times, directory, log)
     with handle.inbox:
         task_status.started(handle)
         try:
-            while True:
-                calls = await _gather(handle, schedule)
-                handle.reset_notice()
-                written = await commit(backend, worker, times, handle.large_commits)
-                for call in calls:
-                    await _answer(call, backend, worker)
-                await _copy_for_snapshot(backend, worker, written)
+            await handle.inbox.serve(actor)
         except trio.Cancelled:
-            await commit(backend, worker, times, handle.large_commits)
+            await actor.commit()
             raise
 
 
-async def _gather(handle: BackendActor, schedule: CommitSchedule) -> list[Call[Any]]:
-    """Wait for a change, and then for more of them, unless a caller waits for the commit."""
-    inbox, backend = handle.inbox, handle.backend
-    await inbox.wait()
-    first = trio.current_time()
-    while True:
-        calls = [message for message in inbox.drain() if isinstance(message, Call)]
-        due = schedule.due(first, handle.changed_at, backend.pending_bytes)
-        if calls or handle.is_batch_full or trio.current_time() >= due:
-            return calls
-        with trio.move_on_at(due):
-            await inbox.wait()
+# Steps
 
 
-async def commit(
-    backend: Backend,
-    worker: Worker,
-    times: CommitTimes,
-    large_commits: Callable[[], AbstractContextManager[None]],
-) -> int:
-    """Write the pending layer to the database, durably, with the log index it belongs to.
+class _Committer:
+    """The running actor."""
 
-    Returns the number of bytes.  A cancellation waits until the commit is complete, because half of
-    it would be useless.
-    """
-    written = 0
-    with trio.CancelScope(shield=True):
-        began = trio.current_time()
-        engine = backend.engine
-        await worker.run(engine.begin)
-        layer = backend.begin_commit()
-        if layer is None:
-            await worker.run(engine.abort)
-            return written
-        while True:
+    def __init__(
+        self,
+        handle: BackendActor,
+        worker: Worker,
+        schedule: CommitSchedule,
+        times: CommitTimes,
+        directory: str,
+        log: Log,
+    ) -> None:
+        self._handle = handle
+        self._backend = handle.backend
+        self._engine = handle.backend.engine
+        self._worker = worker
+        self._schedule = schedule
+        self._times = times
+        self._directory = directory
+        self._log = log
+        self._pending_since: float | None = None  # when the first uncommitted change was reported
+        self.deadline = math.inf
+
+    def step(self, messages: list[Changed | Call[Any]]) -> Continuation | None:
+        """Commit if a caller waits, the batch is full or the time has come; else wait for more."""
+        handle, now = self._handle, trio.current_time()
+        if self._pending_since is None:
+            if not messages:
+                return None
+            self._pending_since = now
+        calls = [message for message in messages if isinstance(message, Call)]
+        size = self._backend.pending_bytes
+        self.deadline = self._schedule.due(self._pending_since, handle.changed_at, size)
+        if not calls and not handle.is_batch_full and now < self.deadline:
+            return None
+        self._pending_since, self.deadline = None, math.inf
+        handle.reset_notice()
+        return partial(self._commit_and_respond, calls)
+
+    async def _commit_and_respond(self, calls: list[Call[Any]]) -> None:
+        written = await self.commit()
+        for call in calls:
+            match call:
+                case Flush():
+                    call.reply.answer(self._backend.durable_index)
+                case ReadAhead():
+                    read = self._engine.read_ahead
+                    call.reply.answer(await self._worker.run(read, call.offset, READ_AHEAD_BYTES))
+                case Defragment():
+                    await self._defragment(call)
+                case Install():
+                    await self._install(call)
+        await self._copy_for_snapshot(written)
+        self._handle.close_unused_files()
+
+    async def commit(self) -> int:
+        """Write the pending layer to the database, durably, with the log index it belongs to.
+
+        Returns the number of bytes.  A cancellation waits until the commit is complete, because
+        half of it would be useless.
+        """
+        backend, engine, run = self._backend, self._engine, self._worker.run
+        with trio.CancelScope(shield=True):
+            began = trio.current_time()
+            await run(engine.begin)
+            layer = backend.begin_commit()
+            if layer is None:
+                await run(engine.abort)
+                return 0
+            while True:
+                try:
+                    await _write(layer, backend)
+                    break
+                except MapFull:
+                    await self._grow()
+            written = layer.bytes
+            is_large = layer.stored_bytes >= LARGE_COMMIT_BYTES
+            # A commit is synced, so it leaves nothing for the kernel to write back afterwards.
+            with self._handle.large_writes(calm_seconds=0.0) if is_large else nullcontext():
+                await run(engine.commit)
+            engine.renew()
+            backend.finish_commit()
+            self._times.note(trio.current_time() - began)
+            while layer.shrink(FREED_ROWS):
+                await trio.lowlevel.checkpoint()
+        return written
+
+    async def _grow(self) -> None:
+        """Enlarge the map and begin the transaction again; open snapshots are copied first."""
+        engine, run = self._engine, self._worker.run
+        await run(engine.abort)
+        while copy := engine.next_copy(must=True):
+            await run(copy.step, MAX_COPY_BYTES)
+            copy.settle()
+        engine.grow()
+        await run(engine.begin)
+
+    async def _copy_for_snapshot(self, written: int) -> None:
+        """Copy a part of what a slow snapshot reads, if a snapshot needs it."""
+        copy = self._engine.next_copy()
+        if copy is not None:
+            size = min(max(COPY_FACTOR * written, MIN_COPY_BYTES), MAX_COPY_BYTES)
+            await self._worker.run(copy.step, max(size, written))
+            copy.settle()
+
+    async def _defragment(self, call: Defragment) -> None:
+        handle, engine, began = self._handle, self._engine, trio.current_time()
+        before = tell_defragmenting(engine, self._directory, self._log)
+        handle.is_defragmenting = True
+        try:
+            with handle.large_writes():
+                await self._worker.run(engine.defragment)
+            engine.swap()
+        except OSError as error:  # the database has not changed
+            self._log.warning("failed to defragment", error=str(error))
+            call.reply.refuse(Refused(Status.UNKNOWN, str(error)))
+            return
+        finally:
+            handle.is_defragmenting = False
+        await self._worker.run(engine.sync_swap)
+        seconds = trio.current_time() - began
+        handle.defragmentations.note(seconds)
+        tell_defragmented(engine, self._directory, before, seconds, self._log)
+        call.reply.answer(None)
+
+    async def _install(self, call: Install) -> None:
+        engine, run = self._engine, self._worker.run
+        received = await run(engine.open_kept, call.index)
+        if received is not None:
             try:
-                await _write(layer, backend)
-                break
-            except MapFull:
-                await worker.run(engine.abort)
-                while copying := engine.next_copy(must=True):
-                    await worker.run(copying.step, MAX_COPY_BYTES)
-                    copying.settle()
-                engine.grow()
-                await worker.run(engine.begin)
-        written = layer.bytes
-        with large_commits() if layer.stored_bytes >= LARGE_COMMIT_BYTES else nullcontext():
-            await worker.run(engine.commit)
-        engine.renew()
-        backend.finish_commit()
-        times.note(trio.current_time() - began)
-        while layer.shrink(FREED_ROWS):
-            await trio.lowlevel.checkpoint()
-    return written
-
-
-async def _copy_for_snapshot(backend: Backend, worker: Worker, written: int) -> None:
-    """Copy a part of what a slow snapshot reads, if a snapshot needs it."""
-    copying = backend.engine.next_copy()
-    if copying is not None:
-        size = min(max(COPY_FACTOR * written, MIN_COPY_BYTES), MAX_COPY_BYTES)
-        await worker.run(copying.step, max(size, written))
-        copying.settle()
+                for _ in call.prepare(Backend(received)):
+                    await trio.lowlevel.checkpoint()
+            finally:
+                with trio.CancelScope(shield=True):
+                    await run(received.close)
+        invariant(await run(engine.prepare, call.index), "a received snapshot is still there")
+        engine.adopt(call.index)
+        self._backend.reload()
+        call.restore()
+        call.reply.answer(None)
 
 
 async def _write(layer: Layer, backend: Backend) -> None:
@@ -293,41 +386,6 @@ def _write_rows(piece: list[tuple[bytes, bytes | None]], backend: Backend) -> No
         backend.engine.append(KEY, new)
 
 
-async def _answer(call: Call[Any], backend: Backend, worker: Worker) -> None:
-    if isinstance(call, Defragment):
-        try:
-            await worker.run(backend.engine.defragment)
-            backend.engine.swap()
-        except OSError as error:  # the database has not changed
-            call.reply.refuse(Refused(Status.UNKNOWN, str(error)))
-            return
-        await worker.run(backend.engine.sync_swap)
-        call.reply.answer(None)
-    elif isinstance(call, Install):
-        await _install(call, backend, worker)
-    elif isinstance(call, ReadAhead):
-        call.reply.answer(await worker.run(backend.engine.read_ahead, call.at, READ_AHEAD_BYTES))
-    elif isinstance(call, Flush):
-        call.reply.answer(backend.durable_index)
-
-
-async def _install(call: Install, backend: Backend, worker: Worker) -> None:
-    received = await worker.run(backend.engine.open_kept, call.index)
-    if received is not None:
-        try:
-            for _ in call.prepare(Backend(received)):
-                await trio.lowlevel.checkpoint()
-        finally:
-            with trio.CancelScope(shield=True):
-                await worker.run(received.close)
-    found = await worker.run(backend.engine.prepare, call.index)
-    invariant(found, "a snapshot is not where it was kept")
-    backend.engine.adopt(call.index)
-    backend.reload()
-    call.restore()
-    call.reply.answer(None)
-
-
 class CommitSchedule:
     """Decides when applied changes are committed to the database.
 
@@ -351,3 +409,25 @@ class CommitSchedule:
         if size >= self._few_bytes:
             return first + self._pause
         return min(latest + self._pause, first + self._interval)
+
+
+# Log lines, with the messages of etcd server/storage/backend/backend.go
+
+
+def tell_defragmenting(engine: Engine, path: str, log: Log) -> tuple[int, int]:
+    """Returns the size and the bytes in use, for `tell_defragmented`."""
+    log.info("defragmenting", path=path, **size_fields(engine))
+    return engine.size(), engine.size_in_use()
+
+
+def tell_defragmented(
+    engine: Engine, path: str, before: tuple[int, int], seconds: float, log: Log
+) -> None:
+    log.info(
+        "finished defragmenting directory",
+        path=path,
+        current_db_size_bytes_diff=engine.size() - before[0],
+        current_db_size_in_use_bytes_diff=engine.size_in_use() - before[1],
+        **size_fields(engine),
+        took=show_duration(round(seconds, 6)),
+    )

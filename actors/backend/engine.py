@@ -7,12 +7,13 @@ sync.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import Protocol
 
 from sortedcontainers import SortedDict
 
 from trioetcd.actors.backend.buckets import ALL, KEY
+from trioetcd.wire.go import show_size
 
 Row = tuple[bytes, bytes]
 
@@ -29,9 +30,6 @@ class Engine(Protocol):
 
     Reads see the state of the last commit before `renew`.
     """
-
-    released: Callable[[], None]
-    """Called when a snapshot leaves something to close, which the next `begin` does."""
 
     def get(self, bucket: str, key: bytes) -> bytes | None: ...
 
@@ -99,6 +97,10 @@ class Engine(Protocol):
 
     def readers(self) -> int:
         """Return the number of open read transactions."""
+        ...
+
+    def has_unused_files(self) -> bool:
+        """Return whether replaced files or copies wait for the next `begin` to close them."""
         ...
 
     def defragment(self) -> None:
@@ -220,11 +222,21 @@ class CopyJob(Protocol):
         ...
 
 
+def size_fields(engine: Engine) -> dict[str, object]:
+    """The database's size as fields of a log line, with etcd's names."""
+    size, in_use = engine.size(), engine.size_in_use()
+    return {
+        "current_db_size_bytes": size,
+        "current_db_size": show_size(size),
+        "current_db_size_in_use_bytes": in_use,
+        "current_db_size_in_use": show_size(in_use),
+    }
+
+
 class MemoryEngine:
     """A database in dictionaries, for tests, simulation and members without a disk."""
 
     def __init__(self) -> None:
-        self.released: Callable[[], None] = lambda: None
         self._buckets: dict[str, SortedDict] = {name: SortedDict() for name in ALL}
         self._staged: list[tuple[str, bytes, bytes | None]] = []
         self._bytes = 0
@@ -287,6 +299,9 @@ class MemoryEngine:
 
     def readers(self) -> int:
         return 0
+
+    def has_unused_files(self) -> bool:
+        return False
 
     def defragment(self) -> None:
         pass  # there are no unused pages

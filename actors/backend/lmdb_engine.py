@@ -17,7 +17,7 @@ from __future__ import annotations
 import errno
 import mmap
 import os
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -86,7 +86,6 @@ class LMDBEngine:
             UnusableDatabase: the file is damaged, or not a database of this release.
             OSError: the file cannot be opened.
         """
-        self.released: Callable[[], None] = lambda: None
         self._path = directory / name
         self._defragmented = directory / (name + ".defrag")
         self._copy = directory / (name + COPY_SUFFIX)
@@ -230,6 +229,9 @@ class LMDBEngine:
     def readers(self) -> int:
         return 1 + len(self._opened.snapshots)
 
+    def has_unused_files(self) -> bool:
+        return bool(self._retired)
+
     def defragment(self) -> None:
         try:
             remove(self._defragmented)
@@ -314,7 +316,6 @@ class LMDBEngine:
 
     def _retire(self, closeable: Closeable) -> None:
         self._retired.append(closeable)
-        self.released()
 
     # -- Another member's database
 

@@ -13,10 +13,12 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META
+from trioetcd.actors.backend.engine import size_fields
 from trioetcd.actors.mvcc.hash import KVHash
-from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.rows import row_key, tombstone_key
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.wire.go import show_duration
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.timing import Histogram, doubling
 
 
@@ -61,11 +63,11 @@ class BackgroundCompaction:
     """Starts a compaction when it is due, runs it between other work, and measures it."""
 
     def __init__(
-        self, store: Store, pins: Pins, times: CompactionTimes, clock: Callable[[], float]
+        self, store: Store, times: CompactionTimes, clock: Callable[[], float], log: Log
     ) -> None:
         """`clock` returns seconds.  No compaction starts while an older revision is pinned."""
         self._store = store
-        self._pins = pins
+        self._log = log
         self._times = times
         self._clock = clock
         self._running: Compaction | None = None
@@ -78,7 +80,7 @@ class BackgroundCompaction:
 
     @property
     def is_due(self) -> bool:
-        return is_due(self._store) and not self._pins.below(self._store.compact_revision)
+        return is_due(self._store) and not self._store.pins.below(self._store.compact_revision)
 
     def step(self, work: int) -> bool:
         """Continue the compaction, or start one that is due.
@@ -91,7 +93,7 @@ class BackgroundCompaction:
             self._since = self._clock()
             self._running = Compaction(self._store)
             self._hash = KVHash.before_compaction(self._store)
-            self._times.begun(self._running.revision)
+            self._log.info("compact tree index", revision=self._running.revision)
             self._times.indexed.note(1000 * (self._clock() - self._since))
         if self._hash is not None:
             if self._hash.step():
@@ -106,7 +108,12 @@ class BackgroundCompaction:
         if not has_more:
             self._times.runs.note(1000 * (now - self._since))
             self._times.finished_at = now
-            self._times.ended(self._running.revision, now - self._since)
+            self._log.info(
+                "finished scheduled compaction",
+                compact_revision=self._running.revision,
+                took=show_duration(round(now - self._since, 6)),
+                **size_fields(self._store.backend.engine),
+            )
             self._running = None
         return True
 
@@ -124,5 +131,3 @@ class CompactionTimes:
         self.indexed = Histogram(doubling(0.5, 14))  # milliseconds to list the keys to compact
         self.removed = 0  # rows
         self.finished_at: float | None = None  # Trio time
-        self.begun: Callable[[int], None] = lambda _: None  # called with the revision
-        self.ended: Callable[[int, float], None] = lambda *_: None  # also with its seconds

@@ -1,8 +1,8 @@
 """The snapshotter: records from time to time what the database has, so that old log can be deleted.
 
 Inbox     one notice (how far entries are applied).
-Waits on  backend, to make what is applied durable; wal, for its snapshot record and to release
-          segments; the worker, to write the file.
+Waits on  backend, to make what is applied durable; wal, for its snapshot record; the worker, to
+          write the file.
 Restarts  no: after a failed fsync of its file nothing on that disk can be trusted.
 
 The order makes it safe: first the database is durable up to an index, then a file says so, then the
@@ -12,19 +12,22 @@ Source: etcd server/etcdserver/server.go (triggerSnapshot, snapshot), storage.go
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 import trio
 
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.kernel import Inbox, Notice, Worker
+from trioetcd.actors.kernel import Continuation, Inbox, Notice, Worker
 from trioetcd.actors.raft.types import ConfState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import Segment
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.timing import Histogram
 
 
@@ -62,10 +65,6 @@ class Snapshotter:
         # The next snapshot is made as soon as possible, and drops the log before it.
         self.drops_log = False
         self.saves = Histogram()  # durations of saving a file, fsync included
-        self.on_saving: Callable[[int], None] = lambda _: None  # called with the last applied index
-        self.on_saved: Callable[[int], None] = lambda _: None  # called with the snapshot's index
-        # Called with the last index that raft drops.
-        self.on_compacted: Callable[[int], None] = lambda _: None
 
     def drop_log(self) -> None:
         """Make a snapshot soon, and keep no entry before it: a new member could not apply them."""
@@ -100,6 +99,7 @@ async def run_snapshotter(
     backend: BackendActor,
     worker: Worker,
     compact: Callable[[int], None],
+    log: Log,
     *,
     task_status: trio.TaskStatus[Snapshotter] = trio.TASK_STATUS_IGNORED,
 ) -> None:
@@ -107,28 +107,56 @@ async def run_snapshotter(
 
     `directory` holds the snapshot files; `compact` tells raft to drop entries.
     """
-    retention = snapshotter.retention
     with snapshotter.inbox:
         task_status.started(snapshotter)
-        while True:
-            reached: AppliedThrough = await snapshotter.inbox.receive()
-            drops_log, snapshotter.drops_log = snapshotter.drops_log, False
-            if not drops_log and not snapshotter.is_due(reached.index):
-                continue
-            metadata = SnapshotMetadata(reached.index, reached.term, reached.conf_state)
-            snapshotter.on_saving(reached.index)
-            await backend.flush()
-            began = trio.current_time()
-            await worker.run(files.save, disk, directory, Snapshot(metadata))
-            snapshotter.saves.note(trio.current_time() - began)
-            await wal.save_snapshot_record(
-                SnapshotRecord(reached.index, reached.term, reached.conf_state)
-            )
-            snapshotter.snapshot_saved(reached.index)  # a leader's snapshot may have come meanwhile
-            snapshotter.on_saved(reached.index)
-            kept = 0 if drops_log else retention.catchup_entries
-            compacted = max(0, reached.index - kept)
-            compact(compacted)
-            snapshotter.on_compacted(compacted)
-            await wal.release(reached.index, retention.max_wals)
-            await worker.run(files.purge, disk, directory, reached.index, retention.max_snapshots)
+        await snapshotter.inbox.serve(
+            _Saver(snapshotter, disk, directory, wal, backend, worker, compact, log)
+        )
+
+
+@dataclass(frozen=True)
+class _Saver:
+    """The running actor."""
+
+    handle: Snapshotter
+    disk: Disk
+    directory: str
+    wal: WalActor
+    backend: BackendActor
+    worker: Worker
+    compact: Callable[[int], None]
+    log: Log
+    deadline: float = math.inf
+
+    def step(self, messages: list[AppliedThrough]) -> Continuation | None:
+        """Start a snapshot, unless the previous one or a leader's has made it unnecessary."""
+        handle = self.handle
+        if not messages or not (handle.drops_log or handle.is_due(messages[-1].index)):
+            return None
+        kept = 0 if handle.drops_log else handle.retention.catchup_entries
+        handle.drops_log = False
+        return partial(self._save, messages[-1], kept)
+
+    async def _save(self, applied: AppliedThrough, kept_entries: int) -> None:
+        handle, retention, index = self.handle, self.handle.retention, applied.index
+        self.log.info(
+            "triggering snapshot",
+            local_member_applied_index=index,
+            local_member_snapshot_index=handle.last_index,
+            local_member_snapshot_count=retention.snapshot_count,
+            snapshot_forced=False,
+        )
+        await self.backend.flush()
+        metadata = SnapshotMetadata(index, applied.term, applied.conf_state)
+        began = trio.current_time()
+        await self.worker.run(files.save, self.disk, self.directory, Snapshot(metadata))
+        handle.saves.note(trio.current_time() - began)
+        await self.wal.record_snapshot(SnapshotRecord(*metadata), retention.max_wals)
+        handle.snapshot_saved(index)
+        self.log.info("saved snapshot to disk", snapshot_index=index)
+        compacted = max(0, index - kept_entries)
+        self.compact(compacted)
+        self.log.info("compacted Raft logs", compact_index=compacted)
+        await self.worker.run(
+            files.purge, self.disk, self.directory, index, retention.max_snapshots
+        )

@@ -1,7 +1,7 @@
 """The wal actor: owns the log on disk, and writes it with group commit.
 
 Inbox     one notice from raft (`WriteLog`), to which it responds with `persisted(receipt)`;
-          16 calls from the snapshotter (snapshot records, releases).
+          16 calls from the snapshotter (`RecordSnapshot`).
 Waits on  its worker thread.
 Restarts  no: after a failed write or fsync the disk is not trusted again.
 
@@ -53,18 +53,11 @@ class WriteLog(Notice):
 
 
 @dataclass(frozen=True, slots=True)
-class SaveSnapshotRecord(Call[None]):
-    """Record a saved snapshot; answered when the record is durable."""
+class RecordSnapshot(Call[None]):
+    """Record a saved snapshot durably, then remove obsolete segments beyond `max_segments`."""
 
     record: SnapshotRecord
-
-
-@dataclass(frozen=True, slots=True)
-class ReleaseSegments(Call[list[str]]):
-    """Remove segments that hold nothing after `index`; answered with their names."""
-
-    index: int
-    keep: int
+    max_segments: int  # 0 keeps all
 
 
 # Handle
@@ -83,16 +76,12 @@ class WalActor:
         """Start to store a write; `persisted` is called when it is durable."""
         self.inbox.notify(WriteLog([write]), inline=True)
 
-    async def save_snapshot_record(self, record: SnapshotRecord) -> None:
+    async def record_snapshot(self, record: SnapshotRecord, max_segments: int = 0) -> None:
         """Record a snapshot whose file is saved and whose index is committed."""
-        await self.inbox.call(SaveSnapshotRecord(record))
-
-    async def release(self, index: int, keep: int) -> list[str]:
-        """Remove old segments; see `LogWriter.release`."""
-        return await self.inbox.call(ReleaseSegments(index, keep))
+        await self.inbox.call(RecordSnapshot(record, max_segments))
 
     @contextmanager
-    def beside_large_writes(
+    def during_large_writes(
         self, calm_seconds: float = AFTER_LARGE_WRITES_SECONDS
     ) -> Iterator[None]:
         """Keep fdatasyncs off the event loop during the block, and for `calm_seconds` after it."""
@@ -149,14 +138,12 @@ class _Wal:
         self._now = trio.lowlevel.current_clock().current_time  # may be read on the worker, too
         self._long_steps = long_steps()
 
-    def step(
-        self, messages: list[WriteLog | SaveSnapshotRecord | ReleaseSegments]
-    ) -> Continuation | None:
+    def step(self, messages: list[WriteLog | RecordSnapshot]) -> Continuation | None:
         """Write everything that waits as one group."""
         if not messages:
             return None
         writes: list[Write] = []
-        calls: list[SaveSnapshotRecord | ReleaseSegments] = []
+        calls: list[RecordSnapshot] = []
         for message in messages:
             if isinstance(message, WriteLog):
                 writes = message.writes
@@ -170,26 +157,21 @@ class _Wal:
         self._long_steps.ended("log", began)
         return self._cut if self._writer.is_full else None
 
-    async def _write_on_worker(
-        self, writes: list[Write], calls: list[SaveSnapshotRecord | ReleaseSegments]
-    ) -> None:
+    async def _write_on_worker(self, writes: list[Write], calls: list[RecordSnapshot]) -> None:
         writer = self._writer
         for write in writes:
             if write.snapshot is not None:  # the log's record promises that the file exists
                 await self._on_worker(self._save_snapshot, write.snapshot)
         self._append(writes)
         for call in calls:
-            if isinstance(call, SaveSnapshotRecord):
-                # Raft may not have written yet that so much is committed.
-                writer.append((), writer.committed(call.record.index), call.record)
+            # Raft may not have written yet that so much is committed.
+            writer.append((), writer.committed(call.record.index), call.record)
         self._report(writes, await self._on_worker(self._write_and_sync), inline=False)
         if writer.is_full:
             await self._cut()
         for call in calls:
-            if isinstance(call, ReleaseSegments):
-                call.reply.answer(await self._on_worker(writer.release, call.index, call.keep))
-            else:
-                call.reply.answer(None)
+            await self._on_worker(writer.release, call.record.index, call.max_segments)
+            call.reply.answer(None)
 
     def _append(self, writes: list[Write]) -> None:
         for _, snapshot, entries, hard_state in writes:

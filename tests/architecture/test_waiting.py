@@ -46,4 +46,4 @@ async def test_actors_wait_only_from_the_edge_to_storage(waits, autojump_clock, 
         with pytest.raises(Exception, match="space exceeded"):
             await client.put("large", bytes(200_000))
     TopologicalSorter(waits).prepare()  # raises CycleError
-    assert waits == {"mvcc": {"backend"}, "monitor": {"raft"}}
+    assert waits == {"mvcc": {"backend"}, "monitor": {"raft"}, "snapshotter": {"backend", "wal"}}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
+from contextlib import nullcontext
 from functools import partial
 from typing import Any
 
@@ -23,6 +24,7 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import MapFull, MemoryEngine, Row
 from trioetcd.actors.kernel import ActorStopped, InlineWorker
 from trioetcd.wire.errors import Refused
+from trioetcd.wire.support.log import NullLog
 
 
 class Times:
@@ -38,10 +40,12 @@ async def start(
 ):
     async def run(*, task_status: trio.TaskStatus[object]) -> None:
         await run_backend(
-            BackendActor(backend, rows),
+            BackendActor(backend, rows, lambda **_: nullcontext()),
             InlineWorker(),
             schedule=CommitSchedule(1.0),
             times=times or Times(),
+            directory="snap",
+            log=NullLog(),
             task_status=task_status,
         )
 

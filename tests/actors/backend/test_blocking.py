@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,7 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backend.lmdb_environment import OpenDatabase
 from trioetcd.actors.kernel.worker import ThreadWorker
+from trioetcd.wire.support.log import NullLog
 
 BLOCKING = [(os, "fsync"), (OpenDatabase, "close"), (lmdb_engine, "open_environment")]
 
@@ -83,10 +85,12 @@ async def test_installing_a_snapshot_blocks_only_the_worker(tmp_path: Path, on_l
 async def started(nursery: trio.Nursery, backend: Backend) -> BackendActor:
     async def run(*, task_status: trio.TaskStatus[BackendActor]) -> None:
         await run_backend(
-            BackendActor(backend, 100),
+            BackendActor(backend, 100, lambda **_: nullcontext()),
             ThreadWorker(1),
             schedule=CommitSchedule(0.01),
             times=Times(),
+            directory="snap",
+            log=NullLog(),
             task_status=task_status,
         )
 

@@ -90,7 +90,7 @@ async def test_a_large_commit_is_announced_while_it_is_written(
     commits = 0
 
     @contextmanager
-    def large_commit() -> Iterator[None]:
+    def large_commit(calm_seconds: float) -> Iterator[None]:
         under_way.append(commits)
         yield
         under_way.append(commits)
@@ -105,7 +105,7 @@ async def test_a_large_commit_is_announced_while_it_is_written(
     monkeypatch.setattr(backend.engine, "commit", counted)
     async with trio.open_nursery() as nursery:
         handle = await started(nursery, backend)
-        handle.large_commits = large_commit
+        handle.large_writes = large_commit
         backend.put_row(b"r1", b"v")
         await handle.flush()
         backend.put_row(b"r2", bytes(LARGE_COMMIT_BYTES))

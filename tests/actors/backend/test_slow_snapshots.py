@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from pathlib import Path
 
 import pytest
@@ -19,6 +19,7 @@ from trioetcd.actors.backend.engine import Row, Snapshot
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.wire.errors import Refused
+from trioetcd.wire.support.log import NullLog
 
 MIB = 1 << 20
 ROWS = 128
@@ -32,7 +33,7 @@ class Times:
 
 @asynccontextmanager
 async def running(engine: LMDBEngine) -> AsyncIterator[BackendActor]:
-    handle = BackendActor(Backend(engine), 1_000_000)
+    handle = BackendActor(Backend(engine), 1_000_000, lambda **_: nullcontext())
     async with trio.open_nursery() as nursery:
 
         async def run(*, task_status: trio.TaskStatus[BackendActor]) -> None:
@@ -41,6 +42,8 @@ async def running(engine: LMDBEngine) -> AsyncIterator[BackendActor]:
                 InlineWorker(),
                 schedule=CommitSchedule(0.1),
                 times=Times(),
+                directory="snap",
+                log=NullLog(),
                 task_status=task_status,
             )
 
@@ -119,7 +122,7 @@ async def test_a_copy_is_removed_when_its_snapshot_is_closed(tmp_path: Path, aut
     async with running(engine) as handle:
         await overwrite(handle, 0)
         for rounds in (1, 2, 3, ROUNDS):
-            snapshot = engine.snapshot()
+            snapshot = await handle.open_snapshot()
             for number in range(rounds):
                 await overwrite(handle, number)
             assert sorted(os.listdir(tmp_path)) == ["db.lmdb", "db.lmdb-lock"]
@@ -235,7 +238,7 @@ async def test_a_defragmentation_during_a_copy_leaves_the_snapshot_intact(
     async with running(engine) as handle:
         for rounds in range(1, 6):
             await overwrite(handle, 0)
-            snapshot = engine.snapshot()
+            snapshot = await handle.open_snapshot()
             expected = all_rows(snapshot)
             reading = snapshot.rows("lease")
             seen = [next(reading)]

@@ -16,6 +16,7 @@ from trioetcd.actors.mvcc.store import Store
 from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.support.invariant import InvariantBroken
+from trioetcd.wire.support.log import NullLog
 
 KEYS = 12
 
@@ -43,7 +44,7 @@ def compact(store: Store, revision: int) -> None:
 
 def clean(store: Store) -> bool:
     """Remove what may be removed; whether that was all."""
-    cleaning = BackgroundCompaction(store, store.pins, CompactionTimes(), lambda: 0.0)
+    cleaning = BackgroundCompaction(store, CompactionTimes(), lambda: 0.0, NullLog())
     while cleaning.step(3):
         pass
     return not is_due(store)
@@ -170,7 +171,7 @@ def test_every_response_has_the_state_of_its_first_step(seed: int, monkeypatch: 
     monkeypatch.setattr(RangeCursor.step, "__defaults__", (3,))
     rng = random.Random(seed)
     store = filled()
-    cleaning = BackgroundCompaction(store, store.pins, CompactionTimes(), lambda: 0.0)
+    cleaning = BackgroundCompaction(store, CompactionTimes(), lambda: 0.0, NullLog())
     reading: list[tuple[Cursor, bytes]] = []
     answers = 0
     for _ in range(600):

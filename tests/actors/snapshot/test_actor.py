@@ -15,28 +15,26 @@ from trioetcd.actors.wal.actor import WalActor
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import Segment
 from trioetcd.testing.disk import SimulatedDisk
+from trioetcd.wire.support.log import NullLog
 
 VOTERS = ConfState(voters=(1,))
 
 
 class Storage:
-    """Backend and log, as far as the snapshotter waits for them: half a second each."""
+    """Backend and log, as far as the snapshotter waits for them."""
 
     def __init__(self) -> None:
         self.records: list[int] = []
+        self.compacted: list[int] = []
         self.segments = [Segment(0, 0)]
 
     async def flush(self) -> int:
         await trio.sleep(0.5)
         return 0
 
-    async def save_snapshot_record(self, record: SnapshotRecord) -> None:
-        await trio.sleep(0.5)
+    async def record_snapshot(self, record: SnapshotRecord, max_segments: int) -> None:
+        await trio.sleep(1)
         self.records.append(record.index)
-
-    async def release(self, index: int, keep: int) -> list[str]:
-        await trio.sleep(0.5)
-        return []
 
 
 async def start(nursery: trio.Nursery) -> tuple[Snapshotter, Storage]:
@@ -48,7 +46,7 @@ async def start(nursery: trio.Nursery) -> tuple[Snapshotter, Storage]:
     async def run(*, task_status: trio.TaskStatus[Snapshotter]) -> None:
         await run_snapshotter(
             *(snapshotter, disk, "snap", storage_as_wal, storage_as_backend),
-            *(InlineWorker(), lambda index: None),
+            *(InlineWorker(), storage.compacted.append, NullLog()),
             task_status=task_status,
         )
 
@@ -90,14 +88,12 @@ async def test_a_leaders_snapshot_during_a_save_postpones_the_next_one(autojump_
 async def test_the_log_is_dropped_when_others_could_not_apply_it(autojump_clock):
     async with trio.open_nursery() as nursery:
         snapshotter, storage = await start(nursery)
-        compacted: list[int] = []
-        snapshotter.on_compacted = compacted.append
         snapshotter.applied(3, 1, VOTERS)
         snapshotter.drop_log()
         snapshotter.applied(4, 1, VOTERS)
         snapshotter.applied(5, 1, VOTERS)
         await trio.sleep(10)
-        assert (storage.records, compacted) == ([5], [5])
+        assert (storage.records, storage.compacted) == ([5], [5])
         nursery.cancel_scope.cancel()
 
 

@@ -150,12 +150,12 @@ async def test_a_busy_disk_is_not_synced_on_the_event_loop(autojump_clock):
             return is_durable
 
         assert await is_written_at_once()
-        with wal.beside_large_writes():
+        with wal.during_large_writes():
             assert not await is_written_at_once()
         assert not await is_written_at_once()
         await trio.sleep(AFTER_LARGE_WRITES_SECONDS)
         assert await is_written_at_once()
-        with wal.beside_large_writes(calm_seconds=0.0):
+        with wal.during_large_writes(calm_seconds=0.0):
             assert not await is_written_at_once()
         assert await is_written_at_once()
         bench.is_busy = True
@@ -222,7 +222,7 @@ async def test_a_failed_fsync_ends_the_actor_and_nothing_is_called_durable():
             bench.disk.fail_next_sync = True
             wal.write(Write(1, None, entries(1, 1), None))
             with trio.CancelScope(shield=True), pytest.raises(ActorStopped):
-                await wal.save_snapshot_record(SnapshotRecord(1, 1))
+                await wal.record_snapshot(SnapshotRecord(1, 1))
     assert bench.persisted == []
 
 
@@ -232,7 +232,7 @@ async def test_a_snapshots_record_says_that_it_is_committed():
     async with trio.open_nursery() as nursery:
         wal = await bench.start(nursery)
         wal.write(Write(1, None, entries(1, 3), HardState(1, 1, 1)))
-        await wal.save_snapshot_record(SnapshotRecord(2, 1))
+        await wal.record_snapshot(SnapshotRecord(2, 1))
         nursery.cancel_scope.cancel()
     assert read_log(bench.disk, "wal", SnapshotRecord(2, 1)).hard_state == HardState(1, 1, 2)
 
@@ -246,9 +246,9 @@ async def test_full_segments_are_cut_and_released():
             wal.write(Write(receipt, None, data, HardState(1, 1, receipt)))
             await trio.testing.wait_all_tasks_blocked()
         assert len(bench.writer.segments) > 3
-        await wal.save_snapshot_record(SnapshotRecord(10, 1))
-        removed = await wal.release(10, 1)
-        assert removed
+        before = len(bench.writer.segments)
+        await wal.record_snapshot(SnapshotRecord(10, 1), max_segments=1)
+        assert len(bench.disk.list("wal")) < before
         nursery.cancel_scope.cancel()
     left = read_log(bench.disk, "wal", SnapshotRecord(10, 1))
     assert [entry.index for entry in left.entries] == [11, 12]

@@ -8,7 +8,6 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
@@ -48,10 +47,9 @@ from trioetcd.server.node.compactor import ByAge, ByCount, Policy
 from trioetcd.server.node.corruption import CorruptionChecks
 from trioetcd.server.node.monitor import Monitor
 from trioetcd.server.node.peer_rpcs import PeerRPCs
-from trioetcd.server.node.recovery import Storage
+from trioetcd.server.node.recovery import Storage, log_quota, log_recovered
 from trioetcd.server.node.snapshots import BackendSource, BackendTarget
 from trioetcd.server.node.state import ReplicatedState
-from trioetcd.server.node.storage_log import StorageLog, tell_quota, tell_recovered
 from trioetcd.server.node.version_duty import VersionDuty
 from trioetcd.server.peer.link import LinkSettings
 from trioetcd.server.peer.links import Links
@@ -109,8 +107,8 @@ class Components:
         self.ids = IDGenerator(storage.member_id, start)
 
         self._build_state(settings, seams)
-        tell_recovered(storage, self.store, log)
-        tell_quota(settings.quota_bytes, log)
+        log_recovered(storage, self.store, log)
+        log_quota(settings.quota_bytes, log)
         self.core = Raft.restore(
             Config(
                 node_id=storage.member_id,
@@ -174,13 +172,12 @@ class Components:
         """Build the actors' handles; the supervision tree starts the actors."""
         settings, inline = self.settings, self.settings.inline_steps
         self.wal = WalActor(SyncPolicy(self.log.is_disk_busy), inline_steps=inline)
-        self.backend = BackendActor(self.rows, settings.batch_rows)
-        self.backend.large_writes = self.wal.beside_large_writes
-        self.backend.large_commits = partial(self.wal.beside_large_writes, 0.0)
+        self.backend = BackendActor(self.rows, settings.batch_rows, self.wal.during_large_writes)
         self.apply_actor = ApplyActor(
             self.applier,
             compacted_keys=settings.compaction.batch_keys,
             compaction_pause=settings.compaction.pause,
+            log=self.log_to,
             inline_steps=inline,
         )
         self.raft = RaftActor(self.member_id, inline_steps=inline)
@@ -192,13 +189,6 @@ class Components:
         self.snapshotter = Snapshotter(storage.snapshot.index, retention, storage.log.segments)
         self.hub = WatchHub(inline_steps=inline)
         self.revision_times = RevisionTimes(self.unix_seconds(), self.store.revision)
-        StorageLog(
-            self.backend,
-            self.apply_actor,
-            self.snapshotter,
-            storage.snapshot_directory,
-            self.log_to,
-        )
         self.checkpoint_interval = CHECKPOINT_SECONDS if settings.lease_checkpoints else None
 
     def _build_means(self, settings: NodeSettings) -> None:

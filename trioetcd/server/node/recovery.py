@@ -12,10 +12,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.backend.buckets import CONF_STATE, META
+from trioetcd.actors.backend.buckets import CONF_STATE, FINISHED_COMPACTION, META
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import UnusableDatabase
 from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_from_json, member_id
+from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
+from trioetcd.actors.mvcc.compaction import is_due
+from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.types import (
     NO_SNAPSHOT,
     ConfChange,
@@ -33,8 +36,10 @@ from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.peer.join import Joining
+from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
 
 MOVING = ".moving"  # suffix of a directory that will replace another; see `util migrate`
 
@@ -274,3 +279,51 @@ def first_entries(members: list[Member]) -> list[Entry]:
         change = ConfChange(ConfChangeType.ADD_NODE, member.id, member.to_json())
         entries.append(Entry(EntryType.CONF_CHANGE, 1, index, change.marshal()))
     return entries
+
+
+# -- Log lines at startup, with the messages of etcd
+
+
+def log_recovered(storage: Storage, store: Store, log: Log) -> None:
+    """Log what a starting member has found on its disk."""
+    cluster_id = f"{storage.cluster_id:x}"
+    if storage.is_new:
+        log.info("starting local member", cluster_id=cluster_id)
+        return
+    if storage.adopted_from is not None:
+        log.info(
+            "Recovering from snapshot backend",
+            consistent_index=storage.adopted_from,
+            snapshot_index=storage.snapshot.index,
+        )
+    engine = storage.backend.engine
+    size, in_use = engine.size(), engine.size_in_use()
+    log.info(
+        "recovered v3 backend",
+        backend_size_bytes=size,
+        backend_size=show_size(size),
+        backend_size_in_use_bytes=in_use,
+        backend_size_in_use=show_size(in_use),
+    )
+    if store.finished_compaction > 0:
+        log.info(
+            "restored last compact revision",
+            meta_bucket_name_key=FINISHED_COMPACTION.decode(),
+            restored_compact_revision=store.finished_compaction,
+        )
+    log.info("kvstore restored", current_rev=store.revision)
+    if is_due(store):
+        log.info("resume scheduled compaction", scheduled_compact_revision=store.compact_revision)
+    message = "forcing restart member" if storage.alone_until else "restarting local member"
+    log.info(message, cluster_id=cluster_id, commit_index=storage.hard_state.commit)
+
+
+def log_quota(size: int, log: Log) -> None:
+    """`size` in bytes; 0: etcd's default, negative: none."""
+    name = "kv"  # etcd has a quota for each service, and logs the first
+    if size < 0:
+        log.info("disabled backend quota", quota_name=name, quota_size_bytes=size)
+        return
+    message = "enabled backend quota" if size else "enabled backend quota with default value"
+    size = size or DEFAULT_BYTES
+    log.info(message, quota_name=name, quota_size_bytes=size, quota_size=show_size(size))

@@ -26,8 +26,8 @@ class BackendSource:
 
     async def open(self) -> BackendSnapshot:
         # The receiver waits for the first rows, so the database is not read into memory before.
-        await self._backend.flush()
-        return BackendSnapshot(self._backend.backend.engine.snapshot(), self._backend.snapshots)
+        snapshot = await self._backend.open_snapshot(read_ahead=False)
+        return BackendSnapshot(snapshot, self._backend.snapshots)
 
 
 class BackendSnapshot:

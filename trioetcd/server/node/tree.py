@@ -100,6 +100,8 @@ def durable(parts: Components) -> list[Child]:
         parts.backend_worker,
         schedule=CommitSchedule(parts.settings.batch_interval, parts.quota.limit_bytes),
         times=parts.commit_times,
+        directory=parts.snapshot_directory,
+        log=parts.log_to,
     )
     listeners = AppliedListeners(
         parts.raft,
@@ -134,6 +136,7 @@ def durable(parts: Components) -> list[Child]:
         parts.backend,
         parts.wal_worker,
         parts.raft.compact,
+        parts.log_to,
     )
     return [
         Child("wal", wal, inbox=parts.wal.inbox),

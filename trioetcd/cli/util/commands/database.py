@@ -9,6 +9,7 @@ import json
 import sys
 import time
 
+from trioetcd.actors.backend.actor import tell_defragmented, tell_defragmenting
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.bolt.reader import BoltCorrupt
@@ -24,7 +25,6 @@ from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import opened
 from trioetcd.cli.util.read_progress import with_read_progress
-from trioetcd.server.node.storage_log import tell_defragmented, tell_defragmenting
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
