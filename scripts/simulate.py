@@ -47,7 +47,12 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--members", type=int, default=usual.members)
     parser.add_argument("--clients", type=int, default=usual.clients)
     parser.add_argument("--seconds", type=float, default=usual.seconds, help="simulated")
-    parser.add_argument("--trouble", type=float, default=usual.trouble, help="mean pause; 0: none")
+    parser.add_argument(
+        "--fault-interval",
+        type=float,
+        default=usual.fault_interval,
+        help="mean seconds between faults; 0: none",
+    )
     for flag in ("--auth", "--real-storage", "--inline-steps"):
         parser.add_argument(
             flag, action=argparse.BooleanOptionalAction, help="default: by the seed"
@@ -70,7 +75,7 @@ def scenario_of(options: argparse.Namespace) -> Scenario | Bulk | Slowness:
         members=options.members,
         clients=options.clients,
         seconds=options.seconds,
-        trouble=options.trouble or None,
+        fault_interval=options.fault_interval or None,
         auth=options.auth,
         real_storage=options.real_storage,
         inline_steps=options.inline_steps,
@@ -102,7 +107,7 @@ def campaign(seeds: range, scenario: Scenario | Bulk | Slowness, jobs: int) -> i
     """Run them all; how many failed."""
     started = reported = time.monotonic()
     failed = operations = 0
-    disturbances: Counter[str] = Counter()
+    faults: Counter[str] = Counter()
     with multiprocessing.get_context("fork").Pool(jobs, maxtasksperchild=200) as pool:
         outcomes = pool.imap_unordered(partial(attempt, scenario=scenario), seeds)
         for done, outcome in enumerate(outcomes, 1):
@@ -111,13 +116,13 @@ def campaign(seeds: range, scenario: Scenario | Bulk | Slowness, jobs: int) -> i
                 print(outcome, flush=True)
             else:
                 operations += outcome.operations
-                disturbances.update(outcome.disturbances)
+                faults.update(outcome.faults)
             now = time.monotonic()
             if now - reported > REPORT_EVERY or done == len(seeds):
                 reported = now
                 print(
                     f"{done} seeds in {now - started:.0f} s, {failed} failed; "
-                    f"{operations} operations; {dict(disturbances)}",
+                    f"{operations} operations; {dict(faults)}",
                     flush=True,
                 )
     return failed

@@ -35,12 +35,12 @@ from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
-RECOVERY_SECONDS = 15.0  # after a disturbance, for all to serve
-TOLD_SECONDS = 10.0  # after the last write, for every watch to hear of it
+RECOVERY_SECONDS = 15.0  # after a fault, for all to serve
+CATCH_UP_SECONDS = 10.0  # after the last write, for every watch to report it
 FREED_SECONDS = 60.0  # for what a dead client held: a list that it does not take ends after 30 s
 TURN_SECONDS = 0.0002  # that members' event loops are busy, on average, where they are
 STREAMS = 2  # of watches
-JUDGE = 900  # the number of the first client that looks at the result
+FIRST_CHECKER = 900  # the number of the first client that looks at the result
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,7 +56,7 @@ class Bulk:
     kinds: tuple[str, ...] = ()  # of actions, see `BulkClients`; all, if none is named
     seconds: float = 0.3  # within which they begin, at most
     faults: tuple[str, ...] = ("move",)  # see `FaultInjector`
-    trouble: float | None = 0.3  # seconds between them, on average; None: none
+    fault_interval: float | None = 0.3  # seconds between them, on average; None: none
     inline_steps: bool | None = None  # None: the seed decides
 
 
@@ -106,11 +106,11 @@ class _World:
                 nursery.start_soon(watch_all, watcher, self._watches(keys))
             for _ in range(self.bulk.rounds):
                 await self._round()
-                await self._all_is_told()
+                await self._watches_catch_up()
             await self._nothing_is_held(clients[-1])
             findings = await self._find()
             nursery.cancel_scope.cancel()
-        self._judge(findings)
+        self._check(findings)
         self.outcome.digest = self.trace.digest
 
     def _watches(self, keys: int) -> list[WatchRecord]:
@@ -140,23 +140,23 @@ class _World:
             member.turn_seconds = rng.choice((0.0, TURN_SECONDS, 5 * TURN_SECONDS))
         self.trace.note("world", f"begins a round of {kinds}")
         async with trio.open_nursery() as nursery:
-            if bulk.members > 1 and bulk.trouble is not None and rng.random() < 0.7:
-                nursery.start_soon(self._disturb, bulk.trouble)
+            if bulk.members > 1 and bulk.fault_interval is not None and rng.random() < 0.7:
+                nursery.start_soon(self._inject, bulk.fault_interval)
             for _ in range(rng.randrange(2, bulk.actions + 1)):
                 nursery.start_soon(self.clients.act, rng.choice(kinds), within)
         for member in self.cluster.members:
             member.turn_seconds = 0.0
 
-    async def _disturb(self, pause: float) -> None:
+    async def _inject(self, pause: float) -> None:
         cluster, bulk = self.cluster, self.bulk
         async with trio.open_nursery() as nursery:
-            disturber = FaultInjector(
+            injector = FaultInjector(
                 cluster.members, [], cluster.network, self.rng, self.trace, nursery, bulk.faults
             )
             with trio.move_on_after(bulk.seconds + 3 * pause):
-                await disturber.run(pause)
-            for kind, count in disturber.counts.items():
-                self.outcome.disturbances[kind] = self.outcome.disturbances.get(kind, 0) + count
+                await injector.run(pause)
+            for kind, count in injector.counts.items():
+                self.outcome.faults[kind] = self.outcome.faults.get(kind, 0) + count
         cluster.network.calm()
         for member in cluster.members:
             await member.repair()
@@ -164,13 +164,13 @@ class _World:
 
     # -- A quiet time
 
-    async def _all_is_told(self) -> None:
+    async def _watches_catch_up(self) -> None:
         """Wait until every watch is up to date, without writes that would wake the watchers."""
         self.trace.note("world", "is quiet")
-        await until(lambda: not self._behind(), TOLD_SECONDS)
+        await until(lambda: not self._behind(), CATCH_UP_SECONDS)
         self.cluster.check()
         if behind := self._behind():
-            raise Violation(f"{TOLD_SECONDS} s after the last write: {behind}")
+            raise Violation(f"{CATCH_UP_SECONDS} s after the last write: {behind}")
 
     def _behind(self) -> str:
         """The watches that have not reported everything."""
@@ -200,7 +200,7 @@ class _World:
     async def _nothing_is_held(self, client: Client) -> None:
         """Check that clients that died have left no reads behind."""
         await self.clients.fill(client)
-        await self._all_is_told()
+        await self._watches_catch_up()
         revision = self.cluster.observer.revision
         self.clients.compacted = revision
         request = etcdserverpb.CompactionRequest(revision=revision).SerializeToString()
@@ -212,8 +212,8 @@ class _World:
         if held := self._uncleaned(revision):
             raise Violation(f"{held} have removed nothing for {FREED_SECONDS} s")
         for number, member in enumerate(self.cluster.members):
-            async with self.cluster.client(JUDGE + number, member) as judge:
-                listing = await list_ranges(judge, [Range(*ALL)])
+            async with self.cluster.client(FIRST_CHECKER + number, member) as checker:
+                listing = await list_ranges(checker, [Range(*ALL)])
                 if listing.refusal is not None:
                     raise Violation(f"{member.name} answers no long list: {listing.refusal}")
 
@@ -228,7 +228,7 @@ class _World:
         events, found = [], []
         cluster = self.cluster
         for number, member in enumerate(cluster.members):
-            async with cluster.client(JUDGE + 10 + number, member) as client:
+            async with cluster.client(FIRST_CHECKER + 10 + number, member) as client:
                 found.append(await hashes(client))
                 events.append(await final_events(client, *found[-1][:2]))
         cluster.observer.look()
@@ -239,7 +239,7 @@ class _World:
         outcome.revision = found[0][0]
         return Findings(notes, cluster.observer.log, events, found)
 
-    def _judge(self, findings: Findings) -> None:
+    def _check(self, findings: Findings) -> None:
         """Raises Violation."""
         notes = findings.notes
         log = log_of(event for revision in sorted(findings.log) for event in findings.log[revision])

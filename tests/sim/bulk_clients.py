@@ -152,7 +152,7 @@ class BulkClients:
     async def _die(self, number: int) -> None:
         """Kill the client, cut its host's power, or pause it until the end."""
         network, rng, name = self._cluster.network, self._rng, f"client{number}"
-        manner = rng.choice(("is killed", "loses power", "stands still"))
+        manner = rng.choice(("is killed", "loses power", "is paused"))
         process = PausableProcess()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._ask_much, number, rng.choice((1, 10, 40)), process)

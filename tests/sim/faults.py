@@ -19,7 +19,7 @@ from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
 
-MAX_DISTURBANCES = 2  # at once
+MAX_FAULTS = 2  # at once
 
 
 class FaultInjector:
@@ -35,23 +35,23 @@ class FaultInjector:
         network: SimulatedNetwork,
         rng: random.Random,
         trace: Trace,
-        exchanges: trio.Nursery,
+        replacements: trio.Nursery,
         kinds: Collection[str] = (),
         operator: User | None = None,
     ) -> None:
-        """`exchanges` is for replacements of members, which must be completed after the last fault.
+        """`replacements` is for replacements of members, which must be completed after the last fault.
         Without `kinds` there are faults of all kinds.  `operator` is the user who replaces members.
         """
         self._members = members
-        self._exchanges = exchanges
+        self._replacements = replacements
         self._operator = MemberReplacer(members, network, rng, trace, operator)
-        self._is_exchanging = False
+        self._is_replacing = False
         self._clients = clients
         self._network = network
         self._rng = rng
         self._trace = trace
         self.busy: set[str] = set()  # members that are down by a fault, or being replaced
-        self._going_on = 0
+        self._active = 0
         self.counts: dict[str, int] = {}
         self._kinds: dict[str, Callable[[], Awaitable[None]]] = {
             "power": self._power,
@@ -67,10 +67,10 @@ class FaultInjector:
             "slow": self._slow,
             "clients": self._cut_clients,
             "move": self._move_leader,
-            "exchange": self._exchange,
+            "replace": self._replace_member,
         }
         if len(members) < 3:
-            del self._kinds["exchange"]
+            del self._kinds["replace"]
         if len(members) == 1:
             del self._kinds["isolate"], self._kinds["split"], self._kinds["move"]
         for kind in set(self._kinds).difference(kinds) if kinds else ():
@@ -81,16 +81,16 @@ class FaultInjector:
         async with trio.open_nursery() as nursery:
             while True:
                 await trio.sleep(self._rng.expovariate(1 / mean_pause))
-                if self._going_on < MAX_DISTURBANCES:
-                    nursery.start_soon(self._disturb, self._rng.choice(list(self._kinds)))
+                if self._active < MAX_FAULTS:
+                    nursery.start_soon(self._inject, self._rng.choice(list(self._kinds)))
 
-    async def _disturb(self, kind: str) -> None:
-        self._going_on += 1
+    async def _inject(self, kind: str) -> None:
+        self._active += 1
         self.counts[kind] = self.counts.get(kind, 0) + 1
         try:
             await self._kinds[kind]()
         finally:
-            self._going_on -= 1
+            self._active -= 1
 
     async def _seconds(self, least: float, most: float) -> None:
         """Sleep for a random time; short ones are more frequent."""
@@ -116,17 +116,17 @@ class FaultInjector:
         finally:
             self.busy.discard(member.name)
 
-    async def _exchange(self) -> None:
+    async def _replace_member(self) -> None:
         """Replace a member in the background, one at a time."""
         free = [one for one in self._members if one.node and one.name not in self.busy]
-        if free and not self._is_exchanging:
-            self._is_exchanging = True
-            self._exchanges.start_soon(self._exchange_one, self._rng.choice(free))
+        if free and not self._is_replacing:
+            self._is_replacing = True
+            self._replacements.start_soon(self._run_replacement, self._rng.choice(free))
 
-    async def _exchange_one(self, member: FaultyMember) -> None:
+    async def _run_replacement(self, member: FaultyMember) -> None:
         self.busy.add(member.name)
         await self._operator.replace(member, lambda: self.busy.discard(member.name))
-        self._is_exchanging = False
+        self._is_replacing = False
 
     async def _power(self) -> None:
         await self._down_and_up(FaultyMember.lose_power, 6)
@@ -144,18 +144,18 @@ class FaultInjector:
     async def _failed_sync(self) -> None:
         await self._down_and_up(FaultyMember.fail_sync, 3)
 
-    def _standstill(self) -> float:
-        """Seconds of a pause: unnoticed, or enough to depose a leader or to end leases."""
+    def _pause_seconds(self) -> float:
+        """Seconds of a pause: unnoticed, or enough to depose a leader or to let leases expire."""
         return self._rng.choice((0.5, 4.0, 12.0)) * self._rng.random()
 
     async def _freeze(self) -> None:
         """Pause a member, as a long garbage collection or the move of a virtual machine does."""
-        seconds = self._standstill()
+        seconds = self._pause_seconds()
         self._rng.choice(self._members).pause(seconds)
         await trio.sleep(seconds)
 
     async def _hanging_disk(self) -> None:
-        seconds = self._standstill()
+        seconds = self._pause_seconds()
         self._rng.choice(self._members).hang_disk(seconds)
         await trio.sleep(seconds)
 

@@ -3,7 +3,7 @@
 - the operations of every key are linearizable, and all of them fit the log of changes;
 - all members have the same log and the same hash of everything;
 - every watch reported all events, in order and once;
-- no lease ended before its time was up, and each ended;
+- no lease expired early, and each expired;
 - every snapshot holds only puts that are in the log of changes;
 - a lock had one holder at a time, and has none in the end.
 """
@@ -41,7 +41,7 @@ class Findings:
         return max(found[0] for found in self.hashes)
 
     @property
-    def is_all_told(self) -> bool:
+    def are_watches_current(self) -> bool:
         """Whether every watch has reported all that it should."""
         return all(watching.next_revision > self._last(watching) for watching in self._living)
 
@@ -92,7 +92,7 @@ async def final_events(client: Client, revision: int, compacted: int) -> list[Ev
     return found
 
 
-def judge(findings: Findings) -> None:
+def check_findings(findings: Findings) -> None:
     """Raises Violation."""
     notes = findings.notes
     log = log_of(event for revision in sorted(findings.log) for event in findings.log[revision])
@@ -114,16 +114,16 @@ def judge(findings: Findings) -> None:
 def check_members(findings: Findings) -> None:
     if len(set(findings.hashes)) > 1:
         raise Violation(f"members differ: {findings.hashes}")
-    for (_, compacted, _), told in zip(findings.hashes, findings.events, strict=True):
+    for (_, compacted, _), reported in zip(findings.hashes, findings.events, strict=True):
         applied = [
             event
             for revision in sorted(findings.log)
             if revision > compacted
             for event in findings.log[revision]
         ]
-        if told != applied:
+        if reported != applied:
             raise Violation(
-                f"a member tells otherwise than was applied: {set(told) ^ set(applied)}"
+                f"a member reports other events than it applied: {set(reported) ^ set(applied)}"
             )
 
 
@@ -152,7 +152,7 @@ def _check_lease(held: LeasedKey, notes: ClientRecords, log: Log) -> None:
     if not changes:
         return  # the put was of unknown outcome, and did not happen
     if changes[-1].value is not None:
-        raise Violation(f"{held} has never run out")
+        raise Violation(f"{held} has never expired")
     seen = _first_seen(held.key, notes)
     if held.revoked is not None and seen >= held.revoked:
         return

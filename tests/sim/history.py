@@ -134,7 +134,7 @@ class WatchRecord:
     key: bytes
     range_end: bytes = b""
     deliveries: list[Delivery] = field(default_factory=list)
-    is_over: bool = False  # the revision it would go on from was compacted
+    is_over: bool = False  # the revision it would continue from was compacted
 
     def covers(self, key: bytes) -> bool:
         if not self.range_end:
@@ -148,7 +148,7 @@ class WatchRecord:
 
     @property
     def next_revision(self) -> int:
-        """The revision from which the watch goes on."""
+        """The revision from which the watch continues."""
         if not self.deliveries:
             return self.start_revision
         last = self.deliveries[-1]

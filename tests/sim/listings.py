@@ -45,7 +45,7 @@ async def list_ranges(
             found, revision = [one.response_range for one in done.responses], done.header.revision
     except EtcdError as error:
         client.notes.refused(error)
-        trace.note(client.name, f"hears {error}")
+        trace.note(client.name, f"receives {error}")
         listing.refusal = error
         return listing
     trace.note(client.name, f"gets {[one.count for one in found]} keys at {revision}")

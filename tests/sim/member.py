@@ -76,7 +76,7 @@ class FaultyMember(Member):
 
     def pause(self, seconds: float) -> None:
         """Pause the process as SIGSTOP does: connections stay, and what is sent to it waits."""
-        self._note(f"stands still for {seconds:.3f} s")
+        self._note(f"is paused for {seconds:.3f} s")
         self._process.pause(seconds)
 
     def hang_disk(self, seconds: float) -> None:

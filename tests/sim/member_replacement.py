@@ -31,7 +31,7 @@ ADD, REMOVE, PROMOTE = (
 )
 ANSWER_SECONDS = 2.0
 RETRY_SECONDS = 0.3
-FAREWELL_SECONDS = 5.0  # at most, for which a removed member goes on running
+FAREWELL_SECONDS = 5.0  # at most, for which a removed member keeps running
 
 
 class MemberReplacer:
@@ -62,7 +62,7 @@ class MemberReplacer:
         if member.is_up:
             member.kill()
             await member.ended()
-        self._trace.note("operator", f"adds {member.name} anew")
+        self._trace.note("operator", f"adds {member.name} again")
         urls = member.settings.peer_urls
         add = etcdserverpb.MemberAddRequest(peerURLs=urls, isLearner=True).SerializeToString()
         await self._insist(ADD, add, member, done=PeerURLExists)
@@ -83,7 +83,7 @@ class MemberReplacer:
         self._trace.note("operator", f"promotes {member.name}, {new:x}")
         request = etcdserverpb.MemberPromoteRequest(ID=new).SerializeToString()
         await self._insist(PROMOTE, request, member, done=MemberNotLearner)
-        self._trace.note("operator", f"has exchanged {member.name}")
+        self._trace.note("operator", f"has replaced {member.name}")
 
     async def _insist(
         self, path: str, request: bytes, about: FaultyMember, *, done: type[EtcdError]
@@ -94,7 +94,7 @@ class MemberReplacer:
             refusal = await self._ask(self._rng.choice(others), path, request)
             if refusal is None or isinstance(refusal, done):
                 return
-            self._trace.note("operator", f"hears {refusal}")
+            self._trace.note("operator", f"receives {refusal}")
             await trio.sleep(self._rng.uniform(RETRY_SECONDS, 4 * RETRY_SECONDS))
 
     async def _ask(self, member: FaultyMember, path: str, request: bytes) -> EtcdError | None:

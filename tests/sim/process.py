@@ -1,4 +1,4 @@
-"""Processes that can be paused while others go on, though all share one Trio run.
+"""Processes that can be paused while others continue, though all share one Trio run.
 
 A real process is paused by SIGSTOP, by a move of its virtual machine, by a long garbage collection,
 or by a call that blocks its event loop, as for a disk.  None of its tasks runs then, but its system
@@ -42,7 +42,7 @@ class PausableProcess(Process):
     def __init__(self, turn_seconds: Callable[[], float] = lambda: 0.0) -> None:
         """`turn_seconds` is asked whenever a task is woken: so long its event loop is busy yet."""
         self._turn_seconds = turn_seconds
-        self._until = 0.0  # it stands still, or did
+        self._until = 0.0  # it is paused until then
         self._behind: float | None = None  # on a thread: how long ago its work was begun
         self._ended = False
         self._woken: list[trio.lowlevel.Task] = []

@@ -50,7 +50,7 @@ def check_replay(
     expired: Iterable[bytes] = (),
     others: bytes | None = None,
 ) -> None:
-    """`expired` are keys that the end of a lease may delete; keys that begin with
+    """`expired` are keys that a lease's expiry may delete; keys that begin with
     `others` are changed by clients whose operations are not in the history.
 
     Raises:

@@ -3,7 +3,7 @@
 The members are real: every actor, the log's bytes, HTTP/2 between them and to the clients.  The
 five seams are simulated: Trio's clock jumps, network and disks are in memory, work for threads is
 done in place and takes simulated time, and all random numbers come from the seed.  So a seed
-repeats its run.  A member can also be paused while the others go on (see `process`).
+repeats its run.  A member can also be paused while the others continue (see `process`).
 
     outcome = simulate(48213, Scenario(members=3))
 
@@ -31,9 +31,9 @@ from tests.sim.final_checks import (
     LEASED_RANGE,
     LOCK_RANGE,
     Findings,
+    check_findings,
     final_events,
     hashes,
-    judge,
 )
 from tests.sim.history import Put, WatchRecord
 from tests.sim.liveness import check_liveness
@@ -49,15 +49,13 @@ from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.trace import Trace
 
-RECOVERY_SECONDS = (
-    10.0  # after the last disturbance, for all to serve, and then to write everywhere
-)
-EXCHANGE_SECONDS = 40.0  # for the replacement of a member to be completed
-SETTLE_SECONDS = 20.0  # at most, for each: leases to run out, all to apply, watches to catch up
+RECOVERY_SECONDS = 10.0  # after the last fault, for all to serve, and then to write everywhere
+REPLACEMENT_SECONDS = 40.0  # for the replacement of a member to be completed
+SETTLE_SECONDS = 20.0  # at most, for each: leases to expire, all to apply, watches to catch up
 RETRY_SECONDS = 0.2
 STRAGGLER_SECONDS = 1.0  # for requests whose clients are gone
 TURN_SECONDS = 0.003  # that a checkpoint takes, so that others run
-JUDGE = 900  # the number of the first client that looks at the result
+FIRST_CHECKER = 900  # the number of the first client that looks at the result
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -71,7 +69,7 @@ class Scenario:
     workers: int = 2  # that take turns at a lock
     seconds: float = 10.0
     pause: float = 0.05  # on average between a client's operations
-    trouble: float | None = 1.0  # on average between disturbances; None: none
+    fault_interval: float | None = 1.0  # on average between faults; None: none
     # None: the seed decides.
     auth: bool | None = None
     real_storage: bool | None = None
@@ -92,7 +90,7 @@ class Outcome:
     operations: int = 0
     revision: int = 0
     seconds: float = 0.0  # simulated
-    disturbances: dict[str, int] = field(default_factory=dict)
+    faults: dict[str, int] = field(default_factory=dict)
     refusals: dict[str, int] = field(default_factory=dict)
 
 
@@ -138,7 +136,7 @@ class _Simulation:
         self.outcome = Outcome(seed)
         self.scenario = scenario
         self.trace = trace
-        self.judges = 0
+        self.checkers = 0
 
     async def play(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -146,11 +144,11 @@ class _Simulation:
             await self._enable_auth()
         async with trio.open_nursery() as watchers:
             async with trio.open_nursery() as writers:
-                await self._trouble(writers, watchers)
+                await self._run_with_faults(writers, watchers)
                 writers.cancel_scope.cancel()
             findings = await self._settle()
             watchers.cancel_scope.cancel()
-        judge(findings)
+        check_findings(findings)
         await check_liveness(cluster, cluster.rng.choice(cluster.members))
         self.outcome.digest = self.trace.digest
 
@@ -186,39 +184,39 @@ class _Simulation:
             for settings in simple_settings(self.scenario.members)
         ]
 
-    # -- The rough part
+    # -- With faults
 
-    async def _trouble(self, writers: trio.Nursery, watchers: trio.Nursery) -> None:
+    async def _run_with_faults(self, writers: trio.Nursery, watchers: trio.Nursery) -> None:
         """Run clients and faults together, until the time is up and every fault has ended."""
         scenario, cluster = self.scenario, self.cluster
         names = self._start_clients(writers, watchers)
         await self.cluster.until_serving(RECOVERY_SECONDS)
-        if scenario.trouble is None:
+        if scenario.fault_interval is None:
             await trio.sleep(scenario.seconds)
             return
-        with trio.move_on_after(scenario.seconds + EXCHANGE_SECONDS) as waiting:
-            async with trio.open_nursery() as exchanges:
-                disturber = FaultInjector(
+        with trio.move_on_after(scenario.seconds + REPLACEMENT_SECONDS) as waiting:
+            async with trio.open_nursery() as replacements:
+                injector = FaultInjector(
                     cluster.members,
                     names,
                     cluster.network,
                     cluster.generator(),
                     self.trace,
-                    exchanges,
+                    replacements,
                     operator=ROOT if scenario.auth else None,
                 )
                 with trio.move_on_after(scenario.seconds):
-                    await disturber.run(scenario.trouble)
-                self.outcome.disturbances = disturber.counts
+                    await injector.run(scenario.fault_interval)
+                self.outcome.faults = injector.counts
                 self.trace.note("world", "calms down")
                 cluster.network.calm()
                 for member in cluster.members:
-                    if member.name not in disturber.busy:
+                    if member.name not in injector.busy:
                         await member.repair()
                     else:  # or a new member may never catch up
                         member.slow_disk(0.0)
         if waiting.cancelled_caught:
-            raise Violation(f"no member could be exchanged for {EXCHANGE_SECONDS} s")
+            raise Violation(f"no member could be replaced for {REPLACEMENT_SECONDS} s")
         for member in cluster.members:
             await member.repair()
         await cluster.until_serving(RECOVERY_SECONDS)
@@ -266,7 +264,7 @@ class _Simulation:
             return WatchRecord(1, client.rng.choice(KEYS))
         return WatchRecord(1, KEYS[0], KEYS[3])
 
-    # -- The calm part
+    # -- After the faults
 
     async def _settle(self) -> Findings:
         """Wait until all is written, leases have expired and watches are up to date."""
@@ -277,7 +275,7 @@ class _Simulation:
         await until(lambda: not any(map(_has_leased, stores)))
         await until(lambda: len({store.revision for store in stores}) == 1)
         findings = await self._find()
-        await until(lambda: findings.is_all_told)
+        await until(lambda: findings.are_watches_current)
         self.cluster.check()
         if {store.revision for store in stores} != {findings.revision}:
             raise Violation(
@@ -289,7 +287,7 @@ class _Simulation:
         """Write at every member, which must succeed soon without faults."""
         with trio.move_on_after(RECOVERY_SECONDS) as waiting:
             for member in self.cluster.members:
-                async with self._judging(member) as client:
+                async with self._checker(member) as client:
                     operation = None
                     while operation is None or not operation.is_known:
                         operation = await client.do(Put(KEYS[0], client.value()))
@@ -297,15 +295,15 @@ class _Simulation:
         if waiting.cancelled_caught:
             raise Violation(f"{member.name} takes no writes {RECOVERY_SECONDS} s after it serves")
 
-    def _judging(self, member: FaultyMember) -> AbstractAsyncContextManager[Client]:
+    def _checker(self, member: FaultyMember) -> AbstractAsyncContextManager[Client]:
         """A client of one member only."""
-        self.judges += 1
-        return self.cluster.client(JUDGE + self.judges, member)
+        self.checkers += 1
+        return self.cluster.client(FIRST_CHECKER + self.checkers, member)
 
     async def _find(self) -> Findings:
         events, found = [], []
         for member in self.cluster.members:
-            async with self._judging(member) as client:
+            async with self._checker(member) as client:
                 found.append(await hashes(client))
                 events.append(await final_events(client, *found[-1][:2]))
         self.outcome.seconds = trio.current_time()

@@ -1,4 +1,4 @@
-"""A process that stands still: what it misses, what waits for it, what it finds."""
+"""A process that is paused: what it misses, what waits for it, what it finds."""
 
 from __future__ import annotations
 

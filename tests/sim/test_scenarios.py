@@ -1,4 +1,4 @@
-"""Named misfortunes of three whole members, and what must come of them."""
+"""Scenarios with specific faults in a cluster of three members."""
 
 from __future__ import annotations
 

@@ -74,7 +74,7 @@ def find(scenario: Scenario, seeds: range = range(SEEDS_TO_FIND)) -> None:
 def test_a_disk_that_ignores_syncs_is_detected(monkeypatch):
     monkeypatch.setattr(_File, "datasync", lambda self: None)
     with pytest.RaisesGroup(Exception, flatten_subgroups=True):
-        find(Scenario(members=1, trouble=0.5))
+        find(Scenario(members=1, fault_interval=0.5))
 
 
 def test_reads_without_a_read_index_are_detected(monkeypatch):
@@ -94,7 +94,7 @@ def test_a_partly_visible_transaction_is_detected(monkeypatch):
         store.has_unpublished = False
 
     monkeypatch.setattr(Store, "begin_unpublished", show_it)
-    busy = replace(PLAIN, members=1, trouble=None, seconds=1.0, pause=0.005)
+    busy = replace(PLAIN, members=1, fault_interval=None, seconds=1.0, pause=0.005)
     with pytest.RaisesGroup(Violation, flatten_subgroups=True):
         find(busy, range(1, SEEDS_TO_FIND, 2))  # odd seeds cut transactions into steps
 
@@ -108,7 +108,7 @@ def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
 
     monkeypatch.setattr(StreamSink, "offer", forgetful)
     with pytest.RaisesGroup(pytest.RaisesExc(Violation, match="missed"), flatten_subgroups=True):
-        find(replace(PLAIN, members=1, trouble=None, seconds=4.0))
+        find(replace(PLAIN, members=1, fault_interval=None, seconds=4.0))
 
 
 def test_discarding_late_read_indexes_is_detected(monkeypatch):

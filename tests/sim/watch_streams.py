@@ -1,6 +1,6 @@
 """Clients with many watches on one stream, as an API server or a proxy has them.
 
-`watches` checks what each of them reports.  After a broken stream each watch goes on in a new one
+`watches` checks what each of them reports.  After a broken stream each watch continues in a new one
 where it had stopped.
 """
 
@@ -57,7 +57,7 @@ class _WatchStream:
             while (message := await stream.receive()) is not None:
                 response = etcdserverpb.WatchResponse.FromString(message)
                 if response.canceled:
-                    await self._begin_anew(stream, response)
+                    await self._restart(stream, response)
                 else:
                     self._hear(response)
 
@@ -72,10 +72,10 @@ class _WatchStream:
         )
         await stream.send(etcdserverpb.WatchRequest(create_request=create).SerializeToString())
 
-    async def _begin_anew(
+    async def _restart(
         self, stream: ClientStreamingCall, response: etcdserverpb.WatchResponse
     ) -> None:
-        """Begin a watch anew whose next revision was compacted."""
+        """Restart a watch whose next revision was compacted."""
         old = self.watches[response.watch_id]
         old.is_over = True
         self._created.pop(response.watch_id, None)

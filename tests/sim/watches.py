@@ -43,7 +43,7 @@ def _name(watching: WatchRecord) -> str:
 def _check_order(watching: WatchRecord) -> list[Event]:
     """All events, which come in order, none twice, and each revision in one response."""
     seen: list[Event] = []
-    reached = watching.start_revision - 1  # the revision that is told in full
+    reached = watching.start_revision - 1  # the revision that is reported in full
     fragments: list[Event] = []
     for delivery in watching.deliveries:
         fragments += delivery.events
@@ -64,14 +64,14 @@ def _check_response(
     if revisions != sorted(revisions):
         raise Violation(f"{_name(watching)} is out of order: {events}")
     if len({(event.revision, event.key) for event in events}) < len(events):
-        raise Violation(f"{_name(watching)} tells something twice: {events}")
+        raise Violation(f"{_name(watching)} reports something twice: {events}")
     if revisions and revisions[0] <= reached:
-        raise Violation(f"{_name(watching)} had told all of {reached}, and now {events[0]}")
+        raise Violation(f"{_name(watching)} had reported all of {reached}, and now {events[0]}")
     if revisions and revisions[-1] > delivery.revision:
         raise Violation(f"{_name(watching)}: {events[-1]} in a response of {delivery.revision}")
     for event in events:
         if not watching.covers(event.key):
-            raise Violation(f"{_name(watching)} is told of {event}")
+            raise Violation(f"{_name(watching)} reports {event}")
 
 
 def _check_complete(watching: WatchRecord, seen: list[Event], wanted: list[Event]) -> None:
@@ -81,12 +81,12 @@ def _check_complete(watching: WatchRecord, seen: list[Event], wanted: list[Event
 
 
 def _check_progress(watching: WatchRecord, wanted: list[Event]) -> None:
-    """A response without events says that everything up to its revision has been told."""
-    told: set[Event] = set()
+    """A response without events says that everything up to its revision has been reported."""
+    reported: set[Event] = set()
     for delivery in watching.deliveries:
-        told.update(delivery.events)
+        reported.update(delivery.events)
         if not delivery.events:
-            missing = [e for e in wanted if e.revision <= delivery.revision and e not in told]
+            missing = [e for e in wanted if e.revision <= delivery.revision and e not in reported]
             if missing:
                 raise Violation(f"{_name(watching)} was at {delivery.revision}, without {missing}")
 

@@ -227,7 +227,7 @@ class Client:
             operation.result = await self._ask(request)
         except EtcdError as error:
             self.notes.refused(error)
-            trace.note(self.name, f"hears {error}")
+            trace.note(self.name, f"receives {error}")
             if not is_unknown(error):
                 del self.notes.operations[self._find(operation, position)]
                 return None
@@ -338,7 +338,7 @@ class Client:
                 if not response.created:
                     delivery = _delivery(response)
                     watching.deliveries.append(delivery)
-                    self.notes.trace.note(self.name, f"watch hears {delivery}")
+                    self.notes.trace.note(self.name, f"watch receives {delivery}")
         return 0
 
     # -- Leases

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from tests.sim.final_checks import Findings, final_events, hashes, judge
+from tests.sim.final_checks import Findings, check_findings, final_events, hashes
 from tests.sim.history import Operation, WatchRecord, WriteResult
 from tests.sim.serializability import log_of
 from tests.sim.workload import LEASED, Client, ClientRecords, open_client
@@ -80,11 +80,13 @@ class Load:
             nonlocal findings
             await self._cluster.alike()
             findings = await self._gather()
-            return findings.is_all_told and self._is_final(findings) and has_run_out(findings)
+            return (
+                findings.are_watches_current and self._is_final(findings) and has_run_out(findings)
+            )
 
         await until(final, TOLD_SECONDS, "every lease runs out, every watch is told of everything")
         assert findings is not None
-        judge(findings)
+        check_findings(findings)
 
     async def _gather(self) -> Findings:
         events, found = [], []

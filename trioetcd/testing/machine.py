@@ -28,7 +28,7 @@ T = TypeVar("T")
 class Process:
     """The process of a member.  Its disk answers at once, so it never waits.
 
-    `PausableProcess` in the tests of trioetcd stands still where a real one would.
+    `PausableProcess` in the tests of trioetcd is paused where a real one would.
     """
 
     def enter(self) -> None:

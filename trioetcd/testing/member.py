@@ -53,7 +53,7 @@ class Member:
         self._rng = rng
         self.disk = self.new_disk()
         self.may_fail = False  # a fault of its disk may end it, which is no failure
-        self.has_battery = rng.random() < 0.5  # else its wall clock begins anew at every boot
+        self.has_battery = rng.random() < 0.5  # else its wall clock is reset at every boot
         self.boots = 0
         self.failure: BaseException | None = None  # an error that no fault explains
         self._environment = environment
@@ -177,7 +177,7 @@ class Member:
             self._rng,
             self._rng,
             lambda: EPOCH_SECONDS + clock() - booted,
-            lambda: clock() % 2 > 1,  # processors are busy every other second
+            lambda: clock() % 2 > 1,  # the CPU is busy every other second
         )
         open_engine = partial(self.open_engine, mount)
         async with start_node(self.settings, seams, open_engine, log=log, tls=PeerTLS()) as node:
