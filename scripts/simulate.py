@@ -7,7 +7,7 @@
     python scripts/simulate.py --seeds 5000 --slow            # slow links and disks, no faults
     python scripts/simulate.py --seed 48213 --trace           # one again, line by line
 
-Prints the seeds that break a promise (see tests/sim/final_checks.py); exits 1 if there are any.
+Prints the seeds that break a promise (see tests/sim/checks); exits 1 if there are any.
 A seed means the same run only with the same code and the same options.
 """
 

@@ -17,18 +17,18 @@ from dataclasses import dataclass, replace
 
 import trio
 
-from tests.sim.bulk_clients import ALL, LONE, BulkClients, key
-from tests.sim.checker import Violation
+from tests.sim.checks.final_checks import Findings, check_members, final_events, hashes
+from tests.sim.checks.history import Event, Range, WatchRecord
+from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.serializability import FIRST_REVISION, Log, check_replay, log_of
+from tests.sim.checks.watches import check_watch
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
 from tests.sim.faults import FaultInjector
-from tests.sim.final_checks import Findings, check_members, final_events, hashes
-from tests.sim.history import Event, Range, WatchRecord
-from tests.sim.listings import check_listings, list_ranges
-from tests.sim.serializability import FIRST_REVISION, Log, check_replay, log_of
 from tests.sim.simulation import Outcome, until
-from tests.sim.watch_streams import watch_all
-from tests.sim.watches import check_watch
-from tests.sim.workload import Client
+from tests.sim.workloads.bulk_clients import ALL, LONE, BulkClients, key
+from tests.sim.workloads.client import Client
+from tests.sim.workloads.listings import check_listings, list_ranges
+from tests.sim.workloads.watch_streams import watch_all
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.trace import Trace

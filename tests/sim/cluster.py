@@ -24,13 +24,13 @@ from typing import Any
 import trio
 import trio.testing
 
-from tests.sim.checker import Violation
+from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.observer import Observer
 from tests.sim.member import FaultyMember
-from tests.sim.observer import Observer
 from tests.sim.process import processes
 from tests.sim.real_storage import data_directories, small_segments
-from tests.sim.rpc import Connection, User
-from tests.sim.workload import PATIENT, Client, ClientRecords, open_client
+from tests.sim.workloads.client import PATIENT, Client, ClientRecords, open_client
+from tests.sim.workloads.rpc import Connection, User
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.member import Environment, find_leader
 from trioetcd.testing.network import Route, SimulatedNetwork

@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 import trio
 
 from tests.sim.member import FaultyMember
-from tests.sim.member_replacement import MemberReplacer
-from tests.sim.rpc import User
+from tests.sim.workloads.member_replacement import MemberReplacer
+from tests.sim.workloads.rpc import User
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.trace import Trace
@@ -39,8 +39,9 @@ class FaultInjector:
         kinds: Collection[str] = (),
         operator: User | None = None,
     ) -> None:
-        """`replacements` is for replacements of members, which must be completed after the last fault.
-        Without `kinds` there are faults of all kinds.  `operator` is the user who replaces members.
+        """`replacements` runs replacements of members, which must finish after the last fault.
+
+        `kinds` limits the kinds of fault; `operator` is the user who replaces members.
         """
         self._members = members
         self._replacements = replacements

@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import patch
 
-from tests.sim.checker import Violation
+from tests.sim.checks.linearizability import Violation
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.wal.disk import Lock, ReadableFile, RealDisk, WritableFile

@@ -23,11 +23,7 @@ from unittest.mock import patch
 
 import trio
 
-from tests.sim.admin_workload import WORKER, add_users, change_permissions, maintain
-from tests.sim.checker import Violation
-from tests.sim.cluster import LOOK_SECONDS, Cluster, run_cluster, simple_settings
-from tests.sim.faults import FaultInjector
-from tests.sim.final_checks import (
+from tests.sim.checks.final_checks import (
     LEASED_RANGE,
     LOCK_RANGE,
     Findings,
@@ -35,12 +31,16 @@ from tests.sim.final_checks import (
     final_events,
     hashes,
 )
-from tests.sim.history import Put, WatchRecord
-from tests.sim.liveness import check_liveness
-from tests.sim.lock_workload import use_lock
+from tests.sim.checks.history import Put, WatchRecord
+from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.liveness import check_liveness
+from tests.sim.cluster import LOOK_SECONDS, Cluster, run_cluster, simple_settings
+from tests.sim.faults import FaultInjector
 from tests.sim.member import FaultyMember
-from tests.sim.rpc import ROOT, enable_auth
-from tests.sim.workload import KEYS, Client
+from tests.sim.workloads.admin import WORKER, add_users, change_permissions, maintain
+from tests.sim.workloads.client import KEYS, Client
+from tests.sim.workloads.locks import use_lock
+from tests.sim.workloads.rpc import ROOT, enable_auth
 from trioetcd.actors.apply import actor as apply
 from trioetcd.actors.mvcc import incremental_txn, store
 from trioetcd.actors.mvcc import txn as comparisons

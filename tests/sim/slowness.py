@@ -16,11 +16,11 @@ from itertools import combinations
 
 import trio
 
-from tests.sim.checker import Violation, check_keys
+from tests.sim.checks.linearizability import Violation, check_keys
+from tests.sim.checks.liveness import check_liveness
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
-from tests.sim.liveness import check_liveness
-from tests.sim.rpc import ROOT, enable_auth
 from tests.sim.simulation import Outcome
+from tests.sim.workloads.rpc import ROOT, enable_auth
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace

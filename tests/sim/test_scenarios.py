@@ -9,13 +9,13 @@ from statistics import median
 import pytest
 import trio
 
-from tests.sim.admin_workload import take_snapshot
-from tests.sim.checker import check_keys
+from tests.sim.checks.history import Delete, Get, Put, ReadResult, WriteResult
+from tests.sim.checks.linearizability import check_keys
 from tests.sim.cluster import Cluster, run_scenario, simple_settings
-from tests.sim.history import Delete, Get, Put, ReadResult, WriteResult
 from tests.sim.member import FaultyMember
-from tests.sim.member_replacement import MemberReplacer
-from tests.sim.workload import Client
+from tests.sim.workloads.admin import take_snapshot
+from tests.sim.workloads.client import Client
+from tests.sim.workloads.member_replacement import MemberReplacer
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.client import Client as Library
 from trioetcd.client import MaybeApplied, open_client

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.sim.checker import Violation
+from tests.sim.checks.linearizability import Violation
 from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.simulation import Outcome, Scenario, simulate
 from tests.sim.slowness import Slowness, simulate_slowness

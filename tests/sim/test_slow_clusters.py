@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 import trio
 
+from tests.sim.checks.liveness import check_liveness
 from tests.sim.cluster import Cluster, run_scenario
-from tests.sim.liveness import check_liveness
-from tests.sim.rpc import enable_auth
 from tests.sim.slowness import Slowness, simulate_slowness
+from tests.sim.workloads.rpc import enable_auth
 
 
 def timeouts(election_timeout: float) -> dict[str, float]:
@@ -94,6 +94,6 @@ def test_renewals_on_one_stream_share_their_round_trips(at_leader):
     run_scenario(4, play)
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize("seed", range(6))
 def test_no_call_fails_on_randomly_slow_links_and_disks_under_load(seed):
     assert simulate_slowness(seed, Slowness()).operations > 0

@@ -9,7 +9,7 @@ import trio
 
 from tests.sim.cluster import Cluster, run_scenario
 from tests.sim.member import FaultyMember
-from tests.sim.rpc import Connection, enable_auth
+from tests.sim.workloads.rpc import Connection, enable_auth
 from trioetcd.wire.errors import EtcdError, PermissionDenied
 
 LEASE = 7

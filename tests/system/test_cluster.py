@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.sim.checker import Violation
+from tests.sim.checks.linearizability import Violation
 from tests.system.cases import FAULTS, delay_a_follower, inject, until_snapshot
 from tests.system.cluster import cluster_of
 from tests.system.load import load_on

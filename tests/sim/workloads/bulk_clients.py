@@ -10,11 +10,11 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
+from tests.sim.checks.history import Delete, Put, PutAll, Range
 from tests.sim.cluster import Cluster
-from tests.sim.history import Delete, Put, PutAll, Range
-from tests.sim.listings import list_ranges
 from tests.sim.process import PausableProcess
-from tests.sim.workload import PATIENCE, Client
+from tests.sim.workloads.client import PATIENCE, Client
+from tests.sim.workloads.listings import list_ranges
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 

@@ -13,10 +13,10 @@ from itertools import groupby
 
 import trio
 
-from tests.sim.checker import Violation
-from tests.sim.history import Event
+from tests.sim.checks.history import Event
+from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.serializability import FIRST_REVISION
 from tests.sim.member import FaultyMember
-from tests.sim.serializability import FIRST_REVISION
 from trioetcd.actors.mvcc.change_feed import Event as StoredEvent
 from trioetcd.server.node.node import Node
 from trioetcd.wire.pb import mvccpb

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import trio
 
-from tests.sim.admin_workload import take_snapshot
-from tests.sim.checker import Violation
+from tests.sim.checks.linearizability import Violation
 from tests.sim.cluster import Cluster
 from tests.sim.member import FaultyMember
-from tests.sim.rpc import ROOT, Connection
+from tests.sim.workloads.admin import take_snapshot
+from tests.sim.workloads.rpc import ROOT, Connection
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import HTTPRequest
 

@@ -13,10 +13,10 @@ from typing import Any
 import trio
 from sortedcontainers import SortedDict
 
-from tests.sim.checker import Violation
-from tests.sim.history import Event, Listing, Operation, Range
-from tests.sim.serializability import Horizon, Log
-from tests.sim.workload import Client
+from tests.sim.checks.history import Event, Listing, Operation, Range
+from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.serializability import Horizon, Log
+from tests.sim.workloads.client import Client
 from trioetcd.wire.errors import Compacted, EtcdError, FutureRevision
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim.checker import Violation
-from tests.sim.history import Event, Listing, Operation, Put, Range, WriteResult
-from tests.sim.listings import check_listings
-from tests.sim.serializability import log_of
+from tests.sim.checks.history import Event, Listing, Operation, Put, Range, WriteResult
+from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.serializability import log_of
+from tests.sim.workloads.listings import check_listings
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.sim.history import Event, Operation
+from tests.sim.checks.history import Event, Operation
 
 K, L = b"k", b"l"
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from tests.sim.history import (
+from tests.sim.checks.history import (
     Delete,
     Get,
     Operation,

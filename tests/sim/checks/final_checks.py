@@ -15,12 +15,12 @@ from dataclasses import dataclass
 
 import trio
 
-from tests.sim.checker import Violation, check_keys
-from tests.sim.history import Event, Operation, WatchRecord, keys_of
-from tests.sim.lock_workload import LOCK, check_ownerships
-from tests.sim.serializability import FIRST_REVISION, Log, check_replay, decided, log_of
-from tests.sim.watches import check_watch
-from tests.sim.workload import LEASED, Client, ClientRecords, LeasedKey, event_of
+from tests.sim.checks.history import Event, Operation, WatchRecord, keys_of
+from tests.sim.checks.linearizability import Violation, check_keys
+from tests.sim.checks.serializability import FIRST_REVISION, Log, check_replay, decided, log_of
+from tests.sim.checks.watches import check_watch
+from tests.sim.workloads.client import LEASED, Client, ClientRecords, LeasedKey, event_of
+from tests.sim.workloads.locks import LOCK, check_ownerships
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 LEASED_RANGE = LEASED, LEASED[:-1] + b"0"

@@ -7,9 +7,9 @@ bookmarkable).
 
 from __future__ import annotations
 
-from tests.sim.checker import Violation
-from tests.sim.history import Delivery, Event, WatchRecord
-from tests.sim.serializability import Log
+from tests.sim.checks.history import Delivery, Event, WatchRecord
+from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.serializability import Log
 
 
 def check_watch(watching: WatchRecord, log: Log, complete_to: int | None = None) -> None:

@@ -13,7 +13,7 @@ from dataclasses import replace
 import trio
 
 from tests.sim.member import FaultyMember
-from tests.sim.rpc import Connection, User
+from tests.sim.workloads.rpc import Connection, User
 from trioetcd.testing.network import SimulatedNetwork
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import (

@@ -12,8 +12,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from tests.sim.checker import Violation
-from tests.sim.history import (
+from tests.sim.checks.history import (
     Delete,
     Event,
     Get,
@@ -26,6 +25,7 @@ from tests.sim.history import (
     WriteResult,
     is_serializable,
 )
+from tests.sim.checks.linearizability import Violation
 
 Log = Mapping[int, Sequence[Event]]  # what happened at each revision
 FIRST_REVISION = 1  # of an empty store

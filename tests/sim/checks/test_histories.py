@@ -8,8 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.sim.checker import Violation, check_keys
-from tests.sim.history import (
+from tests.sim.checks.history import (
     NEVER,
     Delete,
     Delivery,
@@ -22,10 +21,11 @@ from tests.sim.history import (
     WatchRecord,
     WriteResult,
 )
-from tests.sim.lock_workload import LockOwnership, check_ownerships
-from tests.sim.operations import K, L, gone, op, put
-from tests.sim.serializability import check_replay, decided, log_of
-from tests.sim.watches import check_watch
+from tests.sim.checks.linearizability import Violation, check_keys
+from tests.sim.checks.operations import K, L, gone, op, put
+from tests.sim.checks.serializability import check_replay, decided, log_of
+from tests.sim.checks.watches import check_watch
+from tests.sim.workloads.locks import LockOwnership, check_ownerships
 
 # -- Random histories
 

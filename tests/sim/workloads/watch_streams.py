@@ -11,8 +11,8 @@ from itertools import count
 
 import trio
 
-from tests.sim.history import Delivery, WatchRecord
-from tests.sim.workload import Client, event_of
+from tests.sim.checks.history import Delivery, WatchRecord
+from tests.sim.workloads.client import Client, event_of
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.pb import etcdserverpb

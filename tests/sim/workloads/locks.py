@@ -14,9 +14,9 @@ from itertools import pairwise
 
 import trio
 
-from tests.sim.checker import Violation
-from tests.sim.history import NEVER
-from tests.sim.rpc import User
+from tests.sim.checks.history import NEVER
+from tests.sim.checks.linearizability import Violation
+from tests.sim.workloads.rpc import User
 from trioetcd.client import open_client
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim.checker import Violation, check_keys
-from tests.sim.history import (
+from tests.sim.checks.history import (
     Delete,
     Get,
     Operation,
@@ -15,8 +14,9 @@ from tests.sim.history import (
     Swap,
     WriteResult,
 )
-from tests.sim.operations import K, L, gone, op, put
-from tests.sim.serializability import check_replay, check_time, log_of
+from tests.sim.checks.linearizability import Violation, check_keys
+from tests.sim.checks.operations import K, L, gone, op, put
+from tests.sim.checks.serializability import check_replay, check_time, log_of
 
 GOOD = {
     "nothing": ([], []),

@@ -7,9 +7,9 @@ from hashlib import sha256
 
 import trio
 
-from tests.sim.checker import Violation
-from tests.sim.rpc import ROOT, Connection
-from tests.sim.workload import Client
+from tests.sim.checks.linearizability import Violation
+from tests.sim.workloads.client import Client
+from tests.sim.workloads.rpc import ROOT, Connection
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import mvccpb

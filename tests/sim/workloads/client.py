@@ -15,8 +15,7 @@ from typing import Any
 
 import trio
 
-from tests.sim.checker import Violation
-from tests.sim.history import (
+from tests.sim.checks.history import (
     Delete,
     Delivery,
     Event,
@@ -31,8 +30,9 @@ from tests.sim.history import (
     WatchRecord,
     WriteResult,
 )
-from tests.sim.lock_workload import LockOwnership
-from tests.sim.rpc import Connection, User, describe
+from tests.sim.checks.linearizability import Violation
+from tests.sim.workloads.locks import LockOwnership
+from tests.sim.workloads.rpc import Connection, User, describe
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import (
     AuthOldRevision,
