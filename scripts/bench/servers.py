@@ -19,6 +19,7 @@ from pathlib import Path
 
 from scripts.bench.tls import Cost, Security
 from tests.free_port import free_port
+from tests.interop.etcd_process import EXTRA
 
 ROOT = Path(__file__).resolve().parents[2]
 PLAIN = "trioetcd-plain"  # ours without TLS, to compare with ours in a run over TLS
@@ -168,6 +169,7 @@ def commands(options: argparse.Namespace) -> dict[str, list[str]]:
     found = {
         "go-3.4.23": [options.etcd34] if options.etcd34 else None,
         "go-3.5.1": [options.etcd35] if options.etcd35 else None,
+        **{f"go-{release}": [str(path)] for release, path in EXTRA.items()},
         "trioetcd": ours,
         "pypy": [*on_pypy, options.pypy, "-m", "trioetcd", "serve"] if options.pypy else None,
     }

@@ -23,10 +23,10 @@ from itertools import islice
 from pathlib import Path
 
 from tests.free_port import free_port
-from tests.interop.etcd_process import EXTRA, READY, ROOT, EtcdFailed, program
+from tests.interop.etcd_process import EXTRA, READY, ROOT, EtcdFailed, minor_version, program
 
-# The kinds of Go's etcd, each with the version by which `program` finds it.
-GO = {"etcd-3.4.23": "3.4", "etcd-3.5.1": "3.5"} | {f"etcd-{one}": one for one in EXTRA}
+# The kinds of Go's etcd, each with its minor version.
+GO = {f"etcd-{one}": minor_version(one) for one in ("3.4.23", "3.5.1", *EXTRA)}
 KINDS = ("trioetcd", *GO)
 READY_SECONDS = 60.0  # a recovery after a crash included, on a busy machine
 STOP_SECONDS = 20.0  # from SIGTERM to the end
@@ -48,7 +48,8 @@ def serve_command(kind: str) -> list[str]:
         return ["env", source, sys.executable, "-m", "trioetcd", "serve"]
     if kind == "trioetcd":
         return [sys.executable, "-m", "trioetcd", "serve"]
-    return [program(GO[kind])]
+    release = kind.removeprefix("etcd-")
+    return [program(release if release in EXTRA else GO[kind])]
 
 
 def clean_environment(**extra: str) -> dict[str, str]:

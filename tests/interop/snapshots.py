@@ -92,11 +92,9 @@ def run(*words: str, check: bool = True) -> subprocess.CompletedProcess[str]:
 
 def restore(kind: str, snapshot: Path, data_dir: Path, *flags: str) -> None:
     """With the tool that belongs to the kind of server.  Raises CalledProcessError."""
-    tool = {
-        "trioetcd": UTIL,
-        "etcd-3.4.23": [program("3.4", "etcdctl")],
-        "etcd-3.5.1": [program("3.5", "etcdutl")],
-    }[kind]
+    tool = UTIL
+    if kind in GO:
+        tool = [program(GO[kind], "etcdctl" if GO[kind] == "3.4" else "etcdutl")]
     words = (f"--data-dir={data_dir}", *RESTORE_FLAGS, *flags)
     run(*tool, "snapshot", "restore", str(snapshot), *words)
 
@@ -112,3 +110,8 @@ def restored(kind: str, snapshot: Path, home: Path, *flags: str) -> Iterator[Ser
 
 
 KINDS = ("trioetcd", *GO)
+
+
+def restorers(kind: str) -> list[str]:
+    """The kinds that start from a snapshot of this kind: etcd 3.6 rejects the schema of 3.7."""
+    return [one for one in KINDS if not (GO.get(one) == "3.6" and GO.get(kind, "") > "3.6")]

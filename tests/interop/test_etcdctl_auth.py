@@ -21,8 +21,8 @@ import pytest
 from tests.free_port import free_port
 from tests.interop.commands import make_certificates
 from tests.interop.etcd_process import program
-from tests.interop.processes import Server, clean_environment, running
-from tests.interop.snapshots import KINDS, restored
+from tests.interop.processes import GO, Server, clean_environment, running
+from tests.interop.snapshots import KINDS, restored, restorers
 from tests.interop.snapshots import PEER_URL as SNAPSHOT_PEER_URL
 
 PEER_URL = "http://127.0.0.1:22380"  # advertised alone, so that ids are the same
@@ -31,6 +31,7 @@ FORMATS = ("simple", "json", "fields", "table", "protobuf")
 COMMAND_SECONDS = 30.0
 CHEAP = ["--bcrypt-cost=4"]
 _REPLACED = (
+    (re.compile(r"\. took \S+s$", re.MULTILINE), ". took <time>"),
     (re.compile(r'\{"level".*\n'), ""),  # the client's own log
     (re.compile(r"\b[0-9a-f]{16}\b"), "<id>"),
     (re.compile(r"remaining\(\d+s\)"), "remaining(N)"),
@@ -184,10 +185,9 @@ def transcript(kind: str, version: str, home: Path) -> dict[str, list[Printed]]:
 PARTS = ("before", "after", "typed", "txns", "last")
 
 
-@pytest.fixture(scope="module", params=["3.4", "3.5"])
+@pytest.fixture(scope="module", params=GO)
 def both(request, tmp_path_factory: pytest.TempPathFactory):
-    version = request.param
-    theirs = {"3.4": "etcd-3.4.23", "3.5": "etcd-3.5.1"}[version]
+    theirs, version = request.param, GO[request.param]
     home = tmp_path_factory.mktemp("auth")
     with ThreadPoolExecutor() as pool:
         return tuple(
@@ -257,7 +257,7 @@ def test_users_go_along_with_a_snapshot_to_either_server(kind: str, tmp_path: Pa
             server.etcdctl(*command.split())
         snapshot = tmp_path / "snapshot"
         server.etcdctl(ROOT, "snapshot", "save", str(snapshot))
-    for target in KINDS:
+    for target in restorers(kind):
         with restored(target, snapshot, tmp_path / target) as server:
             assert "user name is empty" in run(server, "3.4", "get k").err
             assert run(server, "3.4", f"{ALICE} put k {target}").out == "OK\n"

@@ -8,11 +8,11 @@ import pytest
 
 from tests.interop.commands import make_certificates
 from tests.interop.moving_cluster import moving_cluster, peer_flags
-from tests.interop.processes import READY_SECONDS, Server
+from tests.interop.processes import GO, READY_SECONDS, Server
 from trioetcd.cli.util.main import util
 
 
-@pytest.mark.parametrize(("kind", "moving"), [("etcd-3.4.23", 3), ("etcd-3.5.1", 1)])
+@pytest.mark.parametrize(("kind", "moving"), (dict.fromkeys(GO, 3) | {"etcd-3.5.1": 1}).items())
 def test_killed_members_go_over_and_stopped_ones_back(kind: str, moving: int, tmp_path: Path):
     with moving_cluster([kind] * 3, tmp_path) as (cluster, load):
         assert load.is_under_way.wait(READY_SECONDS)

@@ -11,9 +11,9 @@ from subprocess import CalledProcessError
 import pytest
 
 from tests.interop.broken_snapshots import refuse_broken
-from tests.interop.etcd_process import program
+from tests.interop.etcd_process import VERSIONS, program
 from tests.interop.large_snapshots import round_trip
-from tests.interop.processes import running
+from tests.interop.processes import GO, running
 from tests.interop.snapshots import (
     KINDS,
     PEER_URL,
@@ -21,6 +21,7 @@ from tests.interop.snapshots import (
     fill,
     restore,
     restored,
+    restorers,
     run,
     save,
     state_of,
@@ -45,7 +46,7 @@ def test_a_snapshot_begins_a_cluster_of_any_kind_with_the_same_state(kind: str, 
             assert server.etcdctl("get", "key2").stdout == "key2\nafter\n"
 
     with ThreadPoolExecutor() as pool:
-        list(pool.map(begin, KINDS))
+        list(pool.map(begin, restorers(kind)))
     with restored("trioetcd", other, tmp_path / "again") as server:
         assert state_of(server) == expected
 
@@ -68,7 +69,11 @@ def test_every_tool_says_the_same_of_a_snapshot(kind: str, tmp_path: Path):
         assert ours[name] == theirs[0][name], name
     # 3.6 counts keys that are alive, and names the release whose schema it is.
     assert ours["totalKey"] == alive
-    assert ours["version"] == ("3.6.0" if kind == "trioetcd" else "")
+    version = GO.get(kind, "3.6")
+    assert ours["version"] == (f"{version}.0" if version >= "3.6" else "")
+    for newer in (one for one in VERSIONS if one >= "3.6"):
+        status = run(program(newer, "etcdutl"), "snapshot", "status", path, "-w", "json")
+        assert ours == json.loads(status.stdout)
     shown = {
         style: (
             run(*UTIL, "snapshot", "status", path, "-w", style).stdout.splitlines(),

@@ -17,7 +17,9 @@ def started(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> set[str]:
 
 
 def test_what_is_not_installed_is_left_out(monkeypatch: pytest.MonkeyPatch):
-    assert started(monkeypatch, "--etcd-3.4=", "--etcd-3.5=/etcd") == {"go-3.5.1", "trioetcd"}
+    monkeypatch.setattr("scripts.bench.servers.EXTRA", {"3.7.1": Path("/etcd37")})
+    names = started(monkeypatch, "--etcd-3.4=", "--etcd-3.5=/etcd")
+    assert names == {"go-3.5.1", "go-3.7.1", "trioetcd"}
     with pytest.raises(SystemExit, match="not installed: pypy"):
         started(monkeypatch, "--only=trioetcd,pypy")
 

@@ -95,10 +95,12 @@ def test_a_killed_member_moves_and_goes_back(run, member, kind):
     done = run("migrate", "--in-place", server.data_dir)
     assert (done.status, done.err) == (0, "")
     assert f"{server.data_dir} is ready: start trioetcd" in done.out
-    assert f"add --reported-version={GO[kind]}.0 to its flags" in done.out
+    assert (f"add --reported-version={GO[kind]}.0 to its flags" in done.out) == (GO[kind] != "3.6")
     assert (server.data_dir / "member.etcd" / "snap" / "db").exists()
 
+    server.flags.append(f"--reported-version={GO[kind]}.0")
     continued_as(server, "trioetcd")
+    server.flags.pop()
     assert seen(server, ROOT) == before
     write(server, "b", ROOT)
     before = seen(server, ROOT)
@@ -114,6 +116,18 @@ def test_a_killed_member_moves_and_goes_back(run, member, kind):
     server.kill()
     server.start()
     assert seen(server, ROOT) == before
+
+
+@pytest.mark.parametrize("kind", [kind for kind in GO if GO[kind] >= "3.6"])
+def test_a_member_of_3_6_or_later_moves_from_a_snapshot(run, member, kind):
+    server = member(kind, "--snapshot-count=3")
+    write(server, "a")
+    before = seen(server)
+    server.stop()
+    assert list((server.data_dir / "member" / "snap").glob("*.snap"))
+    assert run("migrate", "--in-place", server.data_dir).status == 0
+    continued_as(server, "trioetcd")
+    assert seen(server) == before
 
 
 def test_a_member_that_was_upgraded_and_has_snapshots_moves(run, member):
@@ -352,8 +366,10 @@ def test_entries_that_releases_cannot_apply():
         ("3.6.0", "3.5", 1, False, "3.5.0"),
         ("3.6.0", "3.5.1", 3, True, "3.5.0"),
         ("3.6.0", "3.5", 3, False, "trioetcd ctl downgrade enable 3.5"),
-        ("3.6.0", "3.7", 1, False, "3.4, 3.5 and 3.6"),
-        ("3.6.0", "new", 1, False, "say 3.4, 3.5 or 3.6"),
+        ("3.6.0", "3.7", 1, False, "3.6.0"),
+        ("3.7.0", "3.7", 3, False, "3.7.0"),
+        ("3.7.0", "3.8", 1, False, "3.4 to 3.7"),
+        ("3.6.0", "new", 1, False, "say 3.4, 3.5, 3.6 or 3.7"),
         ("", "", 1, False, "3.4.0"),
     ],
 )

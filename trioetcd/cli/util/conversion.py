@@ -284,7 +284,7 @@ def write_log(
 
 # To etcd
 
-OLDEST, NEWEST = (3, 4, 0), (3, 6, 0)
+OLDEST, NEWEST = (3, 4, 0), (3, 7, 0)
 # Requests that a release does not know, or reads otherwise: 3.4 would store empty passwords.
 _SINCE_3_5 = frozenset(
     FIELDS[name]
@@ -316,11 +316,11 @@ def target_version(asked: str, engine: Engine, *, force: bool) -> str:
         current = parse_version(cluster) if cluster else OLDEST
         wanted = parse_version(asked if asked.count(".") > 1 else f"{asked}.0") if asked else None
     except ValueError as error:
-        raise CannotMove(f"--target-version: {error}; say 3.4, 3.5 or 3.6") from error
+        raise CannotMove(f"--target-version: {error}; say 3.4, 3.5, 3.6 or 3.7") from error
     if wanted is None:
         wanted = current
     elif not OLDEST <= wanted < (NEWEST[0], NEWEST[1] + 1, 0):
-        raise CannotMove(f"--target-version {asked}: directories are made for 3.4, 3.5 and 3.6")
+        raise CannotMove(f"--target-version {asked}: directories are made for 3.4 to 3.7")
     major, minor, _ = wanted
     if wanted[:2] < current[:2] and not force and len(engine.scan(MEMBERS, b"", None, 2)) > 1:
         raise CannotMove(

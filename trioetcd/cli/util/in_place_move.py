@@ -16,7 +16,7 @@ from trioetcd.actors.backend.lmdb_engine import FILE_NAME
 from trioetcd.actors.bolt.reader import BoltCorrupt
 from trioetcd.actors.cluster.member import format_id
 from trioetcd.actors.cluster.v2_store import HasV2Keys
-from trioetcd.actors.cluster.versions import cluster_version_of
+from trioetcd.actors.cluster.versions import cluster_version_of, is_below
 from trioetcd.actors.raft.types import HardState
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import recover
@@ -120,6 +120,8 @@ def _hold(version: str) -> str:
     """Name the flag that holds the cluster's version, and so keeps the way back to etcd."""
     if not version or version == cluster_version_of(ETCD_VERSION):
         return ""
+    if is_below(ETCD_VERSION, version):
+        return f"add --reported-version={version} to its flags: the cluster needs that release\n"
     return f"add --reported-version={version} to its flags as long as you may go back to etcd\n"
 
 
