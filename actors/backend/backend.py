@@ -86,7 +86,6 @@ class Backend:
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
         self.is_whole = True
-        self._stored_bytes = 0  # bytes in the layers before the pending one
         self.reload()
 
     def reload(self) -> None:
@@ -137,11 +136,6 @@ class Backend:
         """Memory of the changes that are not durable yet."""
         committing = self._committing
         return self._pending.bytes + (committing.bytes if committing is not None else 0)
-
-    @property
-    def stored_bytes(self) -> int:
-        """Bytes of all changes since startup, as they are stored."""
-        return self._stored_bytes + self._pending.stored_bytes
 
     # -- Reads
 
@@ -254,7 +248,6 @@ class Backend:
             return None
         self.put(META, CONSISTENT_INDEX, self.applied_index.to_bytes(8, "big"))
         self.put(META, TERM, self.applied_term.to_bytes(8, "big"))
-        self._stored_bytes += self._pending.stored_bytes
         self._committing, self._pending = self._pending, Layer()
         self._committing_index = self.applied_index
         return self._committing

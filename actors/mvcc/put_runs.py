@@ -30,6 +30,7 @@ def apply_put_run(store: Store, keys: list[bytes], values: list[bytes]) -> list[
         for main, key, row in zip(revisions, keys, rows, strict=True):
             store.feed.add(Event(main, 0, key, row, False))
     store.leases.detach_all(keys)
+    store.counts.put_bytes += sum(map(len, keys)) + sum(map(len, values))
     store.revision += len(keys)
     return [(main, b"") for main in revisions]
 

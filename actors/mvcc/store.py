@@ -239,6 +239,7 @@ class Store:
         main, sub = self.revision + 1, self.changes
         self.changes = sub + 1
         create, version = self.index.put(key, main, sub)
+        self.counts.put_bytes += len(key) + len(value)
         keyvalue = encode_put(key, value, create, main, version, lease)
         self.backend.put_row(row_key(main, sub), keyvalue)
         if self.feed.is_active:
@@ -447,6 +448,7 @@ class OperationCounts:
     ranges: int = 0  # in transactions, or through the log
     deletes: int = 0
     transactions: int = 0  # that had more than one operation
+    put_bytes: int = 0  # of the keys and values of all puts
 
     @property
     def operations(self) -> int:

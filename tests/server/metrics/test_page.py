@@ -260,6 +260,7 @@ async def test_operations_are_counted_as_etcd_counts_them(autojump_clock):
         return after.total(name, *having) - before.total(name, *having)
 
     assert moved("etcd_mvcc_put_total") == 3  # one in a transaction
+    assert moved("etcd_debugging_mvcc_total_put_size_in_bytes") == len("a1a2b")
     assert moved("etcd_mvcc_delete_total") == 1
     assert moved("etcd_mvcc_txn_total") == 1
     assert moved("etcd_mvcc_range_total") == 3  # with the transaction's and the compaction's

@@ -99,8 +99,8 @@ def _keys(parts: Components) -> Iterator[Family]:
         yield counter(f"{name}_range_total", "Ranges.", ranges)
     yield gauge(
         f"{debugging}_total_put_size_in_bytes",
-        "Bytes of rows stored since the start.",
-        parts.rows.stored_bytes,
+        "Bytes of the keys and values put since startup.",
+        counts.put_bytes,
     )
     yield gauge(f"{debugging}_keys_total", "Keys.", store.index.count(b"", None))
     yield gauge(f"{debugging}_current_revision", "The revision.", store.revision)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from trioetcd.actors.cluster.versions import is_below
 from trioetcd.server.api.pipeline.call_filter import FilteredRegistry
 from trioetcd.server.api.pipeline.local_calls import Caller
 from trioetcd.server.api.services.auth import AuthService, Passwords
@@ -38,7 +39,9 @@ def register_all(parts: Components) -> FilteredRegistry:
 
     services = (
         parts.kv,
-        WatchService(parts.hub, parts.permissions.require_read, permissions_applied),
+        WatchService(
+            parts.hub, parts.permissions.require_read, permissions_applied, parts.settings.release
+        ),
         LeaseService(
             parts.lessors,
             parts.proposals,
@@ -69,6 +72,7 @@ def register_all(parts: Components) -> FilteredRegistry:
 
 def make_kv(parts: Components) -> KVService:
     settings = parts.settings
+    parts.store.keys_only_has_lease = is_below(settings.release, "3.7.0")
     return KVService(
         parts.store,
         parts.proposals,
