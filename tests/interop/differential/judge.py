@@ -10,9 +10,11 @@ from google.protobuf.message import DecodeError, Message
 from tests.interop.differential.clients import Answer
 from tests.interop.differential.history import History
 from tests.interop.differential.rules import (
+    CHECK_ORDER,
     HASH_COMPACTED,
     HASH_REVISION,
     LEASE_KEYS,
+    NESTED_PUTS,
     SORT_OPTION,
     TIES,
     WIDE_TAG,
@@ -22,6 +24,8 @@ from trioetcd.wire.pb import etcdserverpb as pb
 
 TIME_SECONDS = 2  # by which remaining times may differ
 BAD_SORT = Answer("INVALID_ARGUMENT", "etcdserver: invalid sort option")
+NO_SPACE = Answer("RESOURCE_EXHAUSTED", "etcdserver: mvcc: database space exceeded")
+BAD_PUTS = ("etcdserver: key not found", "etcdserver: requested lease not found")
 COMPACTED = Answer("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
 INVALID = Answer(
     "INTERNAL",
@@ -76,6 +80,12 @@ class Judge:
         if ours == BAD_SORT and request is not None and _has_unknown_sort(request):
             self._follows(SORT_OPTION)
             return theirs.code == "OK"
+        if ours == NO_SPACE and theirs.code == "OUT_OF_RANGE" and _has_nested_put(request):
+            self._follows(NESTED_PUTS)
+            return True
+        if ours.code == "OUT_OF_RANGE" and theirs.text in BAD_PUTS and request is not None:
+            self._follows(CHECK_ORDER)
+            return any(one.revision for one in _ranges(request))
         if ours == INVALID and theirs.code == "OK" and _has_wide_tag(call.request):
             self._follows(WIDE_TAG)
             return True
@@ -144,6 +154,14 @@ def _ranges(request: Message) -> Iterable[pb.RangeRequest]:
                 yield operation.request_range
             elif operation.HasField("request_txn"):
                 yield from _ranges(operation.request_txn)
+
+
+def _has_nested_put(request: Message | None) -> bool:
+    return isinstance(request, pb.TxnRequest) and any(
+        inner.HasField("request_put")
+        for operation in (*request.success, *request.failure)
+        for inner in (*operation.request_txn.success, *operation.request_txn.failure)
+    )
 
 
 def _has_unknown_sort(request: Message) -> bool:

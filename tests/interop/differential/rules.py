@@ -1,7 +1,7 @@
 """The whole list of allowed differences.  Everything else must equal the reference, to the byte.
 
-trioetcd reports the reference's release.  `OLD_ONLY` applies to a reference before 3.6, whose
-faults later releases have fixed; `ALWAYS` applies to every reference.
+trioetcd reports the reference's release, but at least 3.6.  `OLD_ONLY` applies to a reference
+before 3.6, whose faults later releases have fixed; `ALWAYS` applies to every reference.
 """
 
 from __future__ import annotations
@@ -22,6 +22,9 @@ OVERLOOKED = "since 3.5.1: nested calls, old values and the keys of leases are l
 
 WATCH_REFUSED = "3.4.21, 3.5.5: a watch that is refused has the id -1, and says why"
 HASH_PATH = "since 3.5.1: HashKV has a path of its own at the gateway"
+NESTED_PUTS = "3.6: under NOSPACE, puts in nested transactions count as puts"
+NEGATIVE_START = "3.6: a watch from a negative revision is rejected"
+CHECK_ORDER = "3.6: the operations of a transaction are checked in their order"
 WIDE_TAG = "main, 2026: the number of a field has 29 bits, and a tag 32"
 ERROR_FIELDS = "errors in JSON have other fields since 3.6"
 COMPACTED_PROGRESS = "3.6: no progress on a stream with a watch that compaction has ended"
@@ -44,6 +47,9 @@ OLD_ONLY = {
     " or renewed. Asked of trioetcd alone, which must refuse it; who may what is told by 3.5.1.",
     WATCH_REFUSED: "3.5.1 says permission denied, whatever it is; compared with 3.4.23.",
     HASH_PATH: "They have a path for Hash alone.",
+    NESTED_PUTS: "3.4.23 and 3.5.1 carry them out, whatever the alarm says.",
+    NEGATIVE_START: "3.4.23 and 3.5.1 accept it, and may then forget other watchers; not sent.",
+    CHECK_ORDER: "3.4.23 and 3.5.1 report an invalid put before an unreadable range.",
     WIDE_TAG: "As protobuf has it, and the decoder that etcd uses since; that of 3.4.23 and 3.5.1"
     " cuts off what is too much. Only noise has such tags.",
 }

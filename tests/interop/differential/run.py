@@ -29,6 +29,7 @@ from tests.interop.differential.rules import (
     BASE64,
     HASH_PATH,
     JSON_DECODER,
+    NEGATIVE_START,
     OURS,
     PROTOBUF_DECODER,
     REFERENCE,
@@ -49,9 +50,10 @@ from trioetcd.server.api.pipeline.request_parser import (
     Malformed,
     TooDeep,
     TooManyFields,
-    decode_anew,
+    reencode,
 )
 from trioetcd.wire.pb import etcdserverpb as pb
+from trioetcd.wire.version import ETCD_VERSION
 
 PEER_URL, CLIENT_URL = "http://127.0.0.1:2380", "http://127.0.0.1:2379"  # advertised only
 REFERENCES = [kind for kind in GO if kind != BACKPORTED]
@@ -71,7 +73,7 @@ class Diverged(Exception):
 
 @contextmanager
 def servers(directory: Path, kind: str, flags: Sequence[str] = ()) -> Iterator[dict[str, str]]:
-    """Run an etcd of this kind and a trioetcd that reports its release; yield their addresses.
+    """Run an etcd of this kind, and trioetcd; yield their addresses.
 
     All servers have the same member and cluster ids.
     """
@@ -79,6 +81,7 @@ def servers(directory: Path, kind: str, flags: Sequence[str] = ()) -> Iterator[d
     kinds = {OURS: OURS, REFERENCE: kind}
     if is_below(release, "3.6.0"):
         kinds[BACKPORTED] = BACKPORTED
+        release = ETCD_VERSION  # below 3.6 it would act as etcd's followers do, not as its leader
     addresses = {}
     with ExitStack() as stack:
         for role, one in kinds.items():
@@ -195,10 +198,7 @@ class Differential:
         if answers[OURS] == answers[REFERENCE]:
             if not ours.covers(theirs):
                 self.report.mismatch(f"{path} {text!r}", dict(pages))
-        elif ours.status != theirs.status and "OK" not in (
-            answers[OURS].code,
-            answers[REFERENCE].code,
-        ):
+        elif ours.status != theirs.status and answers[OURS].code == answers[REFERENCE].code:
             self.report.mismatch(f"{path} {text!r}", dict(pages))
 
     def _garble(self, path: str, body: bytes) -> None:
@@ -390,10 +390,10 @@ class Differential:
         return request
 
     def _start_revision(self) -> int:
-        """Before 3.6, not where a tombstone may be gone, and not below 1 before the first
-        compaction: etcd then forgets other watchers that catch up at the same moment."""
+        """Before 3.6: none below 1, and none where a tombstone may be gone."""
         start = self.world.any_revision(self.rng)
-        if self.world.compacted < 0 and self.is_old:
+        if self.is_old and (start < 0 or self.world.compacted < 0):
+            self.report.follows_newer(NEGATIVE_START)
             start = max(1, start)
         if start == self.world.compacted and self.is_old:
             self._read_record()
@@ -405,7 +405,7 @@ class Differential:
 def _rejections(call: Call) -> int:
     """How many of the two decoders, etcd 3.6's and protobuf's own, reject the request."""
     kind, count = REQUESTS.get(call.method), 0
-    for decode in (partial(decode_anew, kind.DESCRIPTOR), kind.FromString) if kind else ():
+    for decode in (partial(reencode, kind.DESCRIPTOR), kind.FromString) if kind else ():
         try:
             decode(call.request)
         except (Malformed, TooDeep, TooManyFields, DecodeError):
