@@ -1,4 +1,4 @@
-"""Merged permissions beside a model made of sets."""
+"""Merged permissions, compared with a model made of sets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What users may do, and what a new state says of them."""
+"""Permission checks, and the invalidation of tokens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A limit of address space (`ulimit -v`, LimitAS=) costs no data and ends no member."""
+"""A limit of address space (`ulimit -v`, LimitAS=) loses no data and crashes no member."""
 
 from __future__ import annotations
 

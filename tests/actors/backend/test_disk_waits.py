@@ -1,4 +1,4 @@
-"""Few waits for the disk: on the event loop while it reads, and of others while much is synced."""
+"""The event loop does not wait for uncached pages, and the WAL knows of large commits."""
 
 from __future__ import annotations
 

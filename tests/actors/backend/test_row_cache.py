@@ -1,4 +1,4 @@
-"""Lists that are read again come from memory, and are right."""
+"""Repeated range requests are served correctly from the row cache."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The store beside a model that copies every revision."""
+"""The store, compared with a model that copies every revision."""
 
 from __future__ import annotations
 

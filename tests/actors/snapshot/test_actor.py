@@ -1,4 +1,4 @@
-"""The snapshotter goes by how far the member has come, also while it works."""
+"""When the snapshotter saves a snapshot, including while it is busy with another."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Snapshot files: whole, known to the log, or not there."""
+"""Snapshot files are saved atomically, validated and purged."""
 
 from __future__ import annotations
 

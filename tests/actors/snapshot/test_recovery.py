@@ -1,4 +1,4 @@
-"""Which snapshot counts, and what follows it."""
+"""Recovery chooses the newest valid snapshot and the entries after it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Three disks, one contract; and what only one of them can show."""
+"""The contract of `Disk` for its three implementations, and what is specific to each."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a start reads is durable before anything is answered from it, whatever failed before."""
+"""What is read at startup is durable before it is served, even after a failed fsync."""
 
 from __future__ import annotations
 

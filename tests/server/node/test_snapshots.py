@@ -1,4 +1,4 @@
-"""Databases of other members on their way in, beside the one in use."""
+"""Receiving a leader's database while the current one is in use."""
 
 from __future__ import annotations
 
