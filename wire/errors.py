@@ -1,7 +1,7 @@
 """Every error that a client of etcd can see, declared once with its gRPC status and exact text.
 
 Clients compare the text as well as the status, so neither may change.  Cores raise these errors,
-the API layer sends them, and the client makes them again from what it receives (`from_status`).
+the API layer sends them, and the client rebuilds them from what it receives (`from_status`).
 Users import them from `trioetcd.errors`.
 
 Source: etcd api/v3rpc/rpctypes/error.go; texts as sent by 3.4.23, 3.5.1 and main.
@@ -444,7 +444,7 @@ BY_TEXT["auth: revision in header is old"] = AuthOldRevision  # the text in 3.5.
 
 
 def from_status(status: Status, text: str) -> EtcdError:
-    """Make the error that a server has sent.
+    """Return the error that a server has sent.
 
     It is looked up by its text, because releases differ in the status of some errors.
     """

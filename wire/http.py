@@ -1,6 +1,6 @@
 """Requests and responses of plain HTTP, the same for HTTP/1.1 and HTTP/2.
 
-Ports serve them beside gRPC: health checks, metrics, the version, the JSON gateway.
+Ports serve them in addition to gRPC: health checks, metrics, the version, the JSON gateway.
 """
 
 from __future__ import annotations
@@ -71,12 +71,12 @@ class BodySender(Protocol):
 
 @dataclass(slots=True)
 class HTTPResponse:
-    """A response, whole or made while it is sent.
+    """A response, either complete or streamed.
 
     `stream_body`, if set, replaces status, headers and body: it is called with a `BodySender` and
-    sends them itself.  It is cancelled when the client goes away.  A `long_lived` response goes on
-    for as long as the client likes, so it is also cancelled when the server stops; if `stop` is
-    set, that is called first, and has to make the response end soon.
+    sends them itself.  It is cancelled when the client disconnects.  A `long_lived` response lasts
+    until the client disconnects, so it is also cancelled when the server stops; if `stop` is set,
+    that is called first, and has to make the response end soon.
 
     `websocket`, if set, is called with the `WebSocket` that the request has asked for; `stop` ends
     it, too.
@@ -164,6 +164,6 @@ def dated_refusal(refuse: BodyRefusal, unix_seconds: Callable[[], float]) -> Bod
 
 
 def _date(unix_seconds: Callable[[], float]) -> tuple[bytes, bytes]:
-    from email.utils import formatdate  # loads much, and a start needs no date
+    from email.utils import formatdate  # slow to import, and not needed at startup
 
     return b"date", formatdate(unix_seconds(), usegmt=True).encode()

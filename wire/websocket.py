@@ -15,7 +15,7 @@ from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import LocalProtocolError, generate_accept_token
 
 READ_BYTES = 65536
-WRITE_SECONDS = 60.0  # for the client to take a message
+WRITE_SECONDS = 60.0  # for the client to read a message
 LINGER_SECONDS = 0.5  # for the client to read the last message and close
 VERSION = b"13"
 
@@ -26,7 +26,7 @@ class WebSocket:
     """One WebSocket: receives messages, and sends text messages.
 
     One task writes all messages, one at a time.  If the client does not read, `send` waits, and
-    after WRITE_SECONDS the connection ends.
+    after WRITE_SECONDS the connection closes.
     """
 
     def __init__(self, stream: trio.abc.Stream, initial: bytes, message_bytes: int) -> None:
@@ -39,7 +39,7 @@ class WebSocket:
         self._has_written = trio.Event()  # all messages were written
 
     async def run(self, handler: WebSocketHandler) -> None:
-        """Call `handler` with this socket, and end the connection when it returns.
+        """Call `handler` with this socket, and close the connection when it returns.
 
         As in etcd, a close frame is sent only as the answer to the client's.
         """

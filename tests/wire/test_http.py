@@ -22,7 +22,7 @@ class Heads:
         raise AssertionError(piece)
 
 
-async def test_every_answer_says_when_it_was_made():
+async def test_every_response_has_a_date_header():
     async def play(sender: BodySender) -> None:
         await sender.begin(202, [(b"a", b"b")])
 

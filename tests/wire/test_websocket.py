@@ -117,7 +117,7 @@ async def test_a_clients_close_frame_is_answered():
         (b"\x81\x81\0\0\0\0\xff", 1007),  # text that is no UTF-8
     ],
 )
-async def test_a_frame_that_breaks_a_rule_ends_it(frame, code):
+async def test_a_frame_that_violates_the_protocol_closes_the_websocket(frame, code):
     async with talking() as client:
         await client.stream.send_all(frame)
 
@@ -138,12 +138,12 @@ async def test_a_message_has_a_limit():
 async def test_the_last_message_arrives():
     async def talk(socket: WebSocket) -> None:
         await socket.receive()
-        await socket.send("goodbye")
+        await socket.send("send_goaway")
 
     async with talking(talk) as client:
         await client.say("one", "two")
 
-        assert await client.hear() == ("text", "goodbye")
+        assert await client.hear() == ("text", "send_goaway")
         assert await client.hear() == ENDED
 
 

@@ -69,7 +69,7 @@ def decompress(flag: int, message: bytes, encoding: bytes, limit: int) -> bytes:
     `flag` is the prefix's first byte: 0 means that the message is not compressed.
 
     Raises:
-        Refused: the message is badly compressed or too large, in grpc-go's words.
+        Refused: the message is badly compressed or too large, with grpc-go's message.
     """
     if flag == 0:
         return message

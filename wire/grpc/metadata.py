@@ -1,4 +1,4 @@
-"""What gRPC puts into header fields: metadata, timeouts and status messages, both ways.
+"""Encodes and decodes gRPC's header fields: metadata, timeouts and status messages.
 
 Source: grpc/doc/PROTOCOL-HTTP2.md.
 """
@@ -48,7 +48,7 @@ def _unbase64(value: bytes) -> bytes:
 
 
 def parse_timeout(value: bytes) -> float:
-    """Parse a `grpc-timeout` into seconds.  Raises Refused in grpc-go's words."""
+    """Parse a `grpc-timeout` into seconds.  Raises Refused with grpc-go's message."""
     match = _TIMEOUT.fullmatch(value)
     if match is None:
         shown = value.decode("ascii", "replace")

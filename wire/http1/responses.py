@@ -16,7 +16,7 @@ import trio
 from trioetcd.wire.http import HTTPResponse
 
 JOINED_BYTES = 64 * 1024  # of a body, that are copied to be sent together with the headers
-WRITE_SECONDS = 60.0  # for the client to take one piece of a response
+WRITE_SECONDS = 60.0  # for the client to read one piece of a response
 
 CLOSE = (b"Connection", b"close")
 
@@ -110,8 +110,8 @@ def phrase_of(status: int) -> str:
 # -- Long-lived responses, which have to finish when the server stops
 
 
-FINISH_SECONDS = 3.0  # for responses that end by themselves, before they are asked to end
-LAST_WORDS_SECONDS = 1.0  # for a response that was asked to end
+FINISH_SECONDS = 3.0  # for finite responses, before they are stopped
+STOP_SECONDS = 1.0  # for a response to finish after its `stop` was called
 
 
 class LongLivedResponses:
@@ -146,7 +146,7 @@ class LongLivedResponses:
 
 
 class _LongLivedResponse:
-    """A response that goes on until the client disconnects (`is_endless`), or takes long."""
+    """A response that lasts until the client disconnects (`is_endless`), or takes long."""
 
     def __init__(
         self, scope: trio.CancelScope, stop: Callable[[], None] | None, *, is_endless: bool
@@ -156,10 +156,10 @@ class _LongLivedResponse:
         self._stop = stop
 
     def end(self) -> None:
-        """Ask the response to end, or cancel it.  It may be called again."""
+        """Call the response's `stop`, or cancel it.  It may be called again."""
         if self._stop is None:
             self._scope.cancel()
         else:
-            last = trio.current_time() + LAST_WORDS_SECONDS
+            last = trio.current_time() + STOP_SECONDS
             self._scope.deadline = min(self._scope.deadline, last)
             self._stop()

@@ -2,8 +2,8 @@
 
 A connection handles one request at a time.  A client that sends a request too slowly, or too large
 a one, is refused; when a client disconnects, its request is cancelled.  Clients of HTTP/1.0, such
-as old load balancers, are answered in HTTP/1.0, with keep-alive if they ask for it. Source: RFC
-9112; Go net/http/server.go for what a broken request is told.
+as old load balancers, are answered in HTTP/1.0, with keep-alive if they request it.
+Source: RFC 9112; Go net/http/server.go for the responses to invalid requests.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ HEADER_BYTES = 64 * 1024
 AHEAD_BYTES = 64 * 1024  # of later requests, that are read while one is answered
 REQUEST_SECONDS = 30.0  # for a whole request, from its first byte
 IDLE_SECONDS = 180.0  # between requests
-HALF_CLOSED_SECONDS = 0.1  # for the answer after the client has closed its half: mostly it has gone
+HALF_CLOSED_SECONDS = 0.1  # for the response, after the client has closed its half
 LINGER_SECONDS = 0.5  # for the client to read the last response and close; Go's value
 UPLOAD_PAUSE_SECONDS = 5.0  # after which a refused client counts as having stopped sending
 
@@ -75,11 +75,11 @@ async def serve_http1(
     refuse_body: BodyRefusal = plain_refusal,
     answers_other_protocols: bool = True,
 ) -> None:
-    """Serve requests until either side ends the connection; then close the stream.
+    """Serve requests until either side closes the connection; then close the stream.
 
-    `initial` holds bytes that were read from it already.  Once `draining` is set, the present
-    request is the last; cancel to end it sooner.  Each request, and the end, wait for a `turn`; see
-    `ConnectionLifecycle`.  If the first line is not HTTP, the connection is closed: after a 400
+    `initial` holds bytes that were read from it already.  Once `draining` is set, the current
+    request is the last; cancel to close sooner.  Each request, and the closing, wait for a `turn`;
+    see `ConnectionLifecycle`.  If the first line is not HTTP, the connection is closed: after a 400
     response only with `answers_other_protocols`.
     """
     draining = trio.Event() if draining is None else draining
@@ -185,7 +185,7 @@ class _Connection:
     # -- Requests
 
     async def _next_request(self) -> HTTPRequest | None:
-        """Return the next request, or None if the client has gone or is too slow, or we drain.
+        """Return the next request, or None if the client has closed or is too slow, or on draining.
 
         Raises:
             h11.RemoteProtocolError: the request is not valid HTTP, or its headers are too large.
@@ -269,7 +269,7 @@ class _Connection:
 
             nursery.start_soon(work)
             await self._watch_for_eof()
-            # The client may have closed its half only, and wait for an answer that comes at once.
+            # The client may have closed its half only, and still wait for a quick response.
             nursery.cancel_scope.deadline = trio.current_time() + HALF_CLOSED_SECONDS
         return answered and not self._eof
 
@@ -308,7 +308,7 @@ class _Connection:
     async def _serve_websocket(
         self, request: HTTPRequest, response: HTTPResponse, handler: WebSocketHandler
     ) -> None:
-        """Switch to WebSocket, and serve it until either side ends it."""
+        """Switch to WebSocket, and serve it until either side closes it."""
         headers = acceptance(request.headers)
         if headers is None:
             refusal = HTTPResponse(
@@ -327,7 +327,7 @@ class _Connection:
     async def _stream_body(
         self, request: HTTPRequest, stream_body: Callable[[BodySender], Awaitable[None]]
     ) -> bool:
-        """Send a response that is made while it is sent; False if the handler has failed."""
+        """Send a streamed response; False if the handler has failed."""
         is_whole = True
         try:
             await stream_body(StreamedResponse(self._writer, request.method == "HEAD"))
@@ -343,7 +343,7 @@ class _Connection:
         return is_whole
 
     async def _refuse(self, request: HTTPRequest) -> None:
-        """Refuse a request whose body is too large, without reading that."""
+        """Refuse a request whose body is too large, without buffering the body."""
         response = self._refuse_body(request, self._body_bytes)
         if response is None:
             await self._send_error(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "")
@@ -432,8 +432,8 @@ def check_expectation(head: h11.Request) -> None:
     """Raise h11.RemoteProtocolError for an `expect` header other than 100-continue."""
     expected = next((value for name, value in head.headers if name == b"expect"), b"")
     if expected.lower() not in (b"", b"100-continue"):
-        words = "unknown expectation"
-        raise h11.RemoteProtocolError(words, error_status_hint=HTTPStatus.EXPECTATION_FAILED)
+        message = "unknown expectation"
+        raise h11.RemoteProtocolError(message, error_status_hint=HTTPStatus.EXPECTATION_FAILED)
 
 
 def content_length(head: h11.Request) -> int:

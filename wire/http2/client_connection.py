@@ -47,9 +47,9 @@ from trioetcd.wire.http2.limits import Limits
 STREAM_WINDOW = 1 << 20  # bytes of a response that the caller may leave unread
 CONNECTION_WINDOW = 16 << 20  # bytes; given back as they arrive, not as a caller reads them
 PREFIX_BYTES = 5  # of a body: gRPC's compressed flag and length
-OUTPUT_BYTES = 1 << 20  # that the socket has not taken; with as many, new streams wait
+OUTPUT_BYTES = 1 << 20  # that the socket has not accepted; with as many, new streams wait
 MAX_STREAM_ID = (1 << 31) - 1
-CONTROL_FRAMES = 10_000  # answers to pings and settings that the socket has not taken
+CONTROL_FRAMES = 10_000  # answers to pings and settings that the socket has not accepted
 
 _HEADERS_BYTES = 2 * HEADER_BYTES
 _END_HEADERS, _END_STREAM = int(Flag.END_HEADERS), int(Flag.END_STREAM)
@@ -81,7 +81,7 @@ class ClientStream(ABC, Generic[H]):
     is_open = False  # END_STREAM is not sent yet
     is_untouched = False  # all was sent at once, and nothing of a body has come back
     _data = b""
-    _at = 0  # of `_data`, so much has gone out
+    _at = 0  # bytes of `_data` that were sent
     receive_window = STREAM_WINDOW
     owed = 0  # bytes consumed whose window is not given back yet
 
@@ -115,18 +115,18 @@ class ClientStream(ABC, Generic[H]):
 
     @abstractmethod
     def head(self, head: H, ended: bool) -> None:
-        """Take a header block: the response's headers or its trailers."""
+        """Handle a header block: the response's headers or its trailers."""
 
     @abstractmethod
     def data(self, data: bytes, taken: int, ended: bool) -> None:
-        """Take bytes of the body; they used `taken` bytes of the window, see `give_back`."""
+        """Handle bytes of the body; they used `taken` bytes of the window, see `give_back`."""
 
     def whole_response(self, head: H, data: bytes, trailers: H) -> bool:
-        """Take a whole response at once.  False: `head` and `data` are called with its parts."""
+        """Handle a whole response at once.  False: `head` and `data` are called with its parts."""
         return False
 
     def similar_response(self, message: bytes) -> bool:
-        """Take a response that differs only in its message from one that `whole_response` took.
+        """Handle a response that matches one given to `whole_response`, except for its message.
 
         `message` is the body after its first PREFIX_BYTES, see `ResponsePattern`.
         """
@@ -138,7 +138,7 @@ class ClientStream(ABC, Generic[H]):
 
     @abstractmethod
     def was_lost(self, why: str, maybe_sent: bool) -> None:
-        """The connection has ended, or the server will not process this stream.
+        """The connection has closed, or the server will not process this stream.
 
         `maybe_sent`: the server may have seen a part of the request.
         """
@@ -174,33 +174,33 @@ class ClientConnection(Generic[H]):
     """
 
     def __init__(
-        self, understand: Callable[[Headers], H], fields_of: Callable[[Any], Headers] = tuple
+        self, interpret: Callable[[Headers], H], fields_of: Callable[[Any], Headers] = tuple
     ) -> None:
-        """`understand` translates response headers; `fields_of` gives the fields of a request."""
+        """`interpret` translates response headers; `fields_of` gives the fields of a request."""
         self.streams: dict[int, ClientStream[H]] = {}
-        self.most_streams = MAX_STREAM_ID  # until the server says otherwise
-        self.is_accepting = True  # False: no new streams, GOAWAY has come or all ids are used
+        self.max_streams = MAX_STREAM_ID  # until the server says otherwise
+        self.is_accepting = True  # False: no new streams, GOAWAY has arrived or all ids are used
         self._next_id = 1
-        self._handed_over = 0  # the last stream of which the server may have seen a part
+        self._last_sent_id = 0  # the last stream of which the server may have seen a part
         self.window = DEFAULT_WINDOW  # of the connection
         self.initial_window = DEFAULT_WINDOW  # of a new stream
         # The largest body that one frame of a new stream can hold
         self._one_frame_bytes = MAX_FRAME_BYTES
-        self.frame_bytes = MAX_FRAME_BYTES  # the largest DATA the server takes
+        self.frame_bytes = MAX_FRAME_BYTES  # the largest DATA that the server accepts
         self._blocked: dict[int, ClientStream[H]] = {}
         self._short: dict[int, ClientStream[H]] = {}  # those of them that fitted one frame
         self._output: list[bytes] = []
         self._controls = 0  # control frames in `_output`
         self._headers = RequestEncoder(fields_of)
         self.output_bytes = 0
-        self._decoder = HeaderDecoder(understand)
+        self._decoder = HeaderDecoder(interpret)
         self._limits = Limits()
         self._buffer = b""
         self._block: BlockFrames | None = None
         self.unreturned = 0  # DATA bytes for which the connection's window is not given back
         self._last_size = 0  # bytes of the last response that was handled whole
         self._pattern: ResponsePattern | None = None
-        self.is_ready = False  # the server's first SETTINGS have come
+        self.is_ready = False  # the server's first SETTINGS have arrived
         self.goaway: Goaway | None = None
         self.pongs = 0
         self._send_preface()
@@ -234,7 +234,7 @@ class ClientConnection(Generic[H]):
 
     def take(self) -> bytes:
         """Take all output; from here on the server may have seen it."""
-        self._handed_over = self._next_id - 2
+        self._last_sent_id = self._next_id - 2
         data = b"".join(self._output)
         self._output.clear()
         self.output_bytes = self._controls = 0
@@ -245,19 +245,19 @@ class ClientConnection(Generic[H]):
     @property
     def free_streams(self) -> int:
         """How many more streams the server accepts now."""
-        return max(self.most_streams - len(self.streams), 0)
+        return max(self.max_streams - len(self.streams), 0)
 
-    def has_room(self) -> bool:
+    def has_capacity(self) -> bool:
         """Whether `open` may be called."""
         return (
-            len(self.streams) < self.most_streams
+            len(self.streams) < self.max_streams
             and self.output_bytes < OUTPUT_BYTES
             and self.is_accepting
         )
 
     def maybe_sent(self, stream: ClientStream[H]) -> bool:
         """Whether the server may have seen anything of the stream."""
-        return 0 < stream.stream_id <= self._handed_over
+        return 0 < stream.stream_id <= self._last_sent_id
 
     def open(
         self, stream: ClientStream[H], request: Request, literals: bytes, body: bytes | None
@@ -321,13 +321,13 @@ class ClientConnection(Generic[H]):
                 pass
 
     def reset(self, stream: ClientStream[H], code: Code = Code.CANCEL) -> None:
-        """Reset a stream, unless it is over."""
+        """Reset a stream, unless it is closed."""
         if self.streams.pop(stream.stream_id, None) is not None:
             self.forget(stream)
             self.put(rst_stream(stream.stream_id, code))
 
     def forget(self, stream: ClientStream[H]) -> None:
-        """Drop what a stream has not sent; it is over."""
+        """Drop the unsent bytes of a closed stream."""
         stream.drop()
         self._blocked.pop(stream.stream_id, None)
         self._short.pop(stream.stream_id, None)
@@ -335,8 +335,8 @@ class ClientConnection(Generic[H]):
     def flush(self) -> None:
         """Send what the windows allow: short requests first, then those of the oldest streams.
 
-        The server keeps every request until it is complete.  If large requests went out side by
-        side, it would have to keep them all, and might refuse some.
+        The server keeps every request until it is complete.  If large requests were sent
+        concurrently, it would have to keep them all, and might refuse some.
         """
         for stream in [*self._short.values(), *self._blocked.values()]:
             if self.window <= 0:  # thousands may wait
@@ -345,7 +345,7 @@ class ClientConnection(Generic[H]):
                 pass
 
     def _send_frame(self, stream: ClientStream[H]) -> bool:
-        """Send one frame; False if the windows are shut."""
+        """Send one frame; False if the windows are closed."""
         size = min(self.window, stream.send_window, self.frame_bytes, stream.unsent)
         if size <= 0 and stream.unsent:
             return False
@@ -381,9 +381,9 @@ class ClientConnection(Generic[H]):
             if stream.send_window > MAX_WINDOW:
                 raise ConnectionFault(Code.FLOW_CONTROL_ERROR, "window grows past 2^31-1")
 
-    def resize_table(self, most: int) -> None:
-        """Limit the server's HPACK table to `most` bytes."""
-        self._headers.resize(most)
+    def resize_table(self, limit: int) -> None:
+        """Limit the server's HPACK table to `limit` bytes."""
+        self._headers.resize(limit)
 
     def give_window(self, stream_id: int, increment: int) -> None:
         """Let the server send `increment` more bytes on a stream, or, with 0, on the connection."""
@@ -407,7 +407,7 @@ class ClientConnection(Generic[H]):
         """Handle bytes from the socket.
 
         Raises:
-            ConnectionFault: the server has broken a rule; the connection is over.
+            ConnectionFault: the server has violated the protocol; close the connection.
         """
         buffer = self._buffer + data if self._buffer else data
         at, size = self._read_similar(buffer, 0) if self._block is None else 0, len(buffer)
@@ -539,7 +539,7 @@ class ClientConnection(Generic[H]):
             raise ConnectionFault(Code.FRAME_SIZE_ERROR, "PRIORITY has a wrong size")
 
     def _check_known(self, stream_id: int) -> None:
-        """Raise ConnectionFault unless this side has opened the stream; it may be over."""
+        """Raise ConnectionFault unless this side has opened the stream; it may be closed."""
         if not stream_id & 1 or stream_id >= self._next_id:
             raise ConnectionFault(Code.PROTOCOL_ERROR, f"stream {stream_id} was never opened")
 
@@ -554,7 +554,7 @@ class ClientConnection(Generic[H]):
             self._block_done()
 
     def _block_done(self) -> None:
-        """Decode a complete block, also for a stream that is over: it may change HPACK's table."""
+        """Decode a complete block, also for a closed stream: it may change HPACK's table."""
         assert self._block is not None
         block, self._block = self._block, None
         head = self._decoder.decode(block.bytes)
@@ -568,7 +568,7 @@ class ClientConnection(Generic[H]):
     # -- Other frames
 
     def _unusual_data(self, flags: int, stream_id: int, payload: bytes) -> None:
-        """Handle DATA that has padding, or belongs to a stream that is over."""
+        """Handle DATA that has padding, or belongs to a closed stream."""
         self._check_known(stream_id)
         stream = self.streams.get(stream_id)
         if stream is not None:
@@ -597,7 +597,7 @@ class ClientConnection(Generic[H]):
         elif name == Setting.ENABLE_PUSH and value:
             raise ConnectionFault(Code.PROTOCOL_ERROR, "a server cannot be pushed to")
         elif name == Setting.MAX_CONCURRENT_STREAMS:
-            self.most_streams = value
+            self.max_streams = value
         elif name == Setting.INITIAL_WINDOW_SIZE:
             if value > MAX_WINDOW:
                 raise ConnectionFault(Code.FLOW_CONTROL_ERROR, "initial window is too large")
@@ -647,7 +647,7 @@ class ClientConnection(Generic[H]):
             self.forget(stream)
             stream.was_reset(int.from_bytes(payload, "big"))
 
-    # -- The end
+    # -- Closing
 
     def _goaway(self, stream_id: int, payload: bytes) -> None:
         """End the streams that the server will not process; they may be tried on another server."""
@@ -667,7 +667,7 @@ class ClientConnection(Generic[H]):
             stream.was_lost("the server is going away", False)
 
     def lose(self, why: str) -> None:
-        """The connection is gone: end every stream."""
+        """Fail every stream, because the connection has closed."""
         self.is_accepting = False
         streams = list(self.streams.values())
         self.streams.clear()

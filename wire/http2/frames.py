@@ -58,7 +58,7 @@ class Code(IntEnum):
 
 
 class ConnectionFault(Exception):
-    """The peer has broken a rule of the connection, which ends with GOAWAY and `code`."""
+    """The peer has violated the protocol; the connection closes with GOAWAY and `code`."""
 
     def __init__(self, code: Code, why: str) -> None:
         super().__init__(why)

@@ -44,9 +44,9 @@ FIELD_BYTES = 32  # that a field counts in addition to name and value, RFC 7541 
 INTEGER_OCTETS = 4  # of a long integer after its prefix; no valid one here has more
 # A string that fits the table may take so many bytes in a block: Huffman codes have up to 30 bits.
 TABLE_STRING_BYTES = TABLE_BYTES * 30 // 8
-MOST_REFERENCES = 2048  # indexed fields that are skipped in a block that is too large
-MOST_LITERALS = 16384  # literal fields that are skipped in a block that is too large
-LEADING_FIELDS = 32  # indexed ones that are decoded together, before their size is looked at
+MAX_REFERENCES = 2048  # indexed fields that are skipped in a block that is too large
+MAX_LITERALS = 16384  # literal fields that are skipped in a block that is too large
+LEADING_FIELDS = 32  # indexed ones that are decoded together, before their size is checked
 _TOO_LONG = bytes(TABLE_BYTES)  # stands for any string that does not fit the table
 _CACHED_STRING_BYTES = 64
 _STATIC = HeaderTable.STATIC_TABLE
@@ -136,13 +136,13 @@ class BlockDecoder:
         return tuple(fields)
 
     def _skim(self, block: bytes, at: int) -> None:
-        """Apply the rest of a refused block to the table, without returning its fields.
+        """Apply the rest of a rejected block to the table, without returning its fields.
 
         Only strings that stay in the table are decoded: Huffman decoding a megabyte would block the
         event loop for tenths of a second.
         """
         added: list[_Unread] = []
-        references, literals, end = MOST_REFERENCES, MOST_LITERALS, len(block)
+        references, literals, end = MAX_REFERENCES, MAX_LITERALS, len(block)
         while at < end:
             first = block[at]
             if first & 0x80:
@@ -203,11 +203,11 @@ class BlockDecoder:
         return at
 
 
-def _integer(block: bytes, at: int, most: int) -> tuple[int, int]:
-    """Decode the integer at `at`, whose prefix has the bits of `most`; return it and its end."""
-    number = block[at] & most
+def _integer(block: bytes, at: int, maximum: int) -> tuple[int, int]:
+    """Decode the integer at `at`, whose prefix has the bits of `maximum`; return it and its end."""
+    number = block[at] & maximum
     at += 1
-    if number < most:
+    if number < maximum:
         return number, at
     for shift in range(0, 7 * INTEGER_OCTETS, 7):
         octet = block[at]
@@ -218,14 +218,14 @@ def _integer(block: bytes, at: int, most: int) -> tuple[int, int]:
     raise BadBlock("integer is too long")
 
 
-def _string(block: bytes, at: int, most: int) -> tuple[bytes | None, int]:
-    """Decode the string at `at`; return it and its end.  None for more than `most` bytes."""
+def _string(block: bytes, at: int, maximum: int) -> tuple[bytes | None, int]:
+    """Decode the string at `at`; return it and its end.  None for more than `maximum` bytes."""
     first = block[at]
     length, at = _integer(block, at, 0x7F)
     end = at + length
     if end > len(block):
         raise BadBlock("string is cut short")
-    if length > most:
+    if length > maximum:
         return None, end
     text = block[at:end]
     if first & 0x80:
@@ -235,7 +235,7 @@ def _string(block: bytes, at: int, most: int) -> tuple[bytes | None, int]:
 
 @lru_cache(maxsize=4096)
 def _expanded(text: bytes) -> bytes:
-    """Do as `decode_huffman`, an octet at a time."""
+    """Like `decode_huffman`, an octet at a time."""
     state = flags = 0
     decoded = b""
     for octet in text:
@@ -304,20 +304,20 @@ def _without_extras(flags: int, payload: bytes) -> bytes:
 class HeaderDecoder(Generic[T]):
     """The connection's only HPACK decoder, behind a cache.
 
-    Invariant: the cache is valid for the dynamic table in its present state.
+    Invariant: the cache is valid for the dynamic table in its current state.
     """
 
-    def __init__(self, understand: Callable[[Headers], T], too_many: T | None = None) -> None:
-        """`understand` translates headers; `decode` caches and returns its results.
+    def __init__(self, interpret: Callable[[Headers], T], too_many: T | None = None) -> None:
+        """`interpret` translates headers; `decode` caches and returns its results.
 
-        `too_many` is returned for more than MAX_LIST_BYTES of headers.  Without it they end the
+        `too_many` is returned for more than MAX_LIST_BYTES of headers.  Without it they close the
         connection.
         """
-        self._understand = understand
+        self._interpret = interpret
         self._too_many = too_many
         self._decoder = BlockDecoder(MAX_LIST_BYTES)
         self._cache: dict[bytes, T] = {}
-        # Of the table; while this count stays, the same bytes mean the same headers
+        # Counts changes of the table; between two, the same bytes mean the same headers
         self.changes = 0
         self.get = self._cache.get  # looks up a block in the cache
 
@@ -328,7 +328,7 @@ class HeaderDecoder(Generic[T]):
             return known
         decoder, is_kept = self._decoder, len(self._cache) < CACHED_BLOCKS
         try:
-            meaning = self._understand(decoder.decode(block))
+            meaning = self._interpret(decoder.decode(block))
         except (TooManyHeaders, BlockTooLong) as error:
             if self._too_many is None or isinstance(error, BlockTooLong):
                 raise ConnectionFault(Code.ENHANCE_YOUR_CALM, "header list is too large") from error
@@ -407,7 +407,7 @@ def _length(n: int) -> bytes:
 # -- The client's encoder: headers of similar calls take a dozen bytes instead of about 170.
 
 
-MOST_KNOWN = 256  # blocks in the cache; a client uses some dozens
+MAX_CACHED_BLOCKS = 256  # blocks in the cache; a client uses some dozens
 
 Request = Hashable
 """The cache key of a request: different for requests with different header fields."""
@@ -425,9 +425,9 @@ class RequestEncoder:
         self._encoder = Encoder()
         self._known: dict[Request, bytes] = {}
 
-    def resize(self, most: int) -> None:
-        """Limit the table to `most` bytes, as the server's SETTINGS say."""
-        self._encoder.header_table_size = min(most, TABLE_BYTES)
+    def resize(self, maximum: int) -> None:
+        """Limit the table to `maximum` bytes, as the server's SETTINGS say."""
+        self._encoder.header_table_size = min(maximum, TABLE_BYTES)
         self._known.clear()
 
     def encode(self, request: Request) -> bytes:
@@ -436,7 +436,7 @@ class RequestEncoder:
             fields = self._fields_of(request)
             block = self._encoder.encode(fields)
             is_known = len(block) == len(fields)
-            if not is_known or len(self._known) >= MOST_KNOWN:
+            if not is_known or len(self._known) >= MAX_CACHED_BLOCKS:
                 self._known.clear()
             if is_known:
                 self._known[request] = block

@@ -20,19 +20,19 @@ class Limits(NamedTuple):
     message_bytes: int = 2_097_152  # of one request message
     concurrent_streams: int = MAX_STREAMS  # announced to the client, and enforced
     open_streams: int = 20_000  # enforced whatever is announced; one may cost 10 KiB
-    connection_window: int = 4 << 20  # bytes that the peer may have under way
+    connection_window: int = 4 << 20  # bytes that the peer may have in flight
     stream_window: int = 1 << 20
-    unread_bytes: int = 32 << 20  # of large requests that come in side by side; others wait
+    unread_bytes: int = 32 << 20  # of large requests that arrive concurrently; others wait
     unsent_bytes: int = 32 << 20  # of responses that wait for windows; with more, calls are refused
     # The same for streaming calls and HTTP.  It is larger, because each stream limits itself to
     # about a message, and many watchers often wait with the same event, which is in memory once.
     streamed_bytes: int = 256 << 20
-    output_bytes: int = 1 << 20  # that the socket has not taken; with more, reading stops
+    output_bytes: int = 1 << 20  # that the socket has not accepted; with more, reading stops
     calls_in_batch: int = 512  # given to a handler at once
-    header_block_bytes: int = 1 << 20  # of one block; more ends the connection, not the stream
+    header_block_bytes: int = 1 << 20  # of one block; more closes the connection
     header_frames: int = 80  # HEADERS and CONTINUATION of one block
     control_frames: int = 1000  # PING, SETTINGS, PRIORITY, unknown and empty frames
-    resets: int = 5000  # streams that the peer resets at once, or breaks a rule on
+    resets: int = 5000  # streams that the peer resets at once, or violates the protocol on
     http_body_bytes: int = 8 << 20  # of a plain HTTP request
 
 
@@ -45,7 +45,7 @@ class Limits(NamedTuple):
 
 
 class Budget:
-    """A count of frames that the peer may send before it has earned more."""
+    """The number of frames of one kind that the peer may still send."""
 
     def __init__(self, whole: int, what: str) -> None:
         self.spent = 0
@@ -65,7 +65,7 @@ class Budget:
         self.refill(int(self._whole * share) + 1)
 
 
-PATIENCE = 0.05  # seconds; a stream that is reset sooner counts as part of a flood
+RAPID_RESET_SECONDS = 0.05  # seconds; a stream that is reset sooner counts as part of a flood
 
 
 class ResetBudget:
@@ -73,8 +73,8 @@ class ResetBudget:
 
     A client may cancel all its calls at once, or they may time out together.  In a flood a stream
     is reset as soon as it is open, and the next one opened in its place.  So a stream counts as
-    cancelled if it was open for PATIENCE, or was open together with another one that was reset.
-    Stream numbers rise, so one number each tells which streams these are.
+    cancelled if it was open for RAPID_RESET_SECONDS, or was open together with another one that was
+    reset.  Stream numbers rise, so one number each tells which streams these are.
     """
 
     def __init__(self, whole: int, open_streams: int) -> None:
@@ -82,25 +82,25 @@ class ResetBudget:
         self.cancelled = Budget(open_streams, "streams given up")
         self.highest = 0  # number of the newest stream; set before `peer_reset`
         self._together = 0  # streams up to this number were open at an earlier reset
-        self._old = 0  # streams up to this number have been open for PATIENCE
+        self._old = 0  # streams up to this number have been open for RAPID_RESET_SECONDS
         self._marked = 0  # number of the newest stream at `_marked_at`
-        self._marked_at = self._looked_at = float("-inf")
+        self._marked_at = self._noted_at = float("-inf")
 
-    def look(self, highest: int, now: float) -> None:
+    def note_input(self, highest: int, now: float) -> None:
         """Note the newest stream's number, `highest`, before a chunk of frames is handled."""
-        if now - self._looked_at >= PATIENCE:
+        if now - self._noted_at >= RAPID_RESET_SECONDS:
             self._old = self._marked = highest
             self._marked_at = now
-        elif now - self._marked_at >= PATIENCE:
+        elif now - self._marked_at >= RAPID_RESET_SECONDS:
             self._old, self._marked, self._marked_at = self._marked, highest, now
-        self._looked_at = now
+        self._noted_at = now
 
     def spend(self) -> None:
-        """Charge a stream that this side has reset, for a rule that the peer has broken."""
+        """Charge a stream that this side has reset, for a protocol violation of the peer."""
         self.flood.spend()
 
     def peer_reset(self, stream: int) -> None:
-        """Charge a stream that the peer has reset; it may have been over."""
+        """Charge a stream that the peer has reset; it may have been closed."""
         if stream <= max(self._old, self._together):
             self.cancelled.spend()
         else:
@@ -131,7 +131,7 @@ class KeepAlive:
     timeout: float = 20.0  # for the answer
     min_time: float = 5.0  # between a client's pings while it has streams
     without_stream: float = 7200.0  # between a client's pings while it has none
-    strikes: int = 2  # pings that may come too soon before the connection is ended
+    strikes: int = 2  # pings that may come too soon before the connection is closed
 
 
 class PingMonitor:
@@ -142,7 +142,7 @@ class PingMonitor:
         self._last_client_ping = float("-inf")
         self._strikes = 0
         self._sent_something = False
-        self._heard_at = now
+        self._received_at = now
         self._pinged_at: float | None = None  # our ping, while it is unanswered
 
     def sent(self) -> None:
@@ -162,21 +162,21 @@ class PingMonitor:
         if self._strikes > self._policy.strikes:
             raise ConnectionFault(Code.ENHANCE_YOUR_CALM, "too_many_pings")
 
-    def heard(self, now: float) -> None:
-        """Something came in, so the peer is alive."""
-        self._heard_at = now
+    def note_input(self, now: float) -> None:
+        """Note input, which shows that the peer is alive."""
+        self._received_at = now
         self._pinged_at = None
 
     @property
     def next_check(self) -> float:
-        """When `should_ping` or `is_dead` becomes true, if nothing comes in.
+        """When `should_ping` or `is_dead` becomes true, if no input arrives.
 
         Both compare with this very number: another sum could differ by a rounding error, and the
         timer would wake again and again without effect.
         """
         if self._pinged_at is not None:
             return self._pinged_at + self._policy.timeout
-        return self._heard_at + (self._policy.interval or math.inf)
+        return self._received_at + (self._policy.interval or math.inf)
 
     def should_ping(self, now: float) -> bool:
         """Whether it is time to ping the peer; if so, the ping counts as sent."""
@@ -216,10 +216,10 @@ class BandwidthPings:
 
     @property
     def deadline(self) -> float:
-        """When `take_answers` has to be called at the latest; mostly input comes before."""
+        """When `take_acks` has to be called at the latest; usually input arrives earlier."""
         return self._next_answer + IDLE_SECONDS if self.unanswered else math.inf
 
-    def take_answers(self, now: float, *, is_output_waiting: bool) -> bytes:
+    def take_acks(self, now: float, *, is_output_waiting: bool) -> bytes:
         """Return the frames to send now, if any."""
         count = self.unanswered
         # A client that sends a second one before the answer is not grpc-go.

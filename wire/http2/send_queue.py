@@ -1,8 +1,9 @@
 """Send queue of a connection: streams take turns, a frame each, as far as their windows allow.
 
-Pure.  A stream with bytes to send is a `QueuedStream`.  While its own window is shut it is set
-aside, so that it costs nothing.  Pieces are kept as they came, so that many streams can share one
-encoding. Source: RFC 9113 §5.2, §6.9.
+Pure.  A stream with bytes to send is a `QueuedStream`.  While its own window is closed it is set
+aside, so that it costs nothing.  Pieces are not copied, so that many streams can share one
+encoding.
+Source: RFC 9113 §5.2, §6.9.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ class QueuedStream(Protocol):
         ...
 
     def charge(self, count: int) -> None:
-        """Take `count` bytes from the window."""
+        """Subtract `count` bytes from the window."""
         ...
 
     def begin(self, output: list[Piece]) -> None:
@@ -66,36 +67,36 @@ class SendQueue:
         """Whether the connection's window lets the streams in `ready` send."""
         return self._h2.outbound_flow_control_window > 0
 
-    def add(self, outflow: QueuedStream, piece: bytes) -> None:
+    def add(self, stream: QueuedStream, piece: bytes) -> None:
         if piece:
-            self.add_all(outflow, (piece,), len(piece))
+            self.add_all(stream, (piece,), len(piece))
 
-    def add_all(self, outflow: QueuedStream, pieces: Iterable[bytes], size: int) -> None:
+    def add_all(self, stream: QueuedStream, pieces: Iterable[bytes], size: int) -> None:
         """Add pieces that have `size` bytes together, at least one."""
-        outflow.pieces.extend(pieces)
-        outflow.size += size
+        stream.pieces.extend(pieces)
+        stream.size += size
         self.size += size
-        stream_id = outflow.stream_id
+        stream_id = stream.stream_id
         if stream_id not in self.ready and stream_id not in self._blocked:
-            self.ready[stream_id] = outflow
+            self.ready[stream_id] = stream
 
     def drop(self, stream_id: int) -> bool:
-        """Drop the unsent bytes of a stream that is over.  False if it had none."""
-        outflow = self.ready.pop(stream_id, None) or self._blocked.pop(stream_id, None)
-        if outflow is None:
+        """Drop the unsent bytes of a closed stream.  False if it had none."""
+        stream = self.ready.pop(stream_id, None) or self._blocked.pop(stream_id, None)
+        if stream is None:
             return False
-        self.size -= outflow.size
-        outflow.pieces.clear()
-        outflow.size = 0
+        self.size -= stream.size
+        stream.pieces.clear()
+        stream.size = 0
         return True
 
     def __contains__(self, stream_id: int) -> bool:
         return stream_id in self.ready or stream_id in self._blocked
 
     def window_opened(self, stream_id: int) -> None:
-        outflow = self._blocked.pop(stream_id, None)
-        if outflow is not None:
-            self.ready[stream_id] = outflow
+        stream = self._blocked.pop(stream_id, None)
+        if stream is not None:
+            self.ready[stream_id] = stream
 
     def windows_changed(self) -> None:
         """Check all streams again: every window may have opened."""
@@ -106,38 +107,38 @@ class SendQueue:
         """Add frames of about `limit` bytes to `output`, streams taking turns; return how many."""
         put_out = frames = 0
         ready, connection = self.ready, self._h2
-        most = connection.max_outbound_frame_size
+        max_frame = connection.max_outbound_frame_size
         while ready and put_out < limit and connection.outbound_flow_control_window > 0:
             stream_id = next(iter(ready))
-            outflow = ready.pop(stream_id)
-            window = outflow.window
-            if window <= 0 and outflow.size:
-                self._blocked[stream_id] = outflow
+            stream = ready.pop(stream_id)
+            window = stream.window
+            if window <= 0 and stream.size:
+                self._blocked[stream_id] = stream
                 continue
             # A turn is one frame; a stream that is alone sends as many as are left.
-            turn = most if ready else most * -(-(limit - put_out) // most)
-            count = min(outflow.size, turn, window, connection.outbound_flow_control_window)
-            frames += self._send(outflow, count, most, output)
+            turn = max_frame if ready else max_frame * -(-(limit - put_out) // max_frame)
+            count = min(stream.size, turn, window, connection.outbound_flow_control_window)
+            frames += self._send(stream, count, max_frame, output)
             put_out += count
-            if outflow.size:
-                ready[stream_id] = outflow
+            if stream.size:
+                ready[stream_id] = stream
         return frames
 
-    def _send(self, outflow: QueuedStream, count: int, most: int, output: list[Piece]) -> int:
-        """Add `count` bytes of a stream to `output`, in frames of up to `most`; return how many."""
-        outflow.begin(output)
+    def _send(self, stream: QueuedStream, count: int, max_frame: int, output: list[Piece]) -> int:
+        """Add `count` bytes of a stream to `output`; return the number of frames."""
+        stream.begin(output)
         frames, rest = 0, count
         while rest or not frames:
-            size = min(rest, most)
-            output.append(_pack_header(size << 8, 0, outflow.stream_id))
-            _move(outflow.pieces, size, output)
+            size = min(rest, max_frame)
+            output.append(_pack_header(size << 8, 0, stream.stream_id))
+            _move(stream.pieces, size, output)
             rest -= size
             frames += 1
-        outflow.size -= count
+        stream.size -= count
         self.size -= count
         self._h2.outbound_flow_control_window -= count
-        outflow.charge(count)
-        outflow.sent(count, output)
+        stream.charge(count)
+        stream.sent(count, output)
         return frames
 
 

@@ -115,8 +115,8 @@ def memory_stream_pair(pipe_bytes: int = PIPE_BYTES) -> tuple[MemoryStream, Memo
 class _Pipe:
     """One direction of a connection: bytes that were sent and not received."""
 
-    def __init__(self, most: int) -> None:
-        self.most = most
+    def __init__(self, limit: int) -> None:
+        self.limit = limit
         self.data = bytearray()
         self.ended = False  # the sender has closed its half
         self.broken = False  # sending fails; what is in `data` can still be read
@@ -124,7 +124,7 @@ class _Pipe:
 
     @property
     def is_full(self) -> bool:
-        return len(self.data) >= self.most
+        return len(self.data) >= self.limit
 
 
 class MemoryStream(CheckedStream):
@@ -138,7 +138,7 @@ class MemoryStream(CheckedStream):
 
     def _send(self, rest: memoryview) -> int:
         pipe = self._outgoing
-        piece = rest[: pipe.most - len(pipe.data)]
+        piece = rest[: pipe.limit - len(pipe.data)]
         pipe.data += piece
         pipe.changed.unpark_all()
         return len(piece)
@@ -154,7 +154,7 @@ class MemoryStream(CheckedStream):
         if self._outgoing.broken:
             raise trio.BrokenResourceError("broken pipe")
 
-    async def _receive(self, most: int | None) -> bytes:
+    async def _receive(self, limit: int | None) -> bytes:
         pipe = self._incoming
         while not (self._closed or pipe.data or pipe.ended or pipe.broken):
             await pipe.changed.park()
@@ -162,7 +162,7 @@ class MemoryStream(CheckedStream):
             raise trio.ClosedResourceError
         if pipe.broken and not pipe.data:
             raise trio.BrokenResourceError("connection reset by peer")
-        found = bytes(pipe.data[:most])
+        found = bytes(pipe.data[:limit])
         del pipe.data[: len(found)]
         pipe.changed.unpark_all()
         return found

@@ -2,7 +2,8 @@
 
 All other code is given streams and listeners: those of the operating system from here, those of
 tests and simulations from `memory_network.py`.  Addresses are `tcp` (host, port) or `unix` (path),
-as in URLs.  Errors have Go's words, which etcd's operators know. Source: Go's net package (Listen,
+as in URLs.  Errors are worded as in Go, which is what etcd's operators know.
+Source: Go's net package (Listen,
 Dial); etcd client/pkg/transport/listener.go.
 """
 
@@ -71,7 +72,7 @@ def parse_url(url: str) -> Address:
     """Parse a URL: `http` or `https` with host and port, `unix` or `unixs` with a path.
 
     Raises:
-        BadURL: in etcd's words.
+        BadURL: with etcd's message.
     """
     scheme, _, path = url.strip().partition("://")
     if scheme in ("unix", "unixs"):
@@ -115,10 +116,10 @@ class RealNetwork:
                 return [await UnixListener.open(address.path)]
             return [await self._listen_tcp(address)]
         except (socket.gaierror, UnicodeError) as error:
-            raise NetworkError(None, f"listen tcp: {_lookup_words(address, error)}") from error
+            raise NetworkError(None, f"listen tcp: {_lookup_message(address, error)}") from error
         except OSError as error:
-            words = f"listen {_kind(address)} {address}: bind: {reason(error)}"
-            raise NetworkError(error.errno, words) from error
+            message = f"listen {_kind(address)} {address}: bind: {reason(error)}"
+            raise NetworkError(error.errno, message) from error
 
     async def _listen_tcp(self, address: Address) -> trio.SocketListener:
         family, host = await _resolve(address)
@@ -144,7 +145,7 @@ class RealNetwork:
                 return await trio.open_unix_socket(address.path)
             stream = await trio.open_tcp_stream(address.host or "localhost", address.port)
         except UnicodeError as error:
-            raise NetworkError(None, f"dial tcp: {_lookup_words(address, error)}") from error
+            raise NetworkError(None, f"dial tcp: {_lookup_message(address, error)}") from error
         except OSError as error:
             raise _dial_error(address, error) from error
         keep_alive(stream)
@@ -214,7 +215,7 @@ def _is_socket(path: str) -> bool:
         return False
 
 
-# -- Errors in Go's words
+# -- Error messages as in Go
 
 
 def _kind(address: Address) -> str:
@@ -234,12 +235,12 @@ def _dial_error(address: Address, error: OSError) -> NetworkError:
             break
         cause = inner
     if isinstance(cause, socket.gaierror):
-        return NetworkError(None, f"dial tcp: {_lookup_words(address, cause)}")
-    words = f"dial {_kind(address)} {address}: connect: {reason(cause)}"
-    return NetworkError(getattr(cause, "errno", None), words)
+        return NetworkError(None, f"dial tcp: {_lookup_message(address, cause)}")
+    message = f"dial {_kind(address)} {address}: connect: {reason(cause)}"
+    return NetworkError(getattr(cause, "errno", None), message)
 
 
-def _lookup_words(address: Address, error: socket.gaierror | UnicodeError) -> str:
+def _lookup_message(address: Address, error: socket.gaierror | UnicodeError) -> str:
     """Describe a failed lookup; a UnicodeError means an impossible name, such as `a..b`."""
     unknown = (socket.EAI_NONAME, socket.EAI_NODATA)
     if isinstance(error, UnicodeError) or error.errno in unknown:
@@ -252,8 +253,8 @@ def reason(error: BaseException) -> str:
     code = getattr(error, "errno", None)
     if code is None:
         return str(error) or type(error).__name__
-    words = os.strerror(code)
-    return words[:1].lower() + words[1:]
+    message = os.strerror(code)
+    return message[:1].lower() + message[1:]
 
 
 # -- Sockets
@@ -288,7 +289,7 @@ def peer_address(stream: trio.abc.Stream) -> str:
 
 
 async def first_byte(stream: trio.abc.Stream) -> bytes:
-    """Return the first byte of a socket's input without taking it; empty at the end."""
+    """Return the first byte of a socket's input without consuming it; empty at the end."""
     assert isinstance(stream, trio.SocketStream)
     return await stream.socket.recv(1, socket.MSG_PEEK)
 
@@ -296,7 +297,7 @@ async def first_byte(stream: trio.abc.Stream) -> bytes:
 def keep_alive(stream: trio.abc.Stream) -> None:
     """Turn on TCP's keepalive, so that the kernel detects a peer that has disappeared."""
     if isinstance(stream, trio.SocketStream) and stream.socket.family != socket.AF_UNIX:
-        with suppress(OSError):  # the connection has ended already
+        with suppress(OSError):  # the connection is closed already
             stream.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
             stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_SECONDS)
             stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_SECONDS)

@@ -301,5 +301,5 @@ class CheckedStream(trio.abc.HalfCloseableStream):
         """Send as much of `rest` as fits; return the number of bytes."""
 
     @abstractmethod
-    async def _receive(self, most: int | None) -> bytes:
-        """Wait for bytes and return up to `most` of them; b"" at the end of the stream."""
+    async def _receive(self, limit: int | None) -> bytes:
+        """Wait for bytes and return up to `limit` of them; b"" at the end of the stream."""

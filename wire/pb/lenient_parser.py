@@ -1,8 +1,8 @@
-"""Parses messages that etcd's decoder accepts and protobuf's parser refuses.
+"""Parses messages that etcd's decoder accepts and protobuf's parser rejects.
 
 etcd's decoder, made by gogo/protobuf 1.3, checks neither that text is UTF-8 nor how deep messages
-are nested.  Requests that etcd members have applied must have the same effect here, so nothing is
-refused that could be read.  What clients send is judged before, by `gogo_decoding.py`.
+are nested.  Requests that etcd members have applied must have the same effect here, so nothing that
+can be decoded is rejected.  Requests of clients are validated earlier, by the API layer.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Protobuf's variable-length integers, for the few messages that are encoded by hand.
 
-Those are messages that are made for every request or log entry, where a message object of
+These messages are built for every request or log entry, where a message object of
 google-protobuf would cost more than all the rest.  All others use google-protobuf.
 Source: protobuf encoding guide, "Base 128 Varints".
 """
@@ -14,7 +14,7 @@ RUN = 0x80  # numbers whose varints differ in the first byte only
 _LAST_SHIFT = 7 * (MAX_BYTES - 1)
 
 # Tables of all varints of one and two bytes, and of the low 14 bits of longer ones: 2 MB.
-# Joined from single bytes: `bytes((low, last))` takes ten times as long, at every start.
+# Joined from single bytes: `bytes((low, last))` takes ten times as long, at every startup.
 _ONE = tuple([bytes((last,)) for last in range(0x80)])  # a number's last byte
 _MORE = [bytes((byte,)) for byte in range(0x80, 0x100)]  # all other bytes
 _TWO = tuple([low + last for last in _ONE for low in _MORE])
@@ -37,7 +37,7 @@ def encode(n: int) -> bytes:
 
 
 class _Lengths(dict[int, bytes]):
-    """The varints of short lengths that were asked for."""
+    """The varints of short lengths that have been encoded."""
 
     def __missing__(self, n: int) -> bytes:
         if n >= len(_TWO):
@@ -47,7 +47,7 @@ class _Lengths(dict[int, bytes]):
 
 
 encode_length: Callable[[int], bytes] = _Lengths().__getitem__
-"""`encode` for numbers that are mostly below 16,384; for those it takes half the time."""
+"""`encode` for numbers that are usually below 16,384; for those it takes half the time."""
 
 
 def encode_run(first: int) -> list[bytes]:
@@ -86,10 +86,10 @@ def decode(data: bytes, at: int) -> tuple[int, int]:
 def decode_length(data: bytes, at: int) -> tuple[int, int]:
     """Decode the length at `at`, of up to three bytes; return it and its end.
 
-    Where a length mostly has one byte, callers read that themselves: a call takes twice as long.
+    Where a length usually has one byte, callers read that themselves: a call takes twice as long.
 
     Raises:
-        ValueError: it has more bytes.  Some of protobuf's parsers refuse more than five.
+        ValueError: it has more bytes.  Some of protobuf's parsers reject more than five.
     """
     low = data[at]
     if low < 0x80:

@@ -1,7 +1,7 @@
 """A port: accepts connections, and serves HTTP/2 and HTTP/1.1 on them, with or without TLS.
 
-ALPN or the first bytes show which protocol a connection uses.  Until then it is half open.
-Half-open connections are limited in number and time.  An error of one connection never ends
+ALPN or the first bytes show which protocol a connection uses.  Until then it is half-open.
+Half-open connections are limited in number and time.  An error of one connection never affects
 another.
 """
 
@@ -32,7 +32,7 @@ from trioetcd.wire.tls.stream import TLSStream
 READ_BYTES = 65536
 OPENING_SECONDS = 10.0  # for the TLS handshake and the first bytes; etcd's handshake deadline
 SILENT = 1024  # connections that have sent nothing yet; with more, the oldest is closed
-PAUSE_SECONDS = 0.1  # after accepting has failed, mostly because descriptors or memory are used up
+PAUSE_SECONDS = 0.1  # after accepting has failed, usually because descriptors or memory are used up
 DRAIN_SECONDS = 5.0  # for open calls when the port stops
 LAST_DESCRIPTORS = 50  # the highest file descriptors, which are kept for files
 RESERVED_DESCRIPTORS = 150  # that one port leaves free, so that files can be opened; etcd's value
@@ -73,7 +73,7 @@ class Port:
         log: Log,
         tls: ServerTLS | None = None,
         *,
-        most: int | None = None,
+        max_connections: int | None = None,
         drain: float = DRAIN_SECONDS,
         opening: float = OPENING_SECONDS,
         whose: str = "client",
@@ -81,16 +81,18 @@ class Port:
     ) -> None:
         """With `also_plain`, clients may use TLS or not.
 
-        At most `most` connections are served at once, by default as many as there are descriptors
-        for; others wait in the kernel's queue.  When the port stops, open calls have `drain`
-        seconds. `whose` names the port's clients in log lines.
+        At most `max_connections` connections are served at once, by default as many as there are
+        descriptors for; others wait in the kernel's queue.  When the port stops, open calls have
+        `drain` seconds. `whose` is "client" or "peer", for log lines.
         """
         self._listeners = [Acceptor(listener) for listener in listeners]
         self._protocols = protocols
         self._log = log
         self._tls = tls
-        self._places = trio.Semaphore(descriptors_for_connections() if most is None else most)
-        self._last_number = max(most_descriptors() - LAST_DESCRIPTORS, most_descriptors() // 2)
+        self._slots = trio.Semaphore(
+            descriptors_for_connections() if max_connections is None else max_connections
+        )
+        self._last_number = max(max_descriptors() - LAST_DESCRIPTORS, max_descriptors() // 2)
         self._silent: dict[trio.CancelScope, trio.abc.Stream] = {}
         self._half_open: set[trio.CancelScope] = set()
         self._scopes: set[trio.CancelScope] = set()  # of all connections
@@ -98,7 +100,7 @@ class Port:
         self._opening = opening  # seconds for the TLS handshake and the first bytes
         self._whose = whose
         self._also_plain = also_plain
-        self._drain_deadline = float("inf")  # Trio time at which connections end, while draining
+        self._drain_deadline = float("inf")  # Trio time at which connections close, while draining
         self.lifecycle = ConnectionLifecycle(poller_for(listeners))
         self.connections = 0
         self.refused = 0
@@ -131,14 +133,14 @@ class Port:
         listener.open()
         while True:
             try:
-                self._places.acquire_nowait()
+                self._slots.acquire_nowait()
             except trio.WouldBlock:
-                await self._places.acquire()
+                await self._slots.acquire()
             try:
                 stream = await listener.accept()
                 await self._reserve_descriptors(stream)
             except BaseException as error:
-                self._places.release()
+                self._slots.release()
                 if not isinstance(error, OSError):
                     raise
                 if error.errno in _PEERS_FAULT:
@@ -152,10 +154,10 @@ class Port:
                 connections.start_soon(self._serve, stream)
 
     async def _reserve_descriptors(self, stream: trio.abc.Stream) -> None:
-        """Refuse a connection that would take one of the last descriptors, which files need.
+        """Refuse a connection that would use one of the last descriptors, which files need.
 
         Each port counts its own connections, so several ports together could use all descriptors,
-        and a member that cannot open a file for its log ends.  The kernel assigns the lowest free
+        and a member exits if it cannot open a WAL file.  The kernel assigns the lowest free
         number, so a high one shows that few are left.
 
         Raises:
@@ -176,7 +178,7 @@ class Port:
             finally:
                 self._scopes.discard(scope)
                 self.connections -= 1
-                self._places.release()
+                self._slots.release()
 
     async def _serve_contained(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> None:
         """Serve one connection, and keep its errors from all others."""
@@ -200,7 +202,7 @@ class Port:
             await close(stream)
 
     async def _open(self, stream: trio.abc.Stream, scope: trio.CancelScope) -> Opened | None:
-        """Find out peer and protocol; None if the connection ends before."""
+        """Identify peer and protocol; None if the connection closes first."""
         keep_alive(stream)
         address = peer_address(stream)
         self._close_oldest_silent()
@@ -224,7 +226,7 @@ class Port:
         while len(self._silent) >= SILENT:
             scope, stream = next(iter(self._silent.items()))
             del self._silent[scope]
-            if not has_spoken(stream):
+            if not has_input(stream):
                 self.refused += 1
                 scope.cancel()
 
@@ -234,15 +236,15 @@ class Port:
         secure = TLSStream(stream, tls.engine())
         try:
             await secure.do_handshake()
-            who = await tls.check(secure.engine, address)
+            identity = await tls.check(secure.engine, address)
         except (trio.BrokenResourceError, PeerRefused) as error:
-            words = handshake_words(error)
-            say = self._log.debug if words == "EOF" else self._log.warning
+            message = handshake_words(error)
+            log = self._log.debug if message == "EOF" else self._log.warning
             what = f"rejected connection on {self._whose} endpoint"
-            say(what, remote_addr=address, error=words)
+            log(what, remote_addr=address, error=message)
             await end_and_drain(stream)
             return None
-        peer = Peer(address, who.common_name, secure=True)
+        peer = Peer(address, identity.common_name, secure=True)
         if secure.engine.alpn == "h2":
             return Opened(self._protocols.http2, secure, peer, b"")
         return await self._sniff(secure, peer, scope)
@@ -250,7 +252,7 @@ class Port:
     async def _sniff(
         self, stream: trio.abc.Stream, peer: Peer, scope: trio.CancelScope
     ) -> Opened | None:
-        """Find out the protocol from the first bytes: HTTP/2 begins with a fixed preface."""
+        """Detect the protocol from the first bytes: HTTP/2 begins with a fixed preface."""
         initial, receive = b"", receiver_of(stream)
         while len(initial) < len(PREFACE) and PREFACE.startswith(initial):
             data = bytes(await receive(READ_BYTES))
@@ -260,7 +262,7 @@ class Port:
             initial += data
         if initial.startswith(PREFACE):
             return Opened(self._protocols.http2, stream, peer, initial)
-        if initial[:1] == TLS_HANDSHAKE:  # the client uses https:// and could not read an answer
+        if initial[:1] == TLS_HANDSHAKE:  # the client uses https:// and could not read a response
             return None
         return Opened(self._protocols.http1, stream, peer, initial)
 
@@ -275,15 +277,15 @@ _PEERS_FAULT = frozenset(
 
 def descriptors_for_connections() -> int:
     """Return how many connections the process can have and still open files."""
-    return max(most_descriptors() - RESERVED_DESCRIPTORS, 1)
+    return max(max_descriptors() - RESERVED_DESCRIPTORS, 1)
 
 
-def most_descriptors() -> int:
+def max_descriptors() -> int:
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return 1 << 20 if soft == resource.RLIM_INFINITY else soft
 
 
-# -- Accepts connections in batches; part of the network seam.
+# -- Accepting in batches; part of the network seam
 #
 # While a server is busy, clients that give up and connect again fill the kernel's queue.  With one
 # connection in each pass of the event loop, the server would never reach those that still wait.
@@ -293,7 +295,7 @@ BATCH = 8  # connections accepted in one pass of the event loop: a few milliseco
 
 
 class Acceptor:
-    """A listener that returns more connections from its queue at once when one has come."""
+    """A listener that, after one connection, accepts more from its queue without a checkpoint."""
 
     def __init__(self, listener: trio.abc.Listener[trio.abc.Stream]) -> None:
         self._listener = listener
@@ -337,7 +339,7 @@ class Acceptor:
         await self._listener.aclose()
 
 
-def has_spoken(stream: trio.abc.Stream) -> bool:
+def has_input(stream: trio.abc.Stream) -> bool:
     """Whether a socket has unread input, or the peer has closed it."""
     if not isinstance(stream, trio.SocketStream) or stream.socket.fileno() < 0:
         return False

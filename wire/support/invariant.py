@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class InvariantBroken(Exception):
-    """A bug has broken the state, so the member that owns it must end."""
+    """A bug has broken the state, so the member that owns it must exit."""
 
     def __init__(self, message: str, state: dict[str, object]) -> None:
         super().__init__(message, state)

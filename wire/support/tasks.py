@@ -69,7 +69,7 @@ async def _hold(scope: trio.CancelScope, opened: trio.MemorySendChannel[trio.Nur
             await trio.sleep_forever()
 
 
-# -- What `except*` does, for PyPy.
+# -- A replacement for `except*`, for PyPy.
 #
 # PyPy 7.3.19 raises AssertionError when `except*` leaves something that is no Exception, such as
 # the Cancelled of several tasks.
@@ -81,7 +81,7 @@ Kinds = type[BaseException] | tuple[type[BaseException], ...]
 def split(
     error: BaseException | None, kinds: Kinds
 ) -> tuple[BaseExceptionGroup[Any] | None, BaseException | None]:
-    """Return what is of these kinds, as a group, and the rest; None where there is nothing."""
+    """Split into a group of the errors of these kinds, and the rest; None for an empty part."""
     if isinstance(error, BaseExceptionGroup):
         return error.split(kinds)
     if isinstance(error, kinds):

@@ -38,7 +38,7 @@ ECHO, HELD, TASK, STREAM = (
     "/test.Echo/Bidi",
 )
 END_STREAM, END_HEADERS = "END_STREAM", "END_HEADERS"
-PATIENCE = 300.0  # seconds of the test's clock after which a missing answer is a failure
+RAPID_RESET_SECONDS = 300.0  # seconds of the test's clock after which a missing answer is a failure
 
 
 class EchoBatch:
@@ -251,7 +251,7 @@ class RawPeer:
 
     async def until(self, done: Callable[[], Any]) -> None:
         """Read until `done()`, or fail: the server closed, or said nothing for too long."""
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(RAPID_RESET_SECONDS):
             while not done():
                 assert await self.read(), f"closed after {self.seen}"
 
@@ -286,7 +286,7 @@ class RawPeer:
 
     async def goaway(self) -> GoAwayFrame:
         """The server's only GOAWAY; and it closes after it."""
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(RAPID_RESET_SECONDS):
             while await self.read():
                 pass
         goaways = self.of(GoAwayFrame)

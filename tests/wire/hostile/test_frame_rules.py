@@ -114,7 +114,7 @@ CONNECTION_ERRORS = [
 
 
 @pytest.mark.parametrize("broken", CONNECTION_ERRORS, ids=lambda broken: broken.name)
-async def test_a_broken_rule_of_the_connection_is_answered_with_goaway(broken, autojump_clock):
+async def test_a_connection_error_is_answered_with_goaway(broken, autojump_clock):
     async with attacked() as peer:
         await peer.hello()
         await peer.settled()
@@ -150,9 +150,7 @@ STREAM_RULES = [
 @pytest.mark.parametrize(
     ("name", "frames", "codes"), STREAM_RULES, ids=[r[0] for r in STREAM_RULES]
 )
-async def test_a_broken_rule_of_a_stream_ends_at_least_the_stream(
-    name, frames, codes, path, autojump_clock
-):
+async def test_a_stream_error_closes_at_least_the_stream(name, frames, codes, path, autojump_clock):
     async with attacked() as peer:
         await peer.hello()
         await peer.send(headers(1, path))
@@ -198,7 +196,7 @@ async def test_headers_on_a_finished_stream_are_a_connection_error(path, autojum
 
 
 @pytest.mark.parametrize("path", [HELD, STREAM])
-async def test_what_is_in_flight_when_a_stream_is_reset_is_forgiven(path, autojump_clock):
+async def test_what_is_in_flight_when_a_stream_is_reset_is_ignored(path, autojump_clock):
     """RFC 9113 §5.1: after our RST_STREAM the peer's frames may still arrive."""
     async with attacked() as peer:
         await peer.hello()
@@ -233,7 +231,7 @@ BAD_REQUESTS = {
 
 @pytest.mark.parametrize("fields", BAD_REQUESTS.values(), ids=BAD_REQUESTS.keys())
 @pytest.mark.parametrize("path", [ECHO, STREAM])
-async def test_a_malformed_request_is_never_carried_out(fields, path, autojump_clock):
+async def test_a_malformed_request_is_never_executed(fields, path, autojump_clock):
     """RFC 9113 §8.1.1: a stream error of type PROTOCOL_ERROR."""
     fields = [(n, path.encode() if v == ECHO.encode() else v) for n, v in fields]
     async with attacked() as peer:

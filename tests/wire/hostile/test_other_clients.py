@@ -189,7 +189,9 @@ BODIES = {
 
 @pytest.mark.parametrize("path", [HELD, STREAM])
 @pytest.mark.parametrize(("frames", "code"), BODIES.values(), ids=BODIES.keys())
-async def test_a_body_that_breaks_a_rule_loses_its_stream_alone(frames, code, path, autojump_clock):
+async def test_a_body_that_violates_the_protocol_loses_its_stream_alone(
+    frames, code, path, autojump_clock
+):
     async with beside_a_watch() as peer:
         await peer.send(headers(3, path), frames)
 
@@ -251,7 +253,7 @@ async def test_large_metadata_lose_their_stream_alone(count, size, huffman, path
         await peer.until(lambda: peer.bodies(1) == message(b"alive"))
 
 
-async def test_many_slow_watches_leave_room_for_other_calls(autojump_clock):
+async def test_many_slow_watches_leave_capacity_for_other_calls(autojump_clock):
     """80 streams whose client does not read them, with an event of a megabyte each."""
     event = bytes(1_000_000)
 

@@ -21,7 +21,7 @@ from trioetcd.wire.http1.server import (
 # -- Clients that go away
 
 
-async def test_a_client_that_is_gone_cancels_its_request():
+async def test_a_disconnected_client_cancels_its_request():
     async def handle(request: HTTPRequest) -> HTTPResponse:
         await trio.sleep_forever()
         raise AssertionError
@@ -35,7 +35,7 @@ async def test_a_client_that_is_gone_cancels_its_request():
         assert server.log.lines == []
 
 
-async def test_a_client_that_goes_while_it_is_sent_something_is_no_defect():
+async def test_a_disconnect_during_a_response_is_not_logged():
     """The gateway sends from within a nursery, which makes a group of whatever goes wrong."""
 
     async def play(sender: BodySender) -> None:
@@ -55,7 +55,7 @@ async def test_a_client_that_goes_while_it_is_sent_something_is_no_defect():
         assert server.log.lines == []
 
 
-async def test_a_client_that_is_gone_cancels_its_stream_and_its_generator_cleans_up():
+async def test_a_disconnected_client_cancels_its_stream_and_its_generator_cleans_up():
     cleaned = trio.Event()
 
     async def pieces() -> AsyncIterator[bytes]:
@@ -90,7 +90,7 @@ async def test_a_client_that_has_only_closed_its_half_is_answered(
         assert await read_all(server.client) == b""
 
 
-async def test_what_takes_long_is_not_done_for_a_client_that_closed_its_half(
+async def test_a_slow_handler_is_cancelled_for_a_client_that_closed_its_half(
     autojump_clock: trio.testing.MockClock,
 ):
     async def handle(request: HTTPRequest) -> HTTPResponse:
@@ -133,7 +133,7 @@ async def test_a_request_that_does_not_end_is_dropped(autojump_clock: trio.testi
         assert trio.current_time() == pytest.approx(REQUEST_SECONDS, abs=1.1)
 
 
-async def test_a_slow_beginning_counts_also_when_it_came_before(
+async def test_the_request_timeout_covers_initial_bytes(
     autojump_clock: trio.testing.MockClock,
 ):
     async with served(initial=b"GET / HT") as server:

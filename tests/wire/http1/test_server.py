@@ -90,13 +90,13 @@ async def test_a_target_may_be_a_whole_url_and_have_escapes(target: bytes, path:
         assert [request.path for request in server.requests] == [path]
 
 
-async def test_names_of_headers_are_written_as_people_know_them():
+async def test_names_of_headers_are_written_in_title_case():
     async with served() as server:
         answer = await server.ask(HEALTH)
         assert b"\r\nContent-Type: text/plain\r\nContent-Length: 7\r\n" in answer
 
 
-async def test_a_client_that_asks_first_is_told_to_go_on():
+async def test_expect_100_continue_is_answered():
     async with served() as server:
         await server.client.send_all(
             b"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\nExpect: 100-continue\r\n\r\n"
@@ -105,7 +105,7 @@ async def test_a_client_that_asks_first_is_told_to_go_on():
         assert (await server.ask(b"ok")).startswith(b"HTTP/1.1 200")
 
 
-async def test_the_head_of_an_answer_is_that_of_the_whole():
+async def test_a_head_request_gets_the_headers_of_the_full_response():
     async with served() as server:
         await server.client.send_all(b"HEAD /health HTTP/1.1\r\nHost: h\r\n\r\n" + HEALTH)
         head = b""
@@ -115,7 +115,7 @@ async def test_the_head_of_an_answer_is_that_of_the_whole():
         assert server.body_of(await server.answer()) == b"/health"
 
 
-async def test_options_are_the_handlers_business():
+async def test_options_requests_reach_the_handler():
     async def handle(request: HTTPRequest) -> HTTPResponse:
         return HTTPResponse(204, b"", [(b"allow", b"GET, POST")])
 
@@ -129,13 +129,13 @@ async def test_options_are_the_handlers_business():
     "request_bytes",
     [b"GET / HTTP/1.0\r\n\r\n", b"GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n"],
 )
-async def test_a_client_that_wants_no_more_is_not_kept(request_bytes: bytes):
+async def test_connection_close_is_honoured(request_bytes: bytes):
     async with served() as server:
         assert server.body_of(await server.ask(request_bytes)) == b"/"
         assert await read_all(server.client) == b""
 
 
-async def test_http_1_0_is_answered_in_kind():
+async def test_http_1_0_is_answered_in_http_1_0():
     async with served() as server:
         answer = await server.ask(b"GET / HTTP/1.0\r\n\r\n")
         assert answer.startswith(b"HTTP/1.0 200 OK\r\n")
@@ -193,7 +193,7 @@ async def test_a_streamed_answer_comes_piece_by_piece():
         assert found.endswith(b"5\r\nhead\n\r\n4\r\none\n\r\n4\r\ntwo\n\r\n0\r\n\r\n")
 
 
-async def test_an_answer_that_breaks_off_is_seen_to_break_off():
+async def test_a_failed_streamed_response_is_visibly_truncated():
     async def pieces() -> AsyncIterator[bytes]:
         yield b"one"
         raise KeyError("a defect")

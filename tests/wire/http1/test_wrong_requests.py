@@ -9,7 +9,7 @@ import trio.testing
 from tests.wire.http1.served import HEALTH, served
 from tests.wire.ports import read_all
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
-from trioetcd.wire.http1.responses import FINISH_SECONDS, LAST_WORDS_SECONDS
+from trioetcd.wire.http1.responses import FINISH_SECONDS, STOP_SECONDS
 from trioetcd.wire.http1.server import (
     BODY_BYTES,
     HEADER_BYTES,
@@ -47,7 +47,7 @@ from trioetcd.wire.http1.server import (
         ),
     ],
 )
-async def test_a_wrong_request_is_told_so_and_ends_the_connection(
+async def test_an_invalid_request_gets_an_error_and_closes_the_connection(
     request_bytes: bytes, status: bytes, autojump_clock: trio.testing.MockClock
 ):
     async with served() as server:
@@ -91,7 +91,7 @@ async def test_too_large_a_body_is_refused_before_it_is_sent():
         assert answer.startswith(b"HTTP/1.1 413 ")
 
 
-async def test_a_client_that_goes_on_sending_may_still_read_why(
+async def test_a_client_that_keeps_sending_may_still_read_why(
     autojump_clock: trio.testing.MockClock,
 ):
     async with served() as server:
@@ -173,7 +173,7 @@ async def test_draining_closes_an_idle_connection_at_once():
         assert await read_all(server.client) == b""
 
 
-async def test_draining_lets_the_request_at_hand_be_answered_and_says_it_is_the_last():
+async def test_draining_lets_the_current_request_be_answered_and_says_it_is_the_last():
     async def handle(request: HTTPRequest) -> HTTPResponse:
         server.draining.set()
         await trio.testing.wait_all_tasks_blocked()
@@ -234,4 +234,4 @@ async def test_draining_waits_only_a_short_time_for_an_endless_response(
         await trio.testing.wait_all_tasks_blocked()
         server.draining.set()
         assert await read_all(server.client) == b""
-        assert trio.current_time() == pytest.approx(LAST_WORDS_SECONDS)
+        assert trio.current_time() == pytest.approx(STOP_SECONDS)

@@ -167,7 +167,7 @@ class Server:
 
 
 @pytest.mark.parametrize("piece", [1, 7, 1 << 20])
-def test_a_call_goes_there_and_back_in_pieces_of_any_size(piece: int):
+def test_a_round_trip_works_in_pieces_of_any_size(piece: int):
     server = Server()
     stream = opened(server.client, b"request")
     server.pump(piece=piece)
@@ -194,7 +194,7 @@ def test_thousands_of_streams_share_a_connection():
     assert [stream.body for stream in streams] == [b"answer to %d" % n for n in range(2000)]
 
 
-def test_a_large_answer_is_taken_as_windows_are_given_back():
+def test_a_large_answer_is_received_as_windows_are_given_back():
     server = Server()
     stream = opened(server.client)
     received = 0
@@ -274,7 +274,7 @@ def test_large_requests_go_out_one_after_the_other_and_short_ones_before_them():
     assert begun == [1, 3, 7]
 
 
-def test_thousands_that_wait_are_not_looked_at_for_each_that_joins_them():
+def test_adding_a_blocked_stream_does_not_scan_the_others():
     looks = 0
 
     class Counting(Heard):
@@ -334,7 +334,7 @@ def test_a_block_larger_than_a_frame_is_continued():
     assert server.requests == {1: b"body"}
 
 
-def test_frames_are_as_large_as_the_server_takes_them():
+def test_frames_are_as_large_as_the_server_allows():
     server = Server(MAX_FRAME_SIZE=1 << 20, INITIAL_WINDOW_SIZE=1 << 20)
     server.h2.increment_flow_control_window(1 << 20)
     server.pump()
@@ -359,7 +359,7 @@ def test_a_server_may_change_its_header_table_at_any_time(size: int):
     assert server.headers == {1: REQUEST, 3: REQUEST, 5: timed, 7: REQUEST}
 
 
-def test_fields_sent_before_are_numbers():
+def test_repeated_fields_are_indexed():
     made = connection()
     opened(made)
     opened(made)
@@ -368,7 +368,7 @@ def test_fields_sent_before_are_numbers():
     assert len(second[3]) == len(REQUEST)
 
 
-def test_every_block_says_what_was_meant_whatever_the_table_forgets():
+def test_blocks_decode_correctly_despite_table_evictions():
     """More fields than the table holds, and lists that come back after others."""
     rng = random.Random(1)
     encoder, decoder = RequestEncoder(tuple), hpack.Decoder()
@@ -404,7 +404,7 @@ def test_a_cancelled_stream_is_reset_once_and_its_rest_ignored():
     assert other.heads == [((b":status", b"200"), (b"new", b"entry in the table"))]
 
 
-def test_what_came_for_a_stream_that_is_over_does_not_shrink_the_connections_window():
+def test_data_for_a_closed_stream_does_not_shrink_the_connections_window():
     server = Server()
     for _ in range(40):
         stream = opened(server.client)
@@ -479,7 +479,7 @@ def test_whatever_the_sizes_h2_finds_no_fault_and_every_byte_arrives(data: st.Da
 # -- Frames as only other servers send them
 
 
-def test_padding_and_priority_are_taken_off_and_counted():
+def test_padding_and_priority_are_removed_and_counted():
     made = connection()
     stream = opened(made)
     padded = b"\x03" + RESPONSE + bytes(3)
@@ -511,7 +511,7 @@ def test_frames_of_unknown_type_and_settings_of_unknown_name_are_ignored():
     assert stream.heads[0][0] == (b":status", b"200")
 
 
-def test_a_stream_reset_by_the_server_is_told_why():
+def test_a_stream_reset_by_the_server_gets_the_error_code():
     made = connection((4, 2))
     stream = opened(made, b"request")
     made.take()
@@ -574,7 +574,7 @@ def test_a_wrong_window_of_a_stream_ends_that_stream(increment: int, code: Code)
         (raw(DATA, 0, 1, b"", size=16385), Code.FRAME_SIZE_ERROR),
     ],
 )
-def test_a_server_that_breaks_a_rule_is_told_which(said: bytes, code: Code):
+def test_a_server_that_violates_the_protocol_gets_the_error_code(said: bytes, code: Code):
     made = connection()
     opened(made)
     made.take()
@@ -593,7 +593,7 @@ def test_the_first_frame_must_be_settings():
         made.receive(raw(6, 0, 0, bytes(8)))
 
 
-def test_a_server_of_http_1_is_called_so():
+def test_an_http_1_server_is_named_in_the_error():
     made: ClientConnection[Headers] = ClientConnection(lambda headers: headers)
     with pytest.raises(ConnectionFault, match="it speaks HTTP/1, not gRPC"):
         made.receive(b"HTTP/1.1 400 Bad Request\r\n\r\n")
@@ -650,7 +650,7 @@ def test_a_stream_is_maybe_sent_from_the_moment_its_bytes_are_taken():
     assert made.streams == {}
 
 
-def test_streams_after_the_last_that_a_goaway_names_were_not_looked_at():
+def test_streams_after_the_last_that_a_goaway_names_count_as_unsent():
     made = connection()
     first, second = opened(made), opened(made)
     made.take()
@@ -660,7 +660,7 @@ def test_streams_after_the_last_that_a_goaway_names_were_not_looked_at():
     assert second.lost is not None
     assert not second.lost[1]
     assert not made.is_accepting
-    assert not made.has_room()
+    assert not made.has_capacity()
     assert made.goaway is not None
     assert made.goaway.text == "bye"
     made.receive(raw(HEADERS, END_HEADERS | END_STREAM, 1, TRAILERS))
@@ -680,15 +680,15 @@ def test_a_graceful_goaway_names_the_last_stream_later():
         made.receive(raw(7, 0, 0, (3).to_bytes(4, "big") + bytes(4)))
 
 
-def test_there_is_room_for_as_many_streams_as_the_server_says():
+def test_the_servers_stream_limit_is_obeyed():
     made = connection((3, 2))
     first = opened(made)
     assert made.free_streams == 1
     opened(made)
-    assert not made.has_room()
+    assert not made.has_capacity()
     assert made.is_accepting
     made.reset(first)
-    assert made.has_room()
+    assert made.has_capacity()
     made.receive(settings_frame((3, 0)))
     assert made.free_streams == 0
 
@@ -732,7 +732,7 @@ def test_any_bytes_cause_a_connection_fault_at_worst(seed: int):
     try:
         for said, _ in zip(frames_of(rng), range(60), strict=False):
             made.receive(said)
-            if rng.random() < 0.2 and made.has_room():
+            if rng.random() < 0.2 and made.has_capacity():
                 streams.append(opened(made))
             if rng.random() < 0.1:
                 made.reset(rng.choice(streams))

@@ -87,7 +87,7 @@ def test_blocks_mean_the_same_to_us_and_to_hpack(damage: float) -> None:
         b"\x00\x81\xff\x01a",  # Huffman code of nothing
     ],
 )
-def test_a_bad_block_is_the_end_of_the_connection(data: bytes) -> None:
+def test_a_bad_block_is_a_connection_fault(data: bytes) -> None:
     decoder: HeaderDecoder[object] = HeaderDecoder(lambda headers: headers)
 
     with pytest.raises(ConnectionFault) as caught:
@@ -123,7 +123,7 @@ def test_the_table_survives_a_list_that_is_too_large() -> None:
     assert 50 < refused < 250
 
 
-def test_a_block_is_understood_once_while_the_table_stays_as_it_is() -> None:
+def test_a_block_is_interpreted_once_while_the_table_stays_as_it_is() -> None:
     understood = []
     decoder = HeaderDecoder(lambda headers: understood.append(headers) or len(understood))
     encoder = hpack.Encoder()

@@ -28,7 +28,7 @@ def test_pings_of_one_chunk_count_each() -> None:
         PingMonitor(POLICY, now=0).check_client_pings(4, 0, has_streams=True)
 
 
-def test_what_is_sent_forgives_what_was_before() -> None:
+def test_sending_data_resets_the_strikes() -> None:
     pings = PingMonitor(POLICY, now=0)
     for now in range(100):
         pings.check_client_pings(1, now, has_streams=True)
@@ -55,10 +55,10 @@ def test_a_silent_peer_is_pinged_once_and_is_dead_without_an_answer() -> None:
     assert pings.is_dead(120)
 
 
-def test_whatever_is_heard_is_an_answer() -> None:
+def test_any_input_counts_as_a_ping_ack() -> None:
     pings = PingMonitor(POLICY, now=0)
     assert pings.should_ping(100)
-    pings.heard(110)
+    pings.note_input(110)
 
     assert not pings.is_dead(1000)
     assert not pings.should_ping(209)

@@ -85,7 +85,7 @@ def test_a_burst_ends_soon_after_it_is_large_enough(queue: SendQueue) -> None:
     assert queue.size == 700
 
 
-def test_a_stream_whose_window_is_shut_lets_the_others_pass(queue: SendQueue) -> None:
+def test_a_stream_whose_window_is_closed_lets_the_others_pass(queue: SendQueue) -> None:
     shut, other = Flow(1, window=30), Flow(3)
     queue.add(shut, b"x" * 100)
     queue.add(other, b"y" * 100)

@@ -57,7 +57,7 @@ async def test_a_service_is_offered_by_priority_and_then_by_weight():
         ]
 
 
-async def test_a_service_without_records_is_reported_in_gos_words():
+async def test_a_service_without_records_is_reported_with_gos_message():
     async with name_server() as names:
         with pytest.raises(NameNotFound) as refused:
             await names.services("_etcd-server._tcp.example.org")

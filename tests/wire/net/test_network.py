@@ -260,7 +260,7 @@ async def test_hosts_of_one_network_reach_each_other_and_are_told_apart():
     assert peer_address(near) == "a:2380"
 
 
-async def test_connecting_waits_for_room_in_the_backlog():
+async def test_connecting_waits_for_capacity_in_the_backlog():
     network = MemoryNetwork()
     (listener,) = await network.listen(Address("a", 1))
     for _ in range(BACKLOG):
@@ -272,7 +272,7 @@ async def test_connecting_waits_for_room_in_the_backlog():
         await listener.accept()
 
 
-async def test_closing_a_listener_resets_who_was_not_accepted():
+async def test_closing_a_listener_resets_unaccepted_connections():
     network = MemoryNetwork()
     (listener,) = await network.listen(Address("a", 1))
     near = await network.connect(Address("a", 1))
@@ -342,7 +342,7 @@ def test_a_url_says_where_to_listen(url: str, address: Address):
         ("http://h:1/", "URL must not contain a path: http://h:1/"),
     ],
 )
-def test_a_url_that_cannot_be_listened_on_is_refused_in_etcds_words(url: str, words: str):
+def test_a_url_that_cannot_be_listened_on_is_refused_with_etcds_message(url: str, words: str):
     with pytest.raises(BadURL) as refusal:
         parse_url(url)
     assert str(refusal.value) == words

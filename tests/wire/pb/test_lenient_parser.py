@@ -28,7 +28,7 @@ def test_text_that_is_no_utf8_is_shown_in_hexadecimal():
     assert (user.name, list(user.roles), user.options.no_password) == (b"a", [r"r\xff", "plain"], 1)
 
 
-def test_transactions_stand_in_each_other_as_deep_as_etcd_takes_them():
+def test_transactions_nest_as_deeply_as_etcd_accepts():
     with pytest.raises(DecodeError):
         etcdserverpb.TxnRequest.FromString(nested(DEEP))
     txn = parse(etcdserverpb.TxnRequest, nested(DEEP))

@@ -90,7 +90,7 @@ async def test_over_tls_alpn_decides_and_then_the_first_bytes(
 # -- Peers that do not behave
 
 
-async def test_plain_http_to_a_tls_port_is_sent_away_at_once(server_tls: ServerTLS):
+async def test_plain_http_to_a_tls_port_is_disconnected_at_once(server_tls: ServerTLS):
     async with echo_port(server_tls) as echo:
         stream = await echo.connect()
         await stream.send_all(REQUEST)
@@ -103,7 +103,7 @@ async def test_plain_http_to_a_tls_port_is_sent_away_at_once(server_tls: ServerT
 ALERT = b"\x15\x03\x01\x00\x02\x02\x50"
 
 
-async def test_tls_to_a_plain_port_is_sent_away_at_once():
+async def test_tls_to_a_plain_port_is_disconnected_at_once():
     async with echo_port() as echo:
         client = client_context(TLSSettings(skip_verify=True))
         stream = trio.SSLStream(await echo.connect(), client, server_hostname="x")
@@ -113,7 +113,7 @@ async def test_tls_to_a_plain_port_is_sent_away_at_once():
 
 
 @pytest.mark.parametrize("said", [b"", PREFACE[:10]])
-async def test_a_silent_peer_is_sent_away_after_a_while(
+async def test_a_silent_peer_is_disconnected_after_a_while(
     said: bytes, autojump_clock: trio.testing.MockClock
 ):
     async with echo_port() as echo:
@@ -124,7 +124,7 @@ async def test_a_silent_peer_is_sent_away_after_a_while(
         assert trio.current_time() - began == pytest.approx(OPENING_SECONDS)
 
 
-async def test_a_handshake_that_does_not_end_is_ended(
+async def test_an_endless_handshake_times_out(
     server_tls: ServerTLS, autojump_clock: trio.testing.MockClock
 ):
     async with echo_port(server_tls) as echo:
@@ -135,7 +135,9 @@ async def test_a_handshake_that_does_not_end_is_ended(
         assert trio.current_time() - began == pytest.approx(OPENING_SECONDS)
 
 
-async def test_a_connection_that_has_spoken_may_be_silent(autojump_clock: trio.testing.MockClock):
+async def test_a_connection_may_be_idle_after_its_first_bytes(
+    autojump_clock: trio.testing.MockClock,
+):
     async with echo_port() as echo:
         stream = await echo.connect()
         await speaks(stream, REQUEST)
@@ -152,10 +154,10 @@ async def test_hanging_up_half_open_is_not_worth_a_warning(server_tls: ServerTLS
         assert [level for level, _, _ in echo.log.lines] in ([], ["debug"])
 
 
-async def test_the_oldest_silent_peer_makes_room_for_the_next(
+async def test_the_oldest_silent_peer_is_closed_for_a_new_one(
     autojump_clock: trio.testing.MockClock,
 ):
-    async with echo_port(most=2 * SILENT) as echo:
+    async with echo_port(max_connections=2 * SILENT) as echo:
         silent = []
         for _ in range(SILENT):
             silent.append(await echo.connect())
@@ -234,13 +236,13 @@ async def test_a_shortage_of_descriptors_is_waited_for_and_reported_once(
 
 async def test_the_last_descriptors_are_for_files(monkeypatch: pytest.MonkeyPatch):
     """Several ports could take them all, and then the log has no file to go on in."""
-    monkeypatch.setattr("trioetcd.wire.port.listener.most_descriptors", lambda: 4)
+    monkeypatch.setattr("trioetcd.wire.port.listener.max_descriptors", lambda: 4)
     echo = EchoPort()
     (listener,) = await RealNetwork().listen(Address("127.0.0.1", 0))
     assert isinstance(listener, trio.SocketListener)
     address = Address("127.0.0.1", listener.socket.getsockname()[1])
     async with trio.open_nursery() as nursery:
-        port = Port([listener], Protocols(echo.http2, echo.http1), echo.log, most=9)
+        port = Port([listener], Protocols(echo.http2, echo.http1), echo.log, max_connections=9)
         await nursery.start(port.run)
         assert await read_all(await RealNetwork().connect(address)) == b""
         nursery.cancel_scope.cancel()
@@ -257,8 +259,8 @@ async def test_a_peer_that_is_gone_before_it_was_accepted_does_not_count(
     assert echo.log.lines == []
 
 
-async def test_more_connections_than_there_is_room_for_wait():
-    async with echo_port(most=2) as echo:
+async def test_connections_beyond_the_limit_wait():
+    async with echo_port(max_connections=2) as echo:
         first, second, third = [await echo.connect() for _ in range(3)]
         await speaks(first, REQUEST)
         await speaks(second, REQUEST)
@@ -288,7 +290,7 @@ async def running_port(nursery: trio.Nursery) -> tuple[EchoPort, trio.CancelScop
     return echo, scope
 
 
-async def test_stopping_lets_connections_finish_what_they_have(
+async def test_stopping_lets_connections_finish_open_calls(
     autojump_clock: trio.testing.MockClock,
 ):
     async with trio.open_nursery() as nursery:

@@ -73,7 +73,7 @@ async def serve_node(config: ServerConfig, log: Log, open_node: OpenNode) -> Asy
     """Serve a member on the configured URLs.
 
     Raises:
-        StartError: a port is taken, a certificate is unreadable, or the storage is not usable.
+        StartError: a port is in use, a certificate is unreadable, or the storage is not usable.
     """
     tls = _read_certificates(config, log)
     settings = _with_tokens(config)
@@ -136,7 +136,7 @@ async def _serve_early(
 def _client_ports(
     config: ServerConfig, node: Node, places: _Places, tls: _Certificates, log: Log
 ) -> list[Port]:
-    """The ports for clients; with `client_http_urls`, pages are served only there."""
+    """The ports for clients; with `client_http_urls`, HTTP endpoints are served only there."""
     listen = config.listen
     access = OriginPolicy(
         node.web.handle,

@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 PEER_LIMITS = Limits(
     message_bytes=MAX_MESSAGE_BYTES,
     unread_bytes=MAX_MESSAGE_BYTES + (256 << 20),
-    # Room for several of the largest requests: when the window is full, the sender waits for a
-    # round trip, and for two busy event loops.
+    # Large enough for several of the largest requests: when the window is full, the sender waits
+    # for a round trip, and for two busy event loops.
     stream_window=8 << 20,
     connection_window=16 << 20,
     http_body_bytes=MAX_MESSAGE_BYTES,  # the largest message in a `POST /raft`
@@ -131,7 +131,7 @@ class PeerTLS:
 
 @dataclass(frozen=True)
 class Answers:
-    """The services and pages behind a port."""
+    """The gRPC services and HTTP endpoints behind a port."""
 
     registry: Registry
     web: HTTPHandler
@@ -142,7 +142,7 @@ class Answers:
     opening: float = OPENING_SECONDS  # seconds for the TLS handshake and the first bytes
     whose: str = "client"  # `client` or `peer`, for the log
     refuse_body: BodyRefusal = plain_refusal  # answers requests for `web` whose body is too long
-    upload: Upload | None = None  # takes snapshots from members of Go's etcd
+    upload: Upload | None = None  # receives snapshots from members of Go's etcd
     upload_stall: float = 0.0  # seconds for which the sender of a snapshot may be silent
 
 
@@ -176,7 +176,7 @@ class _Connections:
     async def http1(
         self, stream: trio.abc.Stream, peer: Peer, initial: bytes, lifecycle: ConnectionLifecycle
     ) -> None:
-        # Imported on demand: few clients need it, and `serve` loads it after its start.
+        # Imported on demand: few clients need it, and `serve` loads it after startup.
         from trioetcd.wire.http1.server import serve_http1
 
         upload, pages = self.answers.upload, self.pages
@@ -216,7 +216,7 @@ def make_port(
     *,
     also_plain: bool = False,
 ) -> Port:
-    """A port that serves gRPC over HTTP/2, and pages over either; see `Port`."""
+    """Return a `Port` for gRPC over HTTP/2, and HTTP endpoints over HTTP/1.1 and HTTP/2."""
     connections = _Connections(
         answers,
         dated(answers.web, answers.unix_seconds),
@@ -272,7 +272,7 @@ class _EtcdHandlers:
 
 
 def peer_answers(parts: Components) -> Answers:
-    """The services and pages of the peer port."""
+    """The gRPC services and HTTP endpoints of the peer port."""
     pages, timeouts = _EtcdHandlers(parts), parts.links.timeouts
     return Answers(
         parts.peer_registry,

@@ -39,7 +39,7 @@ class CallConnection(Protocol):
         ...
 
     def cancel(self, call: ClientStream[ResponseHeaders]) -> None:
-        """Reset the stream, if it is not over."""
+        """Reset the stream, if it is open."""
         ...
 
     def give_back(self, call: ClientStream[ResponseHeaders], count: int) -> None: ...
@@ -240,7 +240,7 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
         """Return the server's next message; None when it has ended the call with OK.
 
         Raises:
-            EtcdError: the server has ended the call with this error, or the connection is gone.
+            EtcdError: the server has ended the call with this error, or the connection has closed.
         """
         if not self._messages and not self._is_over:
             await self._wait()
@@ -384,7 +384,7 @@ class SlicingReader(MessageReader):
     def __init__(self, limit: int, encoding: bytes, slicing: SliceFormat) -> None:
         super().__init__(limit, encoding)
         self._slicing = slicing
-        self._left = 0  # bytes of the present long message that were not returned yet
+        self._left = 0  # bytes of the current long message that were not returned yet
 
     def feed(self, data: bytes) -> list[bytes]:
         buffer = self._buffer

@@ -1,12 +1,12 @@
-"""A channel to one server: makes calls, on one connection at a time, which it makes when needed.
+"""A channel to one server: makes calls on one connection at a time, and connects when needed.
 
     async with open_channel(network, address, rng, log) as channel:
         answer = await channel.unary("/etcdserverpb.KV/Put", request)
         async with channel.stream("/etcdserverpb.Watch/Watch") as watch: ...
 
 The channel repeats a call that the server cannot have seen.  Any other error says in `maybe_sent`
-whether the server may have seen it.  A broken connection is made again for the next call; after
-failures there are growing pauses.
+whether the server may have seen it.  After a broken connection the next call reconnects, with
+exponential backoff after failures.
 Source: grpc/doc/connection-backoff.md, wait-for-ready.md; gRFC A6 (transparent retries).
 """
 
@@ -33,7 +33,7 @@ from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.stream import TLSStream
 
-MOST_GROWTH = 64  # exponent of the longest pause; thousands would overflow a float
+MAX_GROWTH = 64  # exponent of the longest pause; thousands would overflow a float
 TRIES = 5  # of a call that no server has seen, each on another connection
 _TRIES_LEFT = range(TRIES - 1, -1, -1)
 
@@ -48,7 +48,7 @@ class Backoff(NamedTuple):
 
     def pause(self, failures: int, rng: random.Random) -> float:
         """Return the pause after `failures` in a row."""
-        growth = self.factor ** min(failures - 1, MOST_GROWTH)
+        growth = self.factor ** min(failures - 1, MAX_GROWTH)
         length = min(self.first * growth, self.most)
         return length * rng.uniform(1 - self.jitter, 1 + self.jitter)
 
@@ -159,7 +159,7 @@ class Channel:
     ) -> Coroutine[Any, Any, bytes]:
         """Call a unary method; the awaitable returns the answer's message.
 
-        `metadata` are header fields as they are sent.  The server is told the time left: `timeout`
+        `metadata` are header fields as they are sent.  The server is sent the time left: `timeout`
         seconds, or less if the caller's cancel scopes end before.  With `wait_for_ready` the call
         waits as long for a connection, instead of failing with the last error.
 
@@ -190,7 +190,7 @@ class Channel:
         wait_for_ready: bool,
         begun: list[ChannelConnection],
     ) -> bytes:
-        """`begun` gets the connection of the present try, once the call has been sent."""
+        """`begun` gets the connection of the current attempt, once the call has been sent."""
         for tries_left in _TRIES_LEFT:
             connection = self.free_connection() or await self.usable_connection(wait_for_ready)
             try:
@@ -238,7 +238,7 @@ class Channel:
     ) -> ClientStreamingCall:
         """Make a streaming call that lasts until its `cancel`, independently of any block.
 
-        The server is told the `timeout`; the client does not end the call when it has passed.
+        The server is sent the `timeout`; the client does not end the call when it has passed.
         """
         deadline = trio.current_time() + timeout
         connection = await self.usable_connection(wait_for_ready)
@@ -251,7 +251,9 @@ class Channel:
         connection = self._connection
         return (
             None
-            if connection is None or connection.waiting_calls or not connection.protocol.has_room()
+            if connection is None
+            or connection.waiting_calls
+            or not connection.protocol.has_capacity()
             else connection
         )
 
@@ -279,7 +281,7 @@ class Channel:
 
     @trio.lowlevel.enable_ki_protection  # Ctrl-C must reach the program's own code
     async def run(self) -> None:
-        """Make connections when they are needed, until cancelled."""
+        """Connect whenever a connection is needed, until cancelled."""
         try:
             async with trio.open_nursery() as connections:
                 while True:

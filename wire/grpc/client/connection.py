@@ -1,12 +1,13 @@
 """One connection of a gRPC client: a reader task, a writer task and a keepalive task.
 
-Calls have no tasks of their own.  They add frames to the protocol's output, which leaves as
+Calls have no tasks of their own.  They add frames to the protocol's output, which is sent as
 follows:
 
 - a single call, or a message on a stream, goes to the socket at once;
-- calls that are likely to be followed by others, because several were answered together, gather and
-  leave `GROUP` at a time, so that the server works on the first while the rest are made;
-- the writer sends what the socket did not take, and what has gathered when no more calls come.
+- calls that are likely to be followed by others, because several were answered together, are sent
+  in groups of `GROUP`, so that the server works on the first while the rest are made;
+- the writer sends what the socket did not accept, and an incomplete group when no more calls
+  follow.
 
 Source: RFC 9113.
 """
@@ -34,8 +35,8 @@ from trioetcd.wire.net.streams import receiver_of, sender_of
 from trioetcd.wire.tls.errors import handshake_words
 
 READ_BYTES = 256 * 1024
-FLUSH_SECONDS = 1.0  # to send GOAWAY to a server that has broken a rule
-GROUP = 16  # calls that gather before their frames are sent
+FLUSH_SECONDS = 1.0  # to send GOAWAY to a server that has violated the protocol
+GROUP = 16  # calls whose frames are sent together
 TOO_MANY_PINGS = "too_many_pings"  # debug data in the GOAWAY of servers that get too many pings
 _PING = b"keepaliv"
 _pack = PREFIX.pack
@@ -55,8 +56,8 @@ class ChannelConnection:
         self.protocol: ClientConnection[ResponseHeaders] = ClientConnection(
             ResponseHeaders, headers.of
         )
-        self.settled = trio.Event()  # set when the server's SETTINGS have come, or it has ended
-        self.ended = ""  # the reason, once the connection has ended
+        self.settled = trio.Event()  # set when the server's SETTINGS have arrived, or it has closed
+        self.ended = ""  # the reason, once the connection has closed
         self.receive_bytes = receive_bytes
         self._stream = stream
         self._receive = receiver_of(stream)
@@ -72,7 +73,7 @@ class ChannelConnection:
         self._scope = trio.CancelScope()
 
     async def run(self) -> None:
-        """Run the connection's tasks until it ends; all open calls then end with the reason."""
+        """Run the connection's tasks until it closes; all open calls then fail with the reason."""
         try:
             with self._scope:
                 async with trio.open_nursery() as nursery:
@@ -105,29 +106,29 @@ class ChannelConnection:
 
     @property
     def is_silent(self) -> bool:
-        """Whether a call has waited for a while, and nothing has come since it was made."""
+        """Whether a call has waited for a while, and nothing has arrived since it was made."""
         return self._monitor.is_silent
 
     @property
     def silence(self) -> float:
         """Seconds since the last bytes came from the server."""
-        return trio.current_time() - self._monitor.heard_at
+        return trio.current_time() - self._monitor.received_at
 
     async def wait_for_slot(self) -> bool:
-        """Wait for a slot for a call, in the order of asking; False if the connection has none
+        """Wait for a slot for a call, first come, first served; False if the connection has none
         left.
         """
         if self.waiting_calls is None:
             self.waiting_calls = trio.lowlevel.ParkingLot()
         while self.is_accepting:
             await self.waiting_calls.park()
-            if self.protocol.has_room():
+            if self.protocol.has_capacity():
                 return True
         return False
 
     def pass_slot_on(self) -> None:
-        """Wake the next waiting call: a caller of `wait_for_slot` makes none after all."""
-        if self.waiting_calls and self.protocol.has_room():
+        """Wake the next waiting call: a caller of `wait_for_slot` does not use its slot."""
+        if self.waiting_calls and self.protocol.has_capacity():
             self.waiting_calls.unpark()
 
     def call(self, path: str, request: bytes, metadata: Headers) -> Coroutine[Any, Any, bytes]:
@@ -201,10 +202,10 @@ class ChannelConnection:
             self._wake_writer()
 
     def _wake_waiting_calls(self) -> None:
-        """Wake as many waiting calls as there are slots for, in the order of asking."""
+        """Wake as many waiting calls as there are slots for, first come, first served."""
         if not self.waiting_calls:
             return
-        if self.protocol.has_room():
+        if self.protocol.has_capacity():
             self.waiting_calls.unpark(count=self.protocol.free_streams)
         elif not self.is_accepting:
             self.waiting_calls.unpark_all()
@@ -212,7 +213,7 @@ class ChannelConnection:
     # -- Reading
 
     async def _read(self) -> str:
-        """Read until the connection ends; return the reason."""
+        """Read until the connection closes; return the reason."""
         protocol = self.protocol
         try:
             while True:
@@ -224,11 +225,11 @@ class ChannelConnection:
                 protocol.receive(data)
                 self._answered = under_way - len(protocol.streams)
                 spoke = self._answered > 0 or protocol.unreturned != before
-                self._monitor.heard(self._answered > 0, spoke, protocol.pongs != pongs)
+                self._monitor.note_input(self._answered > 0, spoke, protocol.pongs != pongs)
                 if protocol.is_ready and not self.settled.is_set():
                     self.settled.set()
                 if protocol.output_bytes:
-                    if self._answered:  # it can leave with the next calls
+                    if self._answered:  # it can be sent with the next calls
                         self._wake_writer()
                     else:
                         self._flush()
@@ -291,7 +292,7 @@ class ChannelConnection:
             self.close(f"error writing to server: {handshake_words(error)}")
 
     def _flush(self) -> None:
-        """Send all output now, as far as the socket takes it; the writer sends the rest."""
+        """Send all output now, as far as the socket accepts it; the writer sends the rest."""
         if self._is_sending or self._unsent:
             return  # the writer is sending, and takes the new output afterwards
         self._unflushed_calls = 0

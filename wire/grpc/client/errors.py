@@ -1,8 +1,9 @@
 """Errors of client calls that are not etcd's answers: no connection, a broken one, a timeout.
 
 Each says in `maybe_sent` whether the server may have seen the request, because a write that may
-have been applied must not be repeated. Source: grpc/doc/statuscodes.md,
-http-grpc-status-mapping.md, PROTOCOL-HTTP2.md ("Errors"); the words are grpc-go's.
+have been applied must not be repeated.
+Source: grpc/doc/statuscodes.md,
+http-grpc-status-mapping.md, PROTOCOL-HTTP2.md ("Errors"); the messages are grpc-go's.
 """
 
 from __future__ import annotations
@@ -61,7 +62,7 @@ class ChannelClosed(Refused, NoAnswer):
 
 
 def lost_error(why: str, maybe_sent: bool) -> EtcdError:
-    """Return the error of a unary call whose connection has ended, or that GOAWAY excludes."""
+    """Return the error of a unary call whose connection has closed, or that GOAWAY excludes."""
     if why == CLOSED:
         return ChannelClosed(maybe_sent=maybe_sent)
     return Unavailable(why, maybe_sent=True) if maybe_sent else Unseen(why)
@@ -118,7 +119,7 @@ _BY_HTTP_STATUS = {
 def _no_grpc(http_status: bytes, content_type: bytes) -> EtcdError | None:
     if http_status != b"200":
         status = _BY_HTTP_STATUS.get(http_status, Status.UNKNOWN)
-        shown = _http_words(http_status.decode("ascii", "replace"))
+        shown = _http_status_text(http_status.decode("ascii", "replace"))
         return from_status(status, f"unexpected HTTP status code received from server: {shown}")
     if not content_type.startswith(b"application/grpc"):
         shown = content_type.decode("ascii", "replace")
@@ -127,7 +128,7 @@ def _no_grpc(http_status: bytes, content_type: bytes) -> EtcdError | None:
     return None
 
 
-def _http_words(code: str) -> str:
+def _http_status_text(code: str) -> str:
     from http import HTTPStatus  # loaded only when it is needed
 
     try:

@@ -1,6 +1,6 @@
 """Keepalive of client connections: sends pings when a server is silent, and detects a dead one.
 
-Servers end a connection whose pings come too often, but forgive a ping after they have sent data.
+Servers close a connection that pings too often, but do not count a ping after they have sent data.
 Such a ping is called free here; others are kept rare.
 Source: grpc-go internal/transport/http2_client.go (keepalive).
 """
@@ -38,9 +38,9 @@ class KeepaliveMonitor:
         self._ping = ping
         self._changed = trio.lowlevel.ParkingLot()  # wakes `wait_until_dead`
         # Trio times.
-        self.heard_at = trio.current_time()  # last bytes from the server
-        self.called_at = inf  # first call since `heard_at`; inf: none
-        self._answered_at = self.heard_at  # last answer to a call or ping: the server reads, too
+        self.received_at = trio.current_time()  # last bytes from the server
+        self.called_at = inf  # first call since `received_at`; inf: none
+        self._answered_at = self.received_at  # last answer to a call or ping: the server reads, too
         self._data_at = 0.0  # last part of a response: it makes the next ping free
         self._pinged_at = -inf  # last ping
         self._waits_for_data = False  # `wait_until_dead` sleeps until the next ping is free
@@ -48,7 +48,7 @@ class KeepaliveMonitor:
 
     @property
     def is_silent(self) -> bool:
-        """Whether a call has waited for SILENCE_SECONDS, and nothing has come since it was made."""
+        """Whether a call has waited for SILENCE_SECONDS without any input since it was made."""
         return trio.current_time() - self.called_at > SILENCE_SECONDS
 
     def call_started(self) -> None:
@@ -56,13 +56,13 @@ class KeepaliveMonitor:
         self.called_at = trio.current_time()
         self._changed.unpark_all()
 
-    def heard(self, answered: bool, has_data: bool, has_pong: bool) -> None:
-        """Note that bytes came: did they end a call, have data, or answer a ping?"""
-        self.heard_at, self.called_at = trio.current_time(), inf
+    def note_input(self, answered: bool, has_data: bool, has_pong: bool) -> None:
+        """Note input, and whether it completed a call, had data, or acknowledged a ping."""
+        self.received_at, self.called_at = trio.current_time(), inf
         if has_data:
-            self._data_at = self.heard_at
+            self._data_at = self.received_at
         if answered or has_pong:
-            self._answered_at = self.heard_at
+            self._answered_at = self.received_at
         if has_pong or (has_data and self._waits_for_data):
             self._changed.unpark_all()
 
@@ -80,7 +80,7 @@ class KeepaliveMonitor:
             if not self._is_needed:
                 await self._changed.park()
                 # Silence counts from here on
-                self.heard_at = self._answered_at = trio.current_time()
+                self.received_at = self._answered_at = trio.current_time()
             due_at = self._ping_due_at
             now = trio.current_time()
             if now >= due_at:
@@ -102,17 +102,17 @@ class KeepaliveMonitor:
     def _silent_since(self) -> float:
         """Since when calls have waited in silence; inf: none has, or it is too soon for a ping.
 
-        Servers end a connection at the third ping that came too soon after another, counted since
+        Servers close a connection at the third ping that came too soon after another, counted since
         they last sent data.  So this causes only one such ping, for a new call.
         """
         if self._ping_is_free:
             is_awaited = self.called_at == inf and self._streams
-            return self.heard_at if is_awaited else self.called_at
+            return self.received_at if is_awaited else self.called_at
         return inf if self._was_early else self.called_at
 
     @property
     def _ping_is_free(self) -> bool:
-        """Whether the server has sent data since the last ping, so that it forgives another."""
+        """Whether the server has sent data since the last ping, so that it allows another."""
         return self._data_at >= self._pinged_at
 
     async def _ping_answered(self) -> bool:
@@ -128,7 +128,7 @@ class KeepaliveMonitor:
         self._pinged_at = pinged_at
         self._ping()
         while self._answered_at < pinged_at:
-            until = min(max(pinged_at, self.heard_at), pinged_at + BUSY_SECONDS) + timeout
+            until = min(max(pinged_at, self.received_at), pinged_at + BUSY_SECONDS) + timeout
             if trio.current_time() >= until:
                 return False
             with trio.move_on_at(until):

@@ -224,8 +224,8 @@ class Connection:
         if message is None:
             return False
         now = self._now()
-        self._pings.heard(now)
-        call.take(message)
+        self._pings.note_input(now)
+        call.deliver_message(message)
         if self._responses.output_bytes:  # WINDOW_UPDATE
             self.flush()
         self._steps.ended("calls", now)
@@ -260,7 +260,7 @@ class Connection:
         """Submit up to `Limits.calls_in_batch` calls and flush; True if there is more input."""
         protocol, requests, responses = self._protocol, self._protocol.requests, self._responses
         now = self._now()
-        self._pings.heard(now)
+        self._pings.note_input(now)
         if now >= self._refilled_at + REFILL_SECONDS:
             protocol.refill_share(min(1.0, REFILL_SHARE * (now - self._refilled_at)))
             self._refilled_at = now
@@ -342,14 +342,14 @@ class Connection:
                     self._unsent_bytes = len(data) - sent
                     self._block(self._send_remainder, data[sent:])
                     return
-                responses.taken()
+                responses.backlog_shrunk()
         except Exception as error:
             self._block(_raise, error)
             return
         responses.is_idle = True
         if queue.ready and queue.has_window:  # other connections write before the next burst
             self.flush_soon()
-        elif (protocol.peer_leaves or not protocol.is_accepting) and self._is_over:
+        elif (protocol.has_peer_goaway or not protocol.is_accepting) and self._is_over:
             self._block(self._close)
         if self._flushed is not None:
             self._flushed.set()
@@ -366,7 +366,7 @@ class Connection:
             self.nursery.cancel_scope.cancel()
             return
         self._unsent_bytes = 0
-        self._responses.taken()
+        self._responses.backlog_shrunk()
         if self._flushed is not None:
             self._flushed.set()
         self._is_blocked = False
@@ -381,7 +381,7 @@ class Connection:
         if protocol.is_busy:
             return False
         return (not protocol.is_accepting and not streams.will_end) or (
-            protocol.peer_leaves and not len(streams)
+            protocol.has_peer_goaway and not len(streams)
         )
 
     async def _close(self) -> None:
@@ -405,7 +405,7 @@ class Connection:
         while True:
             if self._lifecycle.is_draining and not is_draining:
                 is_draining = True
-                protocol.goodbye()
+                protocol.send_goaway()
                 self._streams.stop()
                 self.flush_soon()
             self._next_sweep = protocol.requests.soonest
@@ -433,7 +433,7 @@ class Connection:
     def _acknowledge_bandwidth_pings(self, now: float) -> None:
         """Send the acknowledgements that are due, or set the timer for them."""
         protocol, pings = self._protocol, self._protocol.bandwidth_pings
-        answers = pings.take_answers(now, is_output_waiting=protocol.send_queue.size > 0)
+        answers = pings.take_acks(now, is_output_waiting=protocol.send_queue.size > 0)
         if answers:
             self._responses.put(answers)
             self.flush_soon()

@@ -3,9 +3,9 @@
 h2 gets whole frames.  Two parts of it are replaced: how the peer's window is given back
 (`ReceiveWindows`) and how headers are compressed (`StatelessEncoder`).
 
-h2 ends the whole connection for most errors of a single stream.  So it never gets a frame with such
-an error: headers are checked before in `request_headers.py`, and bodies here.
-This module reads private attributes of h2; the lockfile pins the version that the tests ran with.
+h2 closes the whole connection for most errors of a single stream.  So it never gets a frame with
+such an error: headers are checked before in `request_headers.py`, and bodies here.  No other module
+uses private attributes of h2; pyproject.toml admits only tested minor releases.
 Source: RFC 9113 §5.2, §5.4.2, §6.9, §8.1.1; h2's documentation, "Flow Control".
 """
 
@@ -112,7 +112,7 @@ class H2Adapter:
             self._windows.settings_acknowledged()
 
     def end(self) -> None:
-        """Break reference cycles after the connection is gone.
+        """Break reference cycles after the connection has closed.
 
         Otherwise the garbage collector would have to find it, and would stop the event loop for
         that.
@@ -120,7 +120,7 @@ class H2Adapter:
         self.connection._frame_dispatch_table.clear()
 
     def has_stream(self, stream: int) -> bool:
-        """Whether a stream is h2's, and not over."""
+        """Whether a stream is h2's, and open."""
         found = self.connection.streams.get(stream)
         return found is not None and not found.closed
 
@@ -128,7 +128,7 @@ class H2Adapter:
         """Give h2 one whole frame.
 
         Raises:
-            ConnectionFault: h2 has found a fault that ends the connection.
+            ConnectionFault: h2 has found a fault that closes the connection.
         """
         try:
             found = self.connection.receive_data(data)
@@ -156,7 +156,7 @@ class H2Adapter:
         self.events.append(event)
 
     def reset(self, stream: int, code: Code) -> None:
-        """Reset a stream on which the peer has broken a rule."""
+        """Reset a stream on which the peer has violated the protocol."""
         self.connection.reset_stream(stream, code)
         self._note(h2.events.StreamReset(stream_id=stream, error_code=code, remote_reset=False))
         self._responses.put_h2()
@@ -164,7 +164,7 @@ class H2Adapter:
     def handle_data(self, stream: int, flags: int, data: bytes) -> bool:
         """Handle DATA of one of h2's streams; False if the frame has to go to `receive_frame`.
 
-        A frame that breaks a rule resets the stream.  A usual frame, without END_STREAM and
+        An invalid frame resets the stream.  A usual frame, without END_STREAM and
         padding, only charges the stream's window and becomes an event, for which h2 takes about a
         dozen times as long.  The caller charges the connection's window.
         """
@@ -174,7 +174,7 @@ class H2Adapter:
         count = len(data) - HEADER_BYTES
         window = found._inbound_window_manager
         if not count and window.current_window_size < 0:
-            window.current_window_size = 0  # below that h2 takes no frame, not even an empty one
+            window.current_window_size = 0  # below that h2 accepts no frame, not even an empty one
         if count > window.current_window_size:
             self.reset(stream, Code.FLOW_CONTROL_ERROR)
             return True
@@ -194,7 +194,7 @@ class H2Adapter:
         return True
 
     def charge(self, stream: int, count: int) -> bool:
-        """Charge a stream's window for DATA that h2 does not get; False if h2 has to judge it."""
+        """Charge a stream's window for DATA that bypasses h2; False if h2 has to validate it."""
         found = self.connection.streams[stream]
         window = found._inbound_window_manager
         if (
@@ -211,7 +211,7 @@ class H2Adapter:
         found = self.connection.streams[stream]
         if found.outbound_flow_control_window + increment <= MAX_WINDOW:
             found.outbound_flow_control_window += increment
-        else:  # h2 resets the stream. The frame is made anew, since h2 refuses the reserved bit.
+        else:  # h2 resets the stream. The frame is rebuilt, since h2 rejects the reserved bit.
             self.receive_frame(window_update_frame(stream, increment))
 
     def trailers(self, stream: int, flags: int, headers: Headers) -> None:
@@ -226,7 +226,7 @@ class H2Adapter:
                 self.receive_frame(end)
 
     def receive_headers(self, stream: int, flags: int, headers: Headers) -> None:
-        """Give h2 a decoded header block, encoded anew so that it needs no dynamic table."""
+        """Give h2 a decoded header block, re-encoded so that it needs no dynamic table."""
         block = encode(headers)
         kind, end_stream = Type.HEADERS, flags & _END_STREAM
         while len(block) > MAX_FRAME_BYTES:

@@ -84,7 +84,7 @@ class H2Calls:
         )
 
     def stop(self) -> None:
-        """The server drains: ask long-lived HTTP responses to end."""
+        """Stop long-lived HTTP responses, because the server is draining."""
         for http_call in self._http_calls.values():
             http_call.stop()
 
@@ -96,7 +96,7 @@ class H2Calls:
     def peer_progress(self) -> int:
         return self._connection.peer_progress()
 
-    # -- What h2 reports
+    # -- Events of h2
 
     def handle(self, event: h2.events.Event) -> None:
         match event:
@@ -156,7 +156,7 @@ class H2Calls:
         self._connection.nursery.start_soon(self._run, stream, method.stream or _unary)
 
     def _cancel(self, stream_id: int) -> None:
-        """Cancel the call of a stream that was reset, by the client or for a rule that it broke."""
+        """Cancel the call of a stream that was reset, by the client or for a protocol violation."""
         stream = self._streams.get(stream_id)
         if stream is not None:
             stream.discard()
@@ -208,14 +208,14 @@ class H2Calls:
         self.flush_soon()
 
     def stop_sending(self, stream_id: int) -> None:
-        """Tell a client that is still sending that it has its response already, RFC 9113 §8.1."""
+        """Stop a client that is still sending after its response is complete, RFC 9113 §8.1."""
         stream = self.h2.streams.get(stream_id)
         if stream is not None and not stream.closed:
             self.h2.reset_stream(stream_id, Code.NO_ERROR)
             self._protocol.requests.note_reset(stream_id, expect_late=True)
 
     def _forget(self, stream_id: int) -> None:
-        """Delete a stream that is over; reset it first if it is open for the client."""
+        """Delete a closed stream; reset it first if it is open for the client."""
         stream = self.h2.streams.get(stream_id)
         if stream is not None:
             if not stream.closed:
@@ -246,7 +246,7 @@ class H2Calls:
         self._forget(http_call.stream_id)
 
     def refuse_http_call(self, http_call: HTTPCall) -> None:
-        """Refuse a request whose body is too large, or for which the connection keeps too much."""
+        """Refuse a request whose body exceeds its own limit or the connection's."""
         response = None
         if http_call.is_too_large:
             request = http_call.refused(self._peer)

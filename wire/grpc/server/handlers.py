@@ -28,7 +28,7 @@ class UnaryTasks:
     def __init__(self, nursery: trio.Nursery, log: Log) -> None:
         self._nursery = nursery
         self._log = log
-        self._scopes: dict[int, trio.CancelScope] = {}  # by stream, of calls that are under way
+        self._scopes: dict[int, trio.CancelScope] = {}  # by stream, of running calls
 
     def submit(self, calls: list[UnaryCall]) -> None:
         """Start a task for each call; see `BatchHandler.submit`."""
@@ -133,7 +133,7 @@ INTERNAL = Refused(Status.INTERNAL, "internal error")
 
 
 def is_fatal(error: BaseException) -> bool:
-    """Whether a broken invariant is among the causes, so that the member must end."""
+    """Whether a broken invariant is among the causes, so that the member must exit."""
     return any(isinstance(leaf, InvariantBroken) for leaf in _leaves(error))
 
 
@@ -159,7 +159,7 @@ def _leaves(error: BaseException) -> Iterator[BaseException]:
 
 
 STALL_SECONDS = 30.0  # etcd has no such limit
-LOOK_SECONDS = 5.0  # between two checks
+CHECK_SECONDS = 5.0  # between two checks
 
 
 async def wait_unless_stalled(
@@ -175,7 +175,7 @@ async def wait_unless_stalled(
     """
     since, before = trio.current_time(), taken()
     while True:
-        with trio.move_on_after(LOOK_SECONDS) as waiting:
+        with trio.move_on_after(CHECK_SECONDS) as waiting:
             await wait()
         if not waiting.cancelled_caught:
             return

@@ -33,7 +33,7 @@ from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 
 MAX_PREFACE_BYTES = 512  # Go's clients send 50, browsers 100
 MAX_KNOWN = 256  # different prefaces in the cache; each kind of client has its own
-GOODBYE = frame(Type.GOAWAY, 0, 0, bytes(4) + Code.NO_ERROR.to_bytes(4, "big"))
+GOAWAY = frame(Type.GOAWAY, 0, 0, bytes(4) + Code.NO_ERROR.to_bytes(4, "big"))
 
 
 class ClientPreface(NamedTuple):
@@ -41,7 +41,7 @@ class ClientPreface(NamedTuple):
 
     received: bytes
     response: bytes
-    is_open: bool  # preface and SETTINGS have come
+    is_open: bool  # preface and SETTINGS have arrived
 
 
 class PrefaceCache:
@@ -105,7 +105,7 @@ def _is_preface(received: bytes) -> bool:
 
 
 class FirstCall(NamedTuple):
-    """Input that an idle connection cannot answer, mostly the client's first call."""
+    """Input that an idle connection cannot answer, usually the client's first call."""
 
     preface: ClientPreface | None  # received before, and answered
     more: bytes  # received after it, and not handled
@@ -162,7 +162,7 @@ class IdleConnection:
         if self._unsent:
             return None
         if not self._more and lifecycle.is_draining:
-            await self._stream.send_all(GOODBYE)
+            await self._stream.send_all(GOAWAY)
             await end_and_drain(self._stream)
             return None
         if self._more or self._is_open:  # without input, it is time for a ping

@@ -55,14 +55,14 @@ class HTTPCall(StreamOutput):
         if self.is_too_large or self._connection.admission.is_full:
             self._http_connection.refuse_http_call(self)
         else:
-            self._look_at_window()
+            self._check_window()
 
     @property
     def is_too_large(self) -> bool:
         return len(self._body) > self._limits.http_body_bytes
 
-    def _look_at_window(self) -> None:
-        """Let the client send more if the request is admitted; else ask for admission."""
+    def _check_window(self) -> None:
+        """Let the client send more if the request is admitted; else request admission."""
         if self.is_running or self._owed * 2 < self._window:
             return
         if self._is_admitted:
@@ -75,19 +75,19 @@ class HTTPCall(StreamOutput):
     def open_window(self) -> None:
         """Let the client send the rest; see `WaitingRequest.open_window`."""
         self._is_admitted = True
-        self._look_at_window()
+        self._check_window()
 
     def window_changed(self, size: int) -> None:
         """The initial window has changed to `size`, and this stream's with it."""
         self._window = size
-        self._look_at_window()
+        self._check_window()
 
     @property
     def _size(self) -> int:
-        """Bytes of the whole body, from content-length; else the most that is allowed."""
+        """Bytes of the whole body, from content-length; else the limit."""
         length = dict(self._headers).get(b"content-length", b"")
-        most = self._limits.http_body_bytes
-        return min(int(length), most) if length.isdigit() else most
+        limit = self._limits.http_body_bytes
+        return min(int(length), limit) if length.isdigit() else limit
 
     async def run(
         self,
@@ -149,7 +149,7 @@ class HTTPCall(StreamOutput):
         self.response_headers = ((b":status", b"%d" % status), *headers)
 
     def stop(self) -> None:
-        """The server drains: ask a long-lived response to end, if it has a way to."""
+        """Stop a long-lived response, if it supports that, because the server is draining."""
         if self._stop is not None:
             self.long_lived = False
             self._stop()
@@ -158,7 +158,7 @@ class HTTPCall(StreamOutput):
         self._scope.cancel()
 
     def close(self) -> None:
-        """Release what the call keeps; it is over."""
+        """Release the buffers of a call that has finished."""
         self.discard()
         self._drop_body()
 

@@ -1,12 +1,12 @@
-"""Admission of large requests: limits the bytes that a connection keeps of incomplete requests.
+"""Admission of large requests: limits the bytes of incomplete requests on a connection.
 
-Clients send large requests side by side, and each is kept until it is complete.  Without an order
-all of them could be half received when the limit is reached, and none could ever be completed.  So
-a request that needs more than its stream's initial window is admitted when all of it fits, in the
-order of asking, and only then its window is opened.
+Clients send large requests concurrently, and each is buffered until it is complete.  Without an
+order all of them could be half received when the limit is reached, and none could ever be
+completed.  So a request that needs more than its stream's initial window is admitted when all of it
+fits, first come, first served, and only then its window is opened.
 
 Requests that fit into the initial window need no admission.  That window is large, which saves most
-requests a round trip; once a connection keeps many bytes, `shrink_windows` makes it small.
+requests a round trip; once a connection buffers many bytes, `shrink_windows` makes it small.
 Source: RFC 9113 §6.9.2, §6.9.3.
 """
 
@@ -18,16 +18,16 @@ from typing import Protocol
 from trioetcd.wire.errors import Refused, Status
 
 SMALL_WINDOW = 16_384  # bytes that a stream of a crowded connection begins with: one frame
-CROWDED_PART = 4  # a connection is crowded when it keeps more than capacity / CROWDED_PART
+CROWDED_PART = 4  # a connection is crowded when it buffers more than capacity / CROWDED_PART
 OVERDRAFT = 8  # times the capacity, for requests that need no admission
 
-NO_ROOM = Refused(
+BUFFER_FULL = Refused(
     Status.RESOURCE_EXHAUSTED, "grpc: too many bytes of incomplete requests on one connection"
 )
 
 
 class WaitingRequest(Protocol):
-    """An incomplete request that may ask for admission."""
+    """An incomplete request that may need admission."""
 
     def open_window(self) -> None:
         """Let the client send the rest."""
@@ -42,7 +42,7 @@ class RequestAdmission:
 
     def __init__(self, capacity: int, shrink_windows: Callable[[], None]) -> None:
         """`capacity` in bytes, for admitted requests; `shrink_windows` announces SMALL_WINDOW."""
-        self.buffered_bytes = 0  # of requests that no handler has taken
+        self.buffered_bytes = 0  # of requests that no handler has received
         self._shrink_windows = shrink_windows
         self.max_bytes = capacity * OVERDRAFT  # exceeded only if the client ignores windows
         self._capacity = capacity
@@ -53,7 +53,7 @@ class RequestAdmission:
 
     @property
     def is_full(self) -> bool:
-        """Whether more is kept than a client can send that obeys its windows."""
+        """Whether more is buffered than a client can send without exceeding its windows."""
         return self.buffered_bytes > self.max_bytes
 
     def add(self, count: int) -> None:
@@ -72,7 +72,7 @@ class RequestAdmission:
             self._admit()
 
     def leave(self, request: WaitingRequest) -> None:
-        """Release the place of a request that is complete or over; it need not have asked."""
+        """Release the capacity of a request that is complete or closed, if it holds any."""
         if request in self._admitted:
             self._reserved -= self._admitted.pop(request)
         elif request in self._waiting:

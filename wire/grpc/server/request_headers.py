@@ -35,7 +35,7 @@ _name_of = itemgetter(0)
 
 
 class CallBatch:
-    """The calls for one handler that have come in one chunk from the socket."""
+    """The calls for one handler that have arrived in one chunk from the socket."""
 
     __slots__ = ("calls", "handler")
 
@@ -45,7 +45,7 @@ class CallBatch:
 
 
 class CallHeaders:
-    """What the headers of an ordinary unary call say; shared by calls with the same headers."""
+    """The parsed headers of an ordinary unary call; shared by calls with the same headers."""
 
     __slots__ = ("batch", "body_bytes", "context", "counts", "fault", "method", "timeout")
 
@@ -108,19 +108,19 @@ class HeaderClassifier:
         names = list(map(_name_of, headers))
         timeouts = names.count(_TIMEOUT)
         if timeouts > 1:
-            return self._understand(headers)
+            return self._interpret(headers)
         at = names.index(_TIMEOUT) if timeouts else len(names)
         others = headers[:at] + headers[at + 1 :]
         known = self._known.get(others)
         if known is None:
-            known = self._understand(others)
+            known = self._interpret(others)
             if len(self._known) >= KNOWN_HEADS:
                 self._known.clear()
             self._known[others] = known
         if not timeouts:
             return known
         if known.fast_call is None:
-            return self._understand(headers)
+            return self._interpret(headers)
         return self._with_timeout(headers, known.fast_call, headers[at][1])
 
     def _with_timeout(
@@ -137,14 +137,14 @@ class HeaderClassifier:
             call.fault = fault
         return ClassifiedHeaders(headers, call)
 
-    def _understand(self, headers: Headers) -> ClassifiedHeaders:
+    def _interpret(self, headers: Headers) -> ClassifiedHeaders:
         return classify(headers, self._registry, self._peer, self._batch)
 
 
 def classify(
     headers: Headers, registry: Registry, peer: Peer, batch: Callable[[Method], CallBatch]
 ) -> ClassifiedHeaders:
-    """Say what these headers mean; without a cache."""
+    """Classify a header list, without a cache."""
     found = fields_of(headers)
     if found is None or b":method" not in found:
         return ClassifiedHeaders(headers, refusal=Code.PROTOCOL_ERROR)

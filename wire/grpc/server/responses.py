@@ -123,7 +123,7 @@ class Responses:
     """The connection's output, its open unary calls, and their send windows.
 
     Invariants: `open` holds the calls that were given to handlers and are neither answered nor
-    closed.  `_windows` holds only streams of unary calls that are not over.
+    closed.  `_windows` holds only streams of unary calls that are open.
     """
 
     def __init__(
@@ -137,7 +137,7 @@ class Responses:
         """`output_bytes`: with more than that waiting, `is_backlogged` is true."""
         self.transport = transport
         self._output_bytes = output_bytes
-        self._room = trio.lowlevel.ParkingLot()
+        self._drained = trio.lowlevel.ParkingLot()
         self.open: dict[int, UnaryCall] = {}
         self.encoder = encoder
         self.send_queue = send_queue
@@ -148,14 +148,14 @@ class Responses:
         self.queued: dict[int, QueuedResponse] = {}  # by stream: responses in the send queue
         self.queued_bytes = 0  # of `queued`
         self.sent_bytes = 0  # of responses that have been in the send queue
-        self.has_cancelled = False  # a call was closed that its handler may not have got yet
+        self.has_cancelled = False  # a call was closed that its handler may not have received yet
         self.is_idle = False  # no flush is due: call `flush_soon` after adding output
         self._is_corked = False  # `uncork` will flush
         self._h2 = connection
         self._output: list[Piece] = []
         self._windows: dict[int, int] = {}  # of streams whose window is not the initial one
         self._initial = connection.remote_settings.initial_window_size
-        self._most = 0  # bytes of the largest DATA frame that every new stream may send
+        self._max_frame = 0  # bytes of the largest DATA frame that every new stream may send
         self.settings_changed()
 
     # -- Answers
@@ -171,7 +171,7 @@ class Responses:
         self.answers += 1
         connection = self._h2
         if (
-            size > self._most
+            size > self._max_frame
             or size > connection.outbound_flow_control_window
             or self.send_queue.ready
             or self.encoder.owes_update
@@ -194,7 +194,7 @@ class Responses:
         """Send OK and a long message without joining it; see `UnaryCall.reply_in_pieces`."""
         count = sum(map(len, pieces))
         size = count + PREFIX_BYTES
-        if size <= self._most:
+        if size <= self._max_frame:
             self.answer(call, b"".join(pieces))
             return
         del self.open[call.stream_id]
@@ -212,11 +212,11 @@ class Responses:
         self.send_queue.add_all(reply, pieces, size)
 
     def cork(self) -> None:
-        """Keep output back until `uncork`; see `Responder.cork`."""
+        """Delay output until `uncork`; see `Responder.cork`."""
         self._is_corked, self.is_idle = self.is_idle, False
 
     def uncork(self) -> None:
-        """Send what was kept back; see `Responder.uncork`."""
+        """Write the delayed output; see `Responder.uncork`."""
         if self._is_corked:
             self._is_corked = False
             self.transport.flush()
@@ -245,7 +245,7 @@ class Responses:
         self.put(frame(Type.HEADERS, _LAST, stream_id, block))
 
     def close(self, stream_id: int) -> None:
-        """Cancel the call of a stream that was reset, by the peer or for a rule that it broke."""
+        """Cancel the call of a stream that was reset, by the peer or for a protocol violation."""
         self._windows.pop(stream_id, None)
         call = self.open.pop(stream_id, None)
         if call is not None:
@@ -256,15 +256,15 @@ class Responses:
         elif stream_id in self.queued:
             self.queued_bytes -= self.queued.pop(stream_id).size
             self.send_queue.drop(stream_id)
-            self.taken()
+            self.backlog_shrunk()
 
     def end(self) -> None:
-        """The connection is gone: drop all output, and wake the tasks that wait for the backlog."""
+        """Drop all output of a closed connection, and wake the tasks that wait for the backlog."""
         for stream_id in list(self.queued):
             self.close(stream_id)
         self._output.clear()
         self.output_bytes = 0
-        self.taken()
+        self.backlog_shrunk()
 
     # -- Output, in order
 
@@ -296,17 +296,17 @@ class Responses:
     async def wait_for_backlog(self) -> None:
         """Wait until `is_backlogged` is false; see `Responder.wait_for_backlog`."""
         await wait_unless_stalled(
-            self._until_room, lambda: (self.sent_bytes, self.transport.peer_progress())
+            self._wait_until_drained, lambda: (self.sent_bytes, self.transport.peer_progress())
         )
 
-    async def _until_room(self) -> None:
+    async def _wait_until_drained(self) -> None:
         while self.is_backlogged:
-            await self._room.park()
+            await self._drained.park()
 
-    def taken(self) -> None:
-        """The backlog has shrunk: the socket has taken output, or some need not be sent."""
-        if self._room:
-            self._room.unpark_all()
+    def backlog_shrunk(self) -> None:
+        """The backlog has shrunk: the socket has accepted output, or some need not be sent."""
+        if self._drained:
+            self._drained.unpark_all()
 
     # -- Send windows of unary calls
 
@@ -336,5 +336,5 @@ class Responses:
             self._windows[stream_id] += difference
             if self._windows[stream_id] > MAX_WINDOW:
                 raise ConnectionFault(Code.FLOW_CONTROL_ERROR, "window grows past 2^31-1")
-        self._most = min(initial, self._h2.max_outbound_frame_size)
+        self._max_frame = min(initial, self._h2.max_outbound_frame_size)
         self.send_queue.windows_changed()

@@ -63,7 +63,7 @@ _KNOWN = frozenset(Type)  # other frames are ignored, RFC 9113 §5.5
 
 
 _DATA, _HEADERS = int(Type.DATA), int(Type.HEADERS)
-_FAST_TYPES = (_DATA, _HEADERS)  # that the fast path takes; it costs something to try it
+_FAST_TYPES = (_DATA, _HEADERS)  # for which the fast path is tried; trying is not free
 _TYPE_AT = 3  # in a frame's header
 _header_at = HEADER.unpack_from
 _MESSAGE = struct.Struct(HEADER.format + PREFIX.format[1:])  # a frame header, a message's prefix
@@ -88,7 +88,7 @@ class ServerProtocol:
         self.bandwidth_pings = BandwidthPings()  # the connection acknowledges them
         self.is_open = False  # preface and SETTINGS have arrived
         self.is_accepting = True  # False: draining, new streams are refused
-        self.peer_leaves = False  # the peer has sent GOAWAY
+        self.has_peer_goaway = False  # the peer has sent GOAWAY
         self._limits = limits
         self._controls = Budget(limits.control_frames, "control frames")
         self._resets = ResetBudget(limits.resets, limits.open_streams)
@@ -128,15 +128,15 @@ class ServerProtocol:
     def step(self, now: float) -> bool:
         """Handle as much of the input as makes one batch of calls; `now` is Trio's time.
 
-        Returns True if there is more input: deal with what this step has found, then call it again.
+        Returns True if there is more input: handle this step's results, then call it again.
 
         Raises:
-            ConnectionFault: the connection is over; what this step has found is lost with it.
+            ConnectionFault: the connection must close; the calls of this step are dropped.
         """
         self.h2_adapter.events.clear()
         if not self._has_preface and not self._take_preface():
             return False
-        self._resets.look(self.h2.highest_inbound_stream_id, now)
+        self._resets.note_input(self.h2.highest_inbound_stream_id, now)
         buffer, size = self._buffer, len(self._buffer)
         try:
             while True:
@@ -189,8 +189,8 @@ class ServerProtocol:
         """Handle the usual frames of unary calls; return where the first other frame starts.
 
         This loop is most of what a call costs, so it works on local names and writes the counters
-        back at its end.  To leave it (`break`) is always right: the general path handles any frame,
-        and checks everything that is checked here.
+        back at its end.  Leaving it (`break`) is always correct: the general path handles any
+        frame, and checks everything that is checked here.
         """
         buffer, at, size = self._buffer, self._at, len(self._buffer)
         responses, requests, max_bytes = self.responses, self.requests, self._fast_message_bytes
@@ -297,9 +297,9 @@ class ServerProtocol:
 
     def _calls_left(self) -> int:
         """How many more calls fit into this batch."""
-        most = self._limits.calls_in_batch
+        limit = self._limits.calls_in_batch
         ready = self.requests.ready
-        return most - sum([len(batch.calls) for batch in ready]) if ready else most
+        return limit - sum([len(batch.calls) for batch in ready]) if ready else limit
 
     def _take_preface(self) -> bool:
         """Check the connection preface, RFC 9113 §3.4; False while it is incomplete."""
@@ -372,7 +372,7 @@ class ServerProtocol:
             self._whole_block(stream, block.flags, self._decoder.decode(block.bytes), now)
 
     def _whole_block(self, stream: int, flags: int, head: ClassifiedHeaders, now: float) -> None:
-        """Handle a decoded block: trailers, a late frame, a new request, or a broken rule."""
+        """Handle a decoded block: trailers, a late frame, a new request, or a violation."""
         connection, requests = self.h2, self.requests
         if stream in requests.incomplete:
             requests.trailers(stream, flags, head.headers, now)
@@ -481,38 +481,38 @@ class ServerProtocol:
             self.responses.put(_PING_ANSWER + data[HEADER_BYTES:])
 
     def _goaway(self, stream: int, data: bytes) -> None:
-        """Note that the peer will end the connection once its streams are over."""
+        """Note that the peer will close the connection once its streams are closed."""
         if stream:
             raise ConnectionFault(Code.PROTOCOL_ERROR, "GOAWAY on a stream")
         if len(data) - HEADER_BYTES < 8:
             raise ConnectionFault(Code.FRAME_SIZE_ERROR, "GOAWAY of a wrong size")
-        self.peer_leaves = True
+        self.has_peer_goaway = True
 
     # -- Budgets and closing
 
     def refill(self, answers: int) -> None:
-        """Give budgets back for so many responses sent."""
+        """Refill the budgets for this number of sent responses."""
         if self._controls.spent:
             self._controls.refill(answers)
         if self._resets.flood.spent or self._resets.cancelled.spent:
             self._resets.refill(answers)
 
     def refill_share(self, share: float) -> None:
-        """Give back a share of the budgets, from 0 to 1, because time has passed."""
+        """Refill a share of the budgets, from 0 to 1, because time has passed."""
         self._controls.refill_share(share)
         self._resets.refill_share(share)
 
     @property
     def is_busy(self) -> bool:
-        """Whether any unary call is not over; calls on h2's streams are not counted."""
+        """Whether any unary call is open; calls on h2's streams are not counted."""
         return bool(self.responses.open or self.requests.incomplete or self.responses.queued)
 
     def fail(self, fault: ConnectionFault) -> None:
         """Send GOAWAY with the fault's code, in place of what h2 may have prepared."""
         self.h2.clear_outbound_data_buffer()
-        self.goodbye(fault.code, fault.why.encode("ascii", "replace")[:100])
+        self.send_goaway(fault.code, fault.why.encode("ascii", "replace")[:100])
 
-    def goodbye(self, code: Code = Code.NO_ERROR, why: bytes = b"") -> None:
+    def send_goaway(self, code: Code = Code.NO_ERROR, why: bytes = b"") -> None:
         """Send GOAWAY: no stream after the last one seen will be processed."""
         self.is_accepting = False
         last = self.h2.highest_inbound_stream_id
@@ -520,7 +520,7 @@ class ServerProtocol:
         self.responses.put(frame(Type.GOAWAY, 0, 0, payload))
 
     def end(self) -> None:
-        """Release everything: the connection is gone, and its calls are cancelled."""
+        """Cancel the calls and release all state, because the connection has closed."""
         for stream in (*self.responses.open, *self.requests.incomplete):
             self.requests.close(stream)
         self.responses.end()

@@ -25,7 +25,10 @@ DEFAULT_MESSAGE_BYTES = 1_572_864 + 524_288  # etcd's request limit, and half a 
 
 @dataclass(slots=True)
 class Context:
-    """What a request's headers say.  Calls with the same headers share it, so never change it."""
+    """The parsed headers of a request.
+
+    Calls with the same headers share it, so never change it.
+    """
 
     path: str
     metadata: Metadata
@@ -51,7 +54,7 @@ class Responder(Protocol):
         ...
 
     async def wait_for_backlog(self) -> None:
-        """Wait until `is_backlogged` is false, or the connection has ended.
+        """Wait until `is_backlogged` is false, or the connection has closed.
 
         Raises:
             ClientStalled: the client has stopped reading.
@@ -59,11 +62,11 @@ class Responder(Protocol):
         ...
 
     def cork(self) -> None:
-        """Keep output back until `uncork`: several answers follow in this step of the task."""
+        """Delay output until `uncork`: several answers follow in this step of the task."""
         ...
 
     def uncork(self) -> None:
-        """Send what was kept back, at once if the socket takes it."""
+        """Write the delayed output, at once if the socket accepts it."""
         ...
 
 
@@ -71,7 +74,7 @@ class UnaryCall:
     """One complete request, to be answered once.
 
     `closed` means that the client does not wait for an answer: the call was answered or reset, has
-    timed out, or its connection is gone.  Answering then does nothing.  A handler that holds
+    timed out, or its connection has closed.  Answering then does nothing.  A handler that holds
     resources for a call sets `on_close`, which is called as soon as the client stops waiting.
     """
 
@@ -186,7 +189,7 @@ connection awaits before it reads again; that gives back-pressure.  Neither may 
 
 
 async def finish(rest: Rest | None) -> None:
-    """Do the rest of a handler's work, and wait until it can take more calls."""
+    """Do the rest of a handler's work, and wait until it accepts more calls."""
     wait = None if rest is None else rest()
     if wait is not None:
         await wait
@@ -196,7 +199,7 @@ class BatchHandler(Protocol):
     """The handler of *batch* methods."""
 
     def submit(self, calls: list[UnaryCall]) -> Rest | None:
-        """Take complete calls, and answer each of them at some time, from any task."""
+        """Accept complete calls, and answer each of them at some time, from any task."""
         ...
 
 
@@ -204,7 +207,7 @@ class BatchHandler(Protocol):
 class Method:
     """One method, with exactly one of the three handlers set.
 
-    `long_lived`: calls last as long as their clients like, so a draining server does not wait for
+    `long_lived`: calls last until their clients end them, so a draining server does not wait for
     them.  `answers_each_message`: each message of such a call gets a reply, and a draining server
     waits for the replies that are due.
     """
@@ -213,7 +216,7 @@ class Method:
     batch: BatchHandler | None = None
     unary: Callable[[UnaryCall], Awaitable[bytes]] | None = None
     stream: Callable[[ServerStream], Awaitable[None]] | None = None
-    kind: str = "unary"  # go-grpc-prometheus' words: unary, server_stream, bidi_stream
+    kind: str = "unary"  # as in go-grpc-prometheus: unary, server_stream, bidi_stream
     long_lived: bool = False
     answers_each_message: bool = False
     counts: MethodCounts = field(default_factory=lambda: MethodCounts(), repr=False)
@@ -267,7 +270,7 @@ class MethodCounts:
         return sum(one.received for one in self.arrivals.values())
 
     def end(self, status: Status) -> None:
-        """Count a call that is over and is not counted in `ok`."""
+        """Count a finished call and is not counted in `ok`."""
         self._ended[status] = self._ended.get(status, 0) + 1
 
     @property
@@ -325,7 +328,7 @@ class Registry:
         )
 
     def unknown(self, path: str) -> Refused:
-        """Return the error for a path that has no method, in grpc-go's words."""
+        """Return the error for a path that has no method, with grpc-go's message."""
         service, _, method = path.removeprefix("/").rpartition("/")
         if not path.startswith("/") or not service:
             return Refused(Status.RESOURCE_EXHAUSTED, f'malformed method name: "{path}"')

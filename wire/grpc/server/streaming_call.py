@@ -16,14 +16,14 @@ import trio
 
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader, frame
-from trioetcd.wire.grpc.server.request_admission import NO_ROOM, RequestAdmission
+from trioetcd.wire.grpc.server.request_admission import BUFFER_FULL, RequestAdmission
 from trioetcd.wire.grpc.server.service import Context, Method, Registry
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.send_queue import Piece, SendQueue
 from trioetcd.wire.support.invariant import invariant
 
 SEND_BUFFER_BYTES = 256 * 1024  # unsent; with as many, `send` waits
-UPDATE_BYTES = 512 * 1024  # taken by the handler; after as many, a WINDOW_UPDATE is sent at last
+UPDATE_BYTES = 512 * 1024  # received by the handler, after which WINDOW_UPDATE is due
 
 
 class StreamConnection(Protocol):
@@ -35,7 +35,7 @@ class StreamConnection(Protocol):
     registry: Registry
     send_queue: SendQueue
     admission: RequestAdmission
-    consumer: StreamingCall | None  # its handler takes each message in the step that reads it
+    consumer: StreamingCall | None  # its handler receives each message in the step that reads it
 
     def flush_soon(self) -> None: ...
 
@@ -67,7 +67,7 @@ class StreamOutput:
 
     @property
     def taken(self) -> int:
-        """Changes while the peer takes something, as `unsent` does; see `wait_unless_stalled`."""
+        """Changes while the peer reads, as `unsent` does; see `wait_unless_stalled`."""
         return self._connection.peer_progress()
 
     async def drained(self, below: int) -> None:
@@ -103,7 +103,7 @@ class StreamOutput:
 class StreamingCall(StreamOutput):
     """One call; its handler sees it as a `ServerStream`.
 
-    The stream's window is given back as the handler takes messages, so that a slow handler slows
+    The stream's window is given back as the handler receives messages, so that a slow handler slows
     its own client only.
     """
 
@@ -129,9 +129,9 @@ class StreamingCall(StreamOutput):
         self._advanced = 0  # window bytes given back before their message was complete
         self._update = min(connection.h2.local_settings.initial_window_size // 2, UPDATE_BYTES)
         self._is_unary = method.stream is None
-        # Streaming calls need no admission: they bring many messages, which are mostly small.
+        # Streaming calls need no admission: they carry many messages, usually small ones.
         self._is_admitted = not self._is_unary
-        self._is_widened = False  # a smaller initial window has been made up for
+        self._is_widened = False  # a smaller initial window has been compensated
         self._message_bytes = message_bytes
         self._fault: EtcdError | None = None
         self._receiver: trio.lowlevel.Task | None = None
@@ -160,7 +160,7 @@ class StreamingCall(StreamOutput):
     async def consume(self, consumer: Callable[[bytes], None]) -> None:
         """Give each message to `consumer` as it comes in; see `ServerStream.consume`."""
         self._consumer = consumer
-        self._hand_over(consumer)
+        self._deliver(consumer)
         self._connection.consumer = self
         try:
             while self._fault is None and not self.ended:
@@ -170,7 +170,7 @@ class StreamingCall(StreamOutput):
         if self._fault is not None:
             raise self._fault
 
-    def _hand_over(self, consumer: Callable[[bytes], None]) -> None:
+    def _deliver(self, consumer: Callable[[bytes], None]) -> None:
         while self._messages and self._fault is None:
             message, kept, owed = self._messages.popleft()
             self._release(kept)
@@ -188,7 +188,7 @@ class StreamingCall(StreamOutput):
         invariant(self._receiver is None, "two tasks receive from one stream")
         self._receiver = trio.lowlevel.current_task()
         if self.method.answers_each_message:
-            self._connection.flush_soon()  # it ends a draining connection once no reply is due
+            self._connection.flush_soon()  # it closes a draining connection once no reply is due
 
         def abort(_: object) -> trio.lowlevel.Abort:
             self._receiver = None
@@ -213,17 +213,17 @@ class StreamingCall(StreamOutput):
 
     @property
     def long_lived(self) -> bool:
-        """Whether the call lasts as long as its client likes, and no reply is due to it."""
+        """Whether the call lasts until its client ends it, and no reply is due to it."""
         return self.method.long_lived and not (
             self.method.answers_each_message and self._receiver is None
         )
 
     @property
     def is_between_messages(self) -> bool:
-        """Whether `take` may be called with the next message."""
+        """Whether `deliver_message` may be called with the next message."""
         return self._consumer is not None and self._fault is None and not self._reader.buffered
 
-    def take(self, message: bytes) -> None:
+    def deliver_message(self, message: bytes) -> None:
         """Give a whole message to the handler's consumer, without `feed`."""
         assert self._consumer is not None
         self._arrivals.received += 1
@@ -242,7 +242,7 @@ class StreamingCall(StreamOutput):
         try:
             messages = self._reader.feed(data)
             if self._connection.admission.is_full:
-                raise NO_ROOM
+                raise BUFFER_FULL
         except EtcdError as fault:
             self._fault = fault
             self._wake()
@@ -258,7 +258,7 @@ class StreamingCall(StreamOutput):
             if self._consumer is None:
                 self._wake()
             else:
-                self._hand_over(self._consumer)
+                self._deliver(self._consumer)
             if self._is_unary:
                 self._connection.admission.leave(self)
         self._advance()
@@ -282,7 +282,7 @@ class StreamingCall(StreamOutput):
     def window_changed(self, before: int, size: int) -> None:
         """The initial window has become smaller, and this stream's with it.
 
-        A streaming call gets the difference back, since it may last long and never asks for
+        A streaming call gets the difference back, since it may last long and never requests
         admission.
         """
         if self._is_unary:
@@ -301,7 +301,7 @@ class StreamingCall(StreamOutput):
         self._wake()
 
     def close(self) -> None:
-        """Release what the stream keeps; it is over."""
+        """Release the buffers of a call that has finished."""
         self._connection.admission.leave(self)
         self._release(self._kept)
         self._messages.clear()
@@ -312,7 +312,7 @@ class StreamingCall(StreamOutput):
         self._connection.admission.buffered_bytes -= count
 
     def _give_back(self, count: int) -> None:
-        """Let the peer send `count` more bytes; it is told once many have gathered."""
+        """Let the peer send `count` more bytes; WINDOW_UPDATEs are sent in large steps."""
         self._owed += count
         if self._owed >= self._update:
             self._open(self._owed)

@@ -1,4 +1,4 @@
-"""Unary requests from their headers to a complete call, and the rules that they can break.
+"""Unary requests from their headers to a complete call, and their validation.
 
 The fast path of `ServerProtocol` does the same for requests that come in one frame.
 The errors for requests that are truncated or too long are those of etcd 3.4.23 and 3.5.1.
@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES, decompress, too_large
-from trioetcd.wire.grpc.server.request_admission import NO_ROOM, RequestAdmission
+from trioetcd.wire.grpc.server.request_admission import BUFFER_FULL, RequestAdmission
 from trioetcd.wire.grpc.server.request_headers import CallBatch, CallHeaders, are_trailers
 from trioetcd.wire.grpc.server.responses import Responses
 from trioetcd.wire.grpc.server.service import BatchHandler, Method, Registry, UnaryCall
@@ -70,14 +70,14 @@ class UnaryRequests:
         return found
 
     def __contains__(self, stream: int) -> bool:
-        """Whether a stream carries a unary call that is not over."""
+        """Whether a stream carries a unary call that is open."""
         responses = self._responses
         return stream in self.incomplete or stream in responses.open or stream in responses.queued
 
     # -- What the peer sends
 
     def open(self, stream: int, head: CallHeaders, flags: int, now: float) -> None:
-        """Begin a unary call that the fast path did not take."""
+        """Begin a unary call that the fast path did not handle."""
         self.incomplete[stream] = head
         head.counts.started += 1
         ended = bool(flags & _END_STREAM)
@@ -100,7 +100,7 @@ class UnaryRequests:
         for request in list(self.incomplete.values()):
             if isinstance(request, IncompleteRequest):
                 request.window += difference
-                request.look_at_window()
+                request.check_window()
 
     def trailers(self, stream: int, flags: int, headers: Headers, now: float) -> None:
         """End the request with its trailers, whose fields mean nothing in gRPC."""
@@ -133,22 +133,22 @@ class UnaryRequests:
         if ended:
             self._complete(stream, now)
         else:
-            request.look_at_window()
+            request.check_window()
 
     def peer_reset(self, stream: int) -> None:
-        """Handle RST_STREAM for a stream that is not over."""
+        """Handle RST_STREAM for an open stream."""
         self._resets.peer_reset(stream)
         self.close(stream)
         self.note_reset(stream)
 
     def refuse(self, stream: int, code: Code = Code.REFUSED_STREAM) -> None:
-        """Reset a stream that is over a limit, or whose headers are, before it begins."""
+        """Reset a closed stream a limit, or whose headers are, before it begins."""
         self._resets.spend()
         self._responses.put(rst_stream(stream, code))
         self.note_reset(stream, expect_late=True)
 
     def reset(self, stream: int, code: Code) -> None:
-        """Reset a stream on which the peer has broken a rule."""
+        """Reset a stream on which the peer has violated the protocol."""
         self._resets.spend()
         is_uploading = stream in self.incomplete
         self.close(stream)
@@ -174,7 +174,7 @@ class UnaryRequests:
         self._reset[stream] = left - max(count, _LATE_FRAME_BYTES)
         return True
 
-    # -- The end of a request
+    # -- Closing of a request
 
     def _complete(self, stream: int, now: float) -> None:
         """Turn a request that has ended into a call, or refuse it."""
@@ -229,7 +229,7 @@ class UnaryRequests:
 
 
 class IncompleteRequest:
-    """A unary request of which some DATA has come.
+    """A unary request of which some DATA has arrived.
 
     It keeps the first message and its prefix.  What follows is counted and dropped, as etcd does.
     """
@@ -268,7 +268,7 @@ class IncompleteRequest:
         """Add DATA that came in.
 
         Raises:
-            Refused: the message is larger than `limit`, or the connection keeps too many bytes.
+            Refused: the message is larger than `limit`, or the connection buffers too many bytes.
         """
         pieces = self._pieces
         if len(data) >= PIECE_BYTES:
@@ -292,17 +292,17 @@ class IncompleteRequest:
                 self.kept_bytes -= excess
                 self._admission.buffered_bytes -= excess
         if self._admission.is_full:
-            raise NO_ROOM
+            raise BUFFER_FULL
 
     def _start(self) -> bytes | bytearray:
-        """Return the first piece, which has the whole prefix if so much has come."""
+        """Return the first piece, which has the whole prefix once that has arrived."""
         pieces = self._pieces
         if len(pieces) > 1 and len(pieces[0]) < PREFIX_BYTES:
             pieces[:] = [b"".join(pieces)]
         return pieces[0] if pieces else b""
 
-    def look_at_window(self) -> None:
-        """Ask for a larger window if the rest of the message does not fit into this one.
+    def check_window(self) -> None:
+        """Request a larger window if the rest of the message does not fit into this one.
 
         The window never stays at 0, since a client may send more than the message.
         """
@@ -334,6 +334,6 @@ class IncompleteRequest:
         return decompress(flag, message, self.head.context.encoding, limit)
 
     def release(self) -> None:
-        """Give back the bytes and the place in `RequestAdmission`."""
+        """Release the request's bytes and capacity in `RequestAdmission`."""
         self._admission.buffered_bytes -= self.kept_bytes
         self._admission.leave(self)

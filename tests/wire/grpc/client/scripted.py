@@ -25,7 +25,7 @@ Clock = trio.testing.MockClock
 WINDOW = h2.settings.SettingCodes.INITIAL_WINDOW_SIZE
 ADDRESS = Address("server", 2379)
 METHOD = "/test.Echo/Call"
-PATIENCE = 1000.0  # seconds of the test's clock after which silence is a failure
+RAPID_RESET_SECONDS = 1000.0  # seconds of the test's clock after which silence is a failure
 HEADERS = [(":status", "200"), ("content-type", "application/grpc")]
 
 
@@ -103,7 +103,7 @@ class Conversation:
                 self.goaway = event
 
     async def until(self, done: Any) -> None:
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(RAPID_RESET_SECONDS):
             while not done():
                 assert await self.hear(), "the client has closed"
 
@@ -173,7 +173,7 @@ class ScriptedServer:
 
     async def accept_silently(self) -> Conversation:
         assert self._listener is not None
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(RAPID_RESET_SECONDS):
             stream = await self._listener.accept()
         conversation = Conversation(stream, self.settings)
         self.conversations.append(conversation)

@@ -22,7 +22,7 @@ from trioetcd.wire.http2.frames import Code
 # -- Calls that go well
 
 
-async def test_a_call_looks_as_grpc_clients_make_it():
+async def test_a_call_has_the_standard_grpc_headers():
     async with scene(user_agent="agent/1") as play:
         asked = play.ask(b"question", metadata=((b"hasleader", b"true"),))
         server = await play.server.accept()
@@ -44,7 +44,7 @@ async def test_a_call_looks_as_grpc_clients_make_it():
         assert play.channel.open_calls == 0
 
 
-async def test_nothing_is_connected_before_the_first_call_and_once_for_all():
+async def test_the_channel_connects_once_at_the_first_call():
     async with scene() as play:
         await play.settled()
         assert play.server.conversations == []
@@ -68,7 +68,7 @@ async def test_answers_may_come_in_any_order():
         assert [one.result for one in asked] == [b"%d%d" % (n, n) for n in range(5)]
 
 
-async def test_calls_made_together_leave_together():
+async def test_concurrent_calls_share_a_write():
     """As one write, which a memory stream hands over as one piece."""
     async with scene() as play:
         play.ask()
@@ -130,7 +130,7 @@ async def test_an_answer_may_be_empty_and_may_come_byte_by_byte():
         assert asked.result == b""
 
 
-async def test_many_calls_leave_in_groups(monkeypatch: pytest.MonkeyPatch):
+async def test_many_calls_are_sent_in_groups(monkeypatch: pytest.MonkeyPatch):
     """So that the server is at work on some while others are still being made."""
     writes: list[bytes] = []
 
@@ -152,7 +152,7 @@ async def test_many_calls_leave_in_groups(monkeypatch: pytest.MonkeyPatch):
         assert sum(groups) == 2 * connection.GROUP + 1
 
 
-async def test_an_answer_in_many_frames_is_put_together():
+async def test_an_answer_in_many_frames_is_reassembled():
     body = bytes(range(256)) * 20_000  # 5 MB: windows must be given back too
     async with scene() as play:
         asked = play.ask()
@@ -226,7 +226,7 @@ async def test_an_informational_response_is_skipped():
         (1, "context canceled", Canceled),
     ],
 )
-async def test_a_refusal_is_the_error_it_was_at_the_server(
+async def test_a_status_is_raised_as_the_servers_error_class(
     status: int, text: str, error: type[EtcdError]
 ):
     async with scene() as play:
@@ -239,7 +239,7 @@ async def test_a_refusal_is_the_error_it_was_at_the_server(
         assert type(asked.error) is error
 
 
-async def test_a_refusal_may_come_at_once_and_in_other_words():
+async def test_a_trailers_only_status_may_have_an_unknown_message():
     async with scene() as play:
         asked = play.ask()
         server = await play.server.accept()
@@ -308,7 +308,7 @@ async def test_an_answer_without_trailers_is_an_error():
 
 
 @pytest.mark.parametrize("frames", [1, 2])
-async def test_an_answer_too_large_is_refused_as_soon_as_it_shows(frames: int):
+async def test_an_answer_too_large_is_refused_at_its_length_prefix(frames: int):
     async with scene(receive_bytes=1000) as play:
         asked = play.ask()
         server = await play.server.accept()

@@ -64,7 +64,7 @@ async def test_a_timeout_ends_the_call_on_client_and_server(autojump_clock: Cloc
 @pytest.mark.parametrize(
     ("scope", "limit", "told"), [(2.0, None, 2.0), (5.0, 1.0, 1.0), (1.0, 5.0, 1.0)]
 )
-async def test_the_server_is_told_how_much_time_is_left(
+async def test_the_remaining_time_is_sent_as_grpc_timeout(
     scope: float, limit: float | None, told: float, autojump_clock: Clock
 ):
     async with scene() as play:
@@ -95,7 +95,7 @@ async def test_a_call_in_a_cancelled_scope_is_not_made():
 
 
 @pytest.mark.parametrize("passes", range(8))
-async def test_a_scope_that_has_run_out_is_not_told_so_by_the_server(
+async def test_an_expired_scope_raises_cancelled_not_the_servers_timeout(
     mock_clock: Clock, passes: int
 ):
     """Its answer may be read just before our own clock is looked at."""
@@ -122,7 +122,7 @@ async def test_a_scope_that_has_run_out_is_not_told_so_by_the_server(
         assert raised_at in ([], [0.0])  # at once, or not at all
 
 
-async def test_time_that_runs_out_before_there_is_a_connection(autojump_clock: Clock):
+async def test_a_timeout_while_connecting_means_not_sent(autojump_clock: Clock):
     async with scene(connect_seconds=100) as play:
         asked = play.ask(timeout=1)
         await play.server.accept_silently()
@@ -132,7 +132,7 @@ async def test_time_that_runs_out_before_there_is_a_connection(autojump_clock: C
 
 
 @pytest.mark.parametrize("seconds", [1e-10, 1e-9, 0.0123, 0.999, 1.0, 1.01, 59.9, 4999.0, 1e7])
-def test_time_is_told_in_two_digits_and_never_less(seconds: float):
+def test_timeouts_are_rounded_up_to_two_digits(seconds: float):
     block = timeout_field(seconds)
     told = parse_timeout(block[block.index(b"grpc-timeout") + 13 :])
     assert told >= min(seconds, 1e7) * 0.999999
@@ -144,7 +144,7 @@ def test_time_is_told_in_two_digits_and_never_less(seconds: float):
 # -- Connections that break
 
 
-async def test_a_call_lost_with_its_connection_says_that_it_may_have_happened():
+async def test_a_call_lost_with_its_connection_is_maybe_sent():
     async with scene() as play:
         asked = play.ask()
         server = await play.server.accept()
@@ -157,7 +157,7 @@ async def test_a_call_lost_with_its_connection_says_that_it_may_have_happened():
         assert len(play.server.conversations) == 1, "it must not be tried again"
 
 
-async def test_a_reset_connection_is_named_so():
+async def test_a_reset_connection_is_reported_as_reset():
     async with scene() as play:
         asked = play.ask()
         server = await play.server.accept()
@@ -167,7 +167,7 @@ async def test_a_reset_connection_is_named_so():
         assert str(failure(asked)) == "error reading from server: connection reset by peer"
 
 
-async def test_a_call_that_is_made_again_elsewhere_does_not_leave_here(
+async def test_a_retried_call_is_not_sent_on_the_old_connection(
     monkeypatch: pytest.MonkeyPatch,
 ):
     """A server may have closed its own half of the connection alone, and hear us all the same."""
@@ -220,7 +220,7 @@ async def test_the_next_call_after_a_lost_connection_makes_a_new_one():
         assert asked.result == b"answer"
 
 
-async def test_a_call_of_which_nothing_has_left_is_tried_again():
+async def test_an_unsent_call_is_retried():
     """Its bytes were waiting for the socket when the connection broke."""
     async with scene(settings={WINDOW: 1 << 24}) as play:
         clog = play.ask(bytes(PIPE_BYTES * 2))
@@ -242,7 +242,7 @@ async def test_a_call_of_which_nothing_has_left_is_tried_again():
         assert failure(clog).maybe_sent
 
 
-async def test_a_server_that_breaks_a_rule_gets_goaway_and_is_left():
+async def test_a_server_that_violates_the_protocol_gets_goaway_and_is_disconnected():
     async with scene() as play:
         asked = play.ask()
         server = await play.server.accept()

@@ -15,7 +15,7 @@ MAX_STREAMS = h2.settings.SettingCodes.MAX_CONCURRENT_STREAMS
 # -- Limits
 
 
-async def test_no_more_calls_are_made_at_once_than_the_server_takes():
+async def test_no_more_calls_are_made_at_once_than_the_server_accepts():
     async with scene(settings={MAX_STREAMS: 2}) as play:
         asked = [play.ask(b"%d" % n) for n in range(6)]
         server = await play.server.accept()
@@ -29,7 +29,7 @@ async def test_no_more_calls_are_made_at_once_than_the_server_takes():
         assert [one.result for one in asked] == [b"%d" % n for n in range(6)]
 
 
-async def test_a_cancelled_call_gives_its_place_to_the_next():
+async def test_a_cancelled_call_gives_its_slot_to_the_next():
     async with scene(settings={MAX_STREAMS: 1}) as play:
         first = play.ask(b"first")
         server = await play.server.accept()
@@ -81,7 +81,7 @@ async def test_waiting_for_a_connection_takes_no_slot(autojump_clock: Clock):
         assert (await server.request()).message == b"second"
 
 
-async def test_calls_wait_while_the_socket_takes_nothing():
+async def test_calls_wait_while_the_socket_is_full():
     big = bytes(100_000)
     async with scene(settings={WINDOW: 1 << 24}) as play:
         play.ask()
@@ -100,7 +100,7 @@ async def test_calls_wait_while_the_socket_takes_nothing():
 # -- The end of the channel
 
 
-async def test_calls_at_the_end_of_the_channel_are_told():
+async def test_closing_the_channel_fails_open_calls():
     async with scene() as play:
         asked = play.ask()
         server = await play.server.accept()

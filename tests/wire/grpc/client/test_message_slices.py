@@ -56,7 +56,7 @@ def test_slices_add_up_to_the_messages(seed: int):
     assert not slices
 
 
-def test_a_slice_without_elements_is_none():
+def test_no_slice_is_cut_without_an_element():
     """It would be taken for news of progress."""
     data = response([1, 100]).SerializeToString()
     ends = sorted({elements_end(data[:size], EVENTS) for size in range(len(data) + 1)})

@@ -17,7 +17,7 @@ from trioetcd.wire.http2.frames import Code
 # -- Servers that go
 
 
-async def test_a_server_that_goes_away_finishes_what_it_has_seen_and_the_rest_goes_elsewhere():
+async def test_after_goaway_accepted_calls_finish_and_others_are_retried():
     async with scene() as play:
         asked = [play.ask(b"%d" % n) for n in range(4)]
         old = await play.server.accept()
@@ -37,7 +37,7 @@ async def test_a_server_that_goes_away_finishes_what_it_has_seen_and_the_rest_go
             assert one.result == (b"old " if message in seen else b"new ") + message
 
 
-async def test_goaway_without_calls_ends_the_connection_and_the_next_call_makes_another():
+async def test_goaway_without_calls_closes_the_connection_and_the_next_call_makes_another():
     async with scene() as play:
         play.ask()
         old = await play.server.accept()
@@ -66,7 +66,7 @@ async def test_a_refused_stream_is_tried_again_a_few_times():
 # -- Servers that are not there
 
 
-async def test_a_server_that_is_not_there_is_reported_as_by_grpc():
+async def test_an_unreachable_server_is_reported_as_by_grpc():
     async with scene(listening=False) as play:
         asked = play.ask()
         await play.settled()
@@ -78,7 +78,7 @@ async def test_a_server_that_is_not_there_is_reported_as_by_grpc():
         assert not error.maybe_sent
 
 
-def test_a_server_may_be_away_for_as_long_as_it_likes():
+def test_backoff_survives_any_number_of_failures():
     rng = random.Random(1)
     pauses = [Backoff().pause(failures, rng) for failures in (1, 10, 100, 10_000, 10_000_000)]
     assert pauses[0] < 0.2
@@ -106,7 +106,7 @@ async def test_pauses_between_attempts_grow_and_calls_meanwhile_fail_at_once(
         assert [round(gap) for gap in gaps[:6]] == [1, 2, 4, 8, 8, 8]
 
 
-async def test_why_it_failed_is_said_also_as_the_pause_ends(autojump_clock: Clock):
+async def test_the_failure_is_reported_even_as_the_backoff_expires(autojump_clock: Clock):
     backoff = Backoff(first=1.0, factor=1.0, jitter=0.0)
     async with scene(listening=False, backoff=backoff) as play:
         said = set()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import trio
 import trio.testing
 
-from tests.wire.grpc.client.scripted import METHOD, PATIENCE, scene
+from tests.wire.grpc.client.scripted import METHOD, RAPID_RESET_SECONDS, scene
 from trioetcd.wire.grpc.client.calls import SEND_BUFFER_BYTES
 
 
@@ -37,6 +37,6 @@ async def test_waiting_for_the_client_can_be_cancelled_and_repeated(
             conversation.h2.increment_flow_control_window(1 << 20, stream.stream_id)
             await conversation.flush()
             told.set()
-            with trio.fail_after(PATIENCE):
+            with trio.fail_after(RAPID_RESET_SECONDS):
                 await stream.wait_for_room()
             assert stream.unsent < SEND_BUFFER_BYTES

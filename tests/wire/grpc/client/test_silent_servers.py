@@ -48,7 +48,7 @@ async def test_a_dead_server_is_noticed_also_with_short_timeouts(autojump_clock:
         assert (await play.server.accept()) is not server  # the next call has a new connection
 
 
-async def test_a_silent_server_is_not_ready_until_it_is_heard_again(autojump_clock: Clock):
+async def test_a_silent_server_is_not_ready_until_it_sends_again(autojump_clock: Clock):
     async with scene(keep_alive=ClientKeepAlive(interval=10, timeout=3)) as play:
         play.ask()
         server = await play.server.accept()
@@ -80,7 +80,7 @@ async def test_a_living_server_is_kept(autojump_clock: Clock):
         assert asked.result == b"late"
 
 
-async def test_a_server_that_stops_in_the_middle_of_much_is_noticed(autojump_clock: Clock):
+async def test_a_server_that_stops_in_a_long_response_is_noticed(autojump_clock: Clock):
     """While other things come, an answer to the ping may be behind them; then nothing comes."""
     async with scene(keep_alive=ClientKeepAlive(interval=10, timeout=3)) as play:
         asked = play.ask()
@@ -144,7 +144,7 @@ async def test_a_stream_ends_soon_after_its_server(asks: bool, quiet: float, aut
             assert trio.current_time() - began == pytest.approx(SILENCE_SECONDS + 3)
 
 
-async def test_unread_data_keeps_a_server_from_being_taken_for_dead(autojump_clock: Clock):
+async def test_unread_data_keeps_a_server_from_being_considered_dead(autojump_clock: Clock):
     """The program is busy for longer than a ping may take, and its answer is there by then."""
     async with scene(keep_alive=ClientKeepAlive(interval=10, timeout=3)) as play:
         asked = play.ask()

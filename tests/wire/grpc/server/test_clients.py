@@ -213,7 +213,7 @@ async def test_grpcio_gzip(registry):
     await with_grpcio(registry, use)
 
 
-async def test_grpcio_cancels_and_goes_on(registry):
+async def test_grpcio_cancels_and_continues(registry):
     def use(channel: grpc.Channel) -> None:
         for _ in range(100):
             channel.unary_unary("/test.Echo/Held").future(b"").cancel()

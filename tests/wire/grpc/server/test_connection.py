@@ -110,7 +110,7 @@ async def test_a_small_response_does_not_wait_for_another_streams_window(autojum
 
 
 @EITHER
-async def test_settings_open_and_shut_the_windows_of_open_streams(path, autojump_clock):
+async def test_settings_open_and_close_the_windows_of_open_streams(path, autojump_clock):
     """RFC 9113 §6.9.2: a change moves every stream's window, below zero if need be."""
     body = message(bytes(20_000))
     async with attacked() as peer:
@@ -170,7 +170,7 @@ async def test_a_smaller_header_table_is_acknowledged_by_an_answer_that_waits(au
 
 
 @EITHER
-async def test_clients_may_compress_headers_as_they_like(path, autojump_clock):
+async def test_clients_may_compress_headers_in_any_valid_way(path, autojump_clock):
     """Through the dynamic table, evicting, resizing; for both paths by one decoder."""
     from hpack import Encoder
 
@@ -304,7 +304,7 @@ async def test_a_client_that_answers_pings_is_kept(autojump_clock):
 
 
 @pytest.mark.parametrize("path", [HELD, STREAM])
-async def test_draining_lets_calls_finish_and_takes_no_new_ones(path, autojump_clock):
+async def test_draining_lets_calls_finish_and_refuses_new_ones(path, autojump_clock):
     server, lifecycle = EchoServer(), new_lifecycle()
     async with attacked(server, lifecycle=lifecycle) as peer:
         await peer.hello()

@@ -55,7 +55,7 @@ async def served(
     """A port on a real socket, and its address."""
     (listener,) = await RealNetwork().listen(Address("127.0.0.1", 0))
     assert isinstance(listener, trio.SocketListener)
-    port = Port([listener], protocols, NullLog(), most=most)
+    port = Port([listener], protocols, NullLog(), max_connections=most)
     async with trio.open_nursery() as nursery:
         await nursery.start(port.run)
         yield port, listener.socket.getsockname()
@@ -156,7 +156,7 @@ async def test_an_idle_client_costs_one_task_and_no_h2_connection(
 
 
 @pytest.mark.parametrize("said", [b"", PREFACE[:9], HELLO, HELLO + call(1)])
-async def test_connections_that_end_together_end_a_few_at_a_time(said: bytes):
+async def test_connections_that_close_together_close_a_few_at_a_time(said: bytes):
     async with served(http2_alone(EchoServer())) as (port, address):
         with clients(address, MANY, said):
             await until_connected(port, MANY)
@@ -184,7 +184,7 @@ async def test_http_1_requests_that_come_together_are_answered_a_few_at_a_time()
             trio.lowlevel.remove_instrument(passes)
 
 
-async def test_a_queue_of_clients_that_gave_up_is_worked_off_soon():
+async def test_a_queue_of_clients_that_gave_up_is_emptied_quickly():
     echo = EchoPort()
     async with served(Protocols(echo.http2, echo.http1)) as (port, address):
         passes = Passes(port)

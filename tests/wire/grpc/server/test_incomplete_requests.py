@@ -136,7 +136,7 @@ def streams(count: int, first: int = 1) -> range:
 
 @KINDS
 @pytest.mark.parametrize(("count", "size"), [(40, 250_000), (120, 250_000), (300, 30_000)])
-async def test_large_requests_sent_side_by_side_are_all_answered(
+async def test_large_requests_sent_concurrently_are_all_answered(
     count, size, fields, autojump_clock
 ):
     async with connected() as client:
@@ -179,7 +179,7 @@ async def test_empty_frames_need_no_window(fields, rest, autojump_clock):
             assert (await peer.response(stream)).body == body
 
 
-async def test_large_plain_requests_sent_side_by_side_are_all_answered(autojump_clock):
+async def test_large_plain_requests_sent_concurrently_are_all_answered(autojump_clock):
     async def measure(request: HTTPRequest) -> HTTPResponse:
         return HTTPResponse(200, b"%d" % len(request.body))
 
@@ -194,7 +194,7 @@ async def test_large_plain_requests_sent_side_by_side_are_all_answered(autojump_
 
 
 @KINDS
-async def test_other_requests_go_on_beside_requests_that_never_end(fields, autojump_clock):
+async def test_other_requests_continue_during_endless_requests(fields, autojump_clock):
     """Small calls and streams of the same connection do, old ones and new ones."""
     part = message(bytes(16_000))
     async with connected() as client:
@@ -226,7 +226,7 @@ async def test_requests_that_never_end_are_kept_up_to_a_bound(fields, autojump_c
 
 
 @KINDS
-async def test_cancelled_requests_make_room_for_others(fields, autojump_clock):
+async def test_cancelled_requests_release_capacity_for_others(fields, autojump_clock):
     async with connected() as client:
         for stream in streams(50):
             await client.begin(stream, fields, LARGE)

@@ -42,7 +42,7 @@ async def test_a_request_is_answered_by_the_handler(autojump_clock):
         assert response.body == b"POST /a?b=c 1.2.3.4:5 body"
 
 
-async def test_the_handler_is_told_the_host_by_its_usual_name(autojump_clock):
+async def test_the_authority_becomes_the_host_header(autojump_clock):
     async def host(request: HTTPRequest) -> HTTPResponse:
         return HTTPResponse(200, request.header(b"host") or b"?")
 
@@ -187,5 +187,5 @@ async def test_an_endless_response_can_end_properly_when_the_server_stops(autoju
         lifecycle.drain()
 
         response = await peer.response(1)
-        assert (response.body, response.ended) == (b"one goodbye", True)
+        assert (response.body, response.ended) == (b"one send_goaway", True)
         assert (await peer.goaway()).error_code == E.NO_ERROR

@@ -11,7 +11,7 @@ import trio.testing
 from tests.wire.hostile.peer import EchoServer, RawPeer, attacked, call, rst, window_update
 from trioetcd.wire.errors import ClientStalled
 from trioetcd.wire.grpc.server.connection import LINGER_SECONDS
-from trioetcd.wire.grpc.server.handlers import LOOK_SECONDS, STALL_SECONDS
+from trioetcd.wire.grpc.server.handlers import CHECK_SECONDS, STALL_SECONDS
 from trioetcd.wire.grpc.server.service import UnaryCall
 from trioetcd.wire.http2.limits import KeepAlive
 from trioetcd.wire.net.streams import Sender
@@ -75,7 +75,7 @@ async def test_a_task_that_waits_for_the_backlog_wakes_at_once(
         await full(peer, waiter, nursery)
         began = trio.current_time()
         await end(peer)
-        await trio.sleep(LOOK_SECONDS / 2)
+        await trio.sleep(CHECK_SECONDS / 2)
         assert waiter.outcome == "room"
         assert waiter.at - began <= LINGER_SECONDS  # for one that is sent away to read why
 
@@ -99,7 +99,7 @@ async def test_a_client_that_answers_pings_and_reads_nothing_is_stalled(autojump
         await full(peer, waiter, nursery)
         began = trio.current_time()
         while waiter.outcome is None:
-            await trio.sleep(LOOK_SECONDS - 1)
+            await trio.sleep(CHECK_SECONDS - 1)
             await peer.settled()
         assert isinstance(waiter.outcome, ClientStalled)
         assert round(waiter.at - began) == STALL_SECONDS
@@ -116,7 +116,7 @@ async def full(peer: RawPeer, waiter: Waiter, nursery: trio.Nursery) -> None:
     await trio.testing.wait_all_tasks_blocked()
 
 
-async def test_a_socket_counts_what_its_peer_has_taken():
+async def test_a_socket_counts_what_its_peer_has_received():
     """Its buffers take megabytes at once, and `send_all` hears of nothing for long."""
     async with trio.open_nursery() as nursery:
         [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")

@@ -94,7 +94,9 @@ class Refusing:
         ("", b""),
     ],
 )
-async def test_a_refusal_is_one_frame_with_the_words_percent_encoded(text, encoded, autojump_clock):
+async def test_a_refusal_is_one_frame_with_the_message_percent_encoded(
+    text, encoded, autojump_clock
+):
     server = EchoServer()
     server.registry.batch(Refusing(text), "/test.Echo/Refuse")
     async with attacked(server) as peer:
@@ -139,7 +141,7 @@ async def test_a_handler_refuses_by_raising(autojump_clock):
         ("foo", 8, 'malformed method name: "foo"'),
     ],
 )
-async def test_unknown_methods_are_refused_in_grpcs_words(path, status, text, autojump_clock):
+async def test_unknown_methods_are_refused_with_grpcs_message(path, status, text, autojump_clock):
     async with attacked() as peer:
         await peer.hello()
         await peer.send(call(1, path=path))
@@ -288,7 +290,7 @@ WAITING = [HELD, "/test.Echo/WaitTask", "/test.Echo/WaitStream"]
 
 
 @pytest.mark.parametrize("path", WAITING)
-async def test_a_call_ends_at_its_deadline(path, waiting, autojump_clock):
+async def test_a_call_expires_at_its_deadline(path, waiting, autojump_clock):
     async with attacked(waiting) as peer:
         await peer.hello()
         began = trio.current_time()
@@ -302,7 +304,7 @@ async def test_a_call_ends_at_its_deadline(path, waiting, autojump_clock):
         assert all(each.closed for each in waiting.held.calls)
 
 
-async def test_every_call_ends_at_its_own_deadline(autojump_clock):
+async def test_every_call_expires_at_its_own_deadline(autojump_clock):
     server = EchoServer()
     async with attacked(server) as peer:
         await peer.hello()
@@ -374,7 +376,7 @@ async def test_a_reset_ends_the_call_and_nothing_is_answered(path, waiting, auto
 
 
 @pytest.mark.parametrize("path", WAITING)
-async def test_a_client_that_goes_away_ends_its_calls(path, waiting, autojump_clock):
+async def test_a_disconnect_cancels_the_clients_calls(path, waiting, autojump_clock):
     async with attacked(waiting) as peer:
         await peer.hello()
         await peer.send(call(1, path=path))
@@ -638,7 +640,7 @@ async def test_one_encoded_message_can_be_sent_to_many_streams(autojump_clock):
         assert server.registry.methods[b"/test.Echo/Subscribe"].counts.messages_sent == 20
 
 
-async def test_a_stream_whose_client_does_not_read_waits_and_the_others_go_on(autojump_clock):
+async def test_a_stream_whose_client_does_not_read_waits_and_the_others_continue(autojump_clock):
     server = EchoServer()
     sent = 0
 
