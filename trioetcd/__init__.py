@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     )
     from trioetcd.server.config.node_settings import NodeSettings
     from trioetcd.server.node.node import Node, open_node
-    from trioetcd.server.node.recovery import StartError
+    from trioetcd.server.node.storage.recovery import StartError
 
     __version__: str
 
@@ -49,7 +49,7 @@ _HOMES = {
     ),
     "Node": "trioetcd.server.node.node",
     "open_node": "trioetcd.server.node.node",
-    "StartError": "trioetcd.server.node.recovery",
+    "StartError": "trioetcd.server.node.storage.recovery",
     "NodeSettings": "trioetcd.server.config.node_settings",
 }
 _MODULES = {"aio", "blocking", "client", "errors", "op", "testing"}

@@ -12,7 +12,7 @@ from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Role
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.cluster_log import ClusterLog
+from trioetcd.server.node.log_messages import ClusterLog
 from trioetcd.server.node.node import open_node
 
 

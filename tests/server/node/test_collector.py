@@ -9,7 +9,7 @@ import pytest
 
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.collector import spare_collector, without_collections
+from trioetcd.server.node.memory import spare_collector, without_collections
 from trioetcd.server.node.node import open_node
 
 ON_PYPY = hasattr(gc, "hooks")  # there the collector frees all memory

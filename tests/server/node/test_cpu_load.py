@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from trioetcd.server.node.cpu_load import CPULoad
+from trioetcd.server.node.seams import CPULoad
 
 
 def test_cpus_are_busy_when_the_thread_had_to_wait_for_them(

@@ -11,7 +11,7 @@ import pytest
 # Prints how many pages the system had to provide.
 COPY_VALUES = """
 import resource
-from trioetcd.server.node.freed_memory import keep_freed_memory
+from trioetcd.server.node.memory import keep_freed_memory
 
 def pages():
     return resource.getrusage(resource.RUSAGE_SELF).ru_minflt

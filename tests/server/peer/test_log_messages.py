@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from tests.server.node.test_storage_log import said
+from tests.server.node.storage.test_log_messages import said
 from tests.server.peer.cluster import Cluster, Member, three_members
 from tests.server.peer.members import Member as LinkedMember
 from trioetcd.actors.apply.actor import ApplyActor

@@ -30,7 +30,7 @@ from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, V
 from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.server.node.node_server import serve_node
-from trioetcd.server.node.recovery import StartError
+from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
 from trioetcd.wire.net.network import RealNetwork
 

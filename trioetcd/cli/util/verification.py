@@ -54,8 +54,8 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
-from trioetcd.server.node.restore import FIRST_TERM
-from trioetcd.server.node.state import ReplicatedState
+from trioetcd.server.node.storage.restore import FIRST_TERM
+from trioetcd.server.node.storage.state import ReplicatedState
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb, leasepb, mvccpb
 

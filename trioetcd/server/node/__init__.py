@@ -1,1 +1,1 @@
-"""One member: its storage, its tree of actors, its services."""
+"""One member: its storage, its supervision tree, its services."""

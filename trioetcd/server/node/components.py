@@ -38,19 +38,19 @@ from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.quota import CommitTimes, Quota
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.services.lease import PrimaryLessor
+from trioetcd.server.api.services.peer_rpcs import PeerRPCs
 from trioetcd.server.audit.audit import Audit, AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node import services
-from trioetcd.server.node.cluster_log import ClusterLog
-from trioetcd.server.node.collector import without_collections
-from trioetcd.server.node.compactor import ByAge, ByCount, Policy
-from trioetcd.server.node.corruption import CorruptionChecks
-from trioetcd.server.node.monitor import Monitor
-from trioetcd.server.node.peer_rpcs import PeerRPCs
-from trioetcd.server.node.recovery import Storage, log_quota, log_recovered
-from trioetcd.server.node.snapshots import BackendSource, BackendTarget
-from trioetcd.server.node.state import ReplicatedState
-from trioetcd.server.node.version_duty import VersionDuty
+from trioetcd.server.node.duties.cluster_version import VersionDuty
+from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
+from trioetcd.server.node.duties.corruption import CorruptionChecks
+from trioetcd.server.node.duties.monitor import Monitor
+from trioetcd.server.node.log_messages import ClusterLog
+from trioetcd.server.node.memory import without_collections
+from trioetcd.server.node.storage.recovery import Storage, log_quota, log_recovered
+from trioetcd.server.node.storage.snapshots import BackendSource, BackendTarget
+from trioetcd.server.node.storage.state import ReplicatedState
 from trioetcd.server.peer.link import LinkSettings
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.server import PeerService

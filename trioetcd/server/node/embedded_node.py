@@ -9,25 +9,36 @@ import logging
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import trio
 
+from trioetcd.server.api.pages.endpoints import ClientPages
 from trioetcd.server.api.pages.origin_policy import LateGateway, OriginPolicy
 from trioetcd.server.api.pipeline.proposals import REQUEST_OVERHEAD_BYTES
-from trioetcd.server.node.ports import Answers, make_port
-from trioetcd.server.node.recovery import StartError
+from trioetcd.server.node.components import Components
+from trioetcd.server.node.ports import Answers, Transport, make_port
+from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ServerTLS
 
 if TYPE_CHECKING:
     from trioetcd.client.client import Client
-    from trioetcd.server.node.node import Node
 
 INSIDE = "http://node:2379"  # on an in-memory network
 # etcd's warning about its default tokens, which must not reach every program's standard error.
-_AT_EVERY_START = "simple token is not cryptographically signed"
+_ROUTINE_WARNING = "simple token is not cryptographically signed"
+
+
+class RunningNode(Protocol):
+    """The part of `Node` that its client ports need."""
+
+    parts: Components
+    web: ClientPages
+    transport: Transport
+    log: Log
 
 
 class StandardLog:
@@ -47,7 +58,7 @@ class StandardLog:
         self._log(logging.INFO, message, fields)
 
     def warning(self, message: str, **fields: object) -> None:
-        self._log(logging.INFO if message == _AT_EVERY_START else logging.WARNING, message, fields)
+        self._log(logging.INFO if message == _ROUTINE_WARNING else logging.WARNING, message, fields)
 
     def error(self, message: str, **fields: object) -> None:
         self._log(logging.ERROR, message, fields)
@@ -104,7 +115,7 @@ def _with_port(url: str, listener: trio.abc.Listener[trio.abc.Stream]) -> str:
 
 @asynccontextmanager
 async def accepting(
-    node: Node, places: Sequence[Bound], tls: ServerTLS | None
+    node: RunningNode, sockets: Sequence[Bound], tls: ServerTLS | None
 ) -> AsyncIterator[None]:
     """Serve clients while the block runs: gRPC, JSON and the HTTP endpoints.
 
@@ -113,7 +124,7 @@ async def accepting(
     Raises:
         StartError: an `https` URL without a certificate, or a certificate without such a URL.
     """
-    is_secure = any(place.secure for place in places)
+    is_secure = any(one.secure for one in sockets)
     if is_secure and tls is None:
         raise StartError("an https URL needs a certificate: `tls`")
     if tls is not None and not is_secure:
@@ -121,11 +132,11 @@ async def accepting(
     limits = Limits(message_bytes=node.parts.settings.max_request_bytes + REQUEST_OVERHEAD_BYTES)
     access = OriginPolicy(
         node.web.handle,
-        LateGateway(node.registry, limits.message_bytes),
+        LateGateway(node.parts.registry, limits.message_bytes),
         names_count=lambda: node.parts.settings.client_cert_auth and node.parts.auth.enabled,
     )
     answers = Answers(
-        node.registry,
+        node.parts.registry,
         access.handle,
         limits,
         KeepAlive(),
@@ -133,8 +144,7 @@ async def accepting(
         refuse_body=access.refuse_body,
     )
     ports = [
-        make_port(place.listeners, answers, tls if place.secure else None, node.log)
-        for place in places
+        make_port(one.listeners, answers, tls if one.secure else None, node.log) for one in sockets
     ]
     async with node.transport.serving("client-port", ports):
         yield
@@ -142,20 +152,20 @@ async def accepting(
 
 @asynccontextmanager
 async def serve_clients(
-    node: Node, *urls: str, network: Network | None = None, tls: ServerTLS | None = None
+    node: RunningNode, *urls: str, network: Network | None = None, tls: ServerTLS | None = None
 ) -> AsyncIterator[list[str]]:
     """Serve clients at more URLs while the block runs.  Yields the URLs, as `bound` does.
 
     Raises:
         StartError: see `bound` and `accepting`.
     """
-    async with bound(network or RealNetwork(), urls) as places, accepting(node, places, tls):
-        yield [place.url for place in places]
+    async with bound(network or RealNetwork(), urls) as sockets, accepting(node, sockets, tls):
+        yield [one.url for one in sockets]
 
 
 @asynccontextmanager
 async def open_node_client(
-    node: Node, *, user: str = "", password: str = ""
+    node: RunningNode, *, user: str = "", password: str = ""
 ) -> AsyncIterator[Client]:
     """Open a client of a node in this program, without a socket."""
     from trioetcd.client.client import open_client  # servers without clients need not load it

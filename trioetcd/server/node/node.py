@@ -16,23 +16,22 @@ from trioetcd.actors.auth.tokens import BadTokenOptions
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.kernel import (
     ActorStopped,
+    ThreadWorker,
     TreeNode,
     Worker,
     describe,
 )
 from trioetcd.actors.wal.disk import Disk
-from trioetcd.server.api.pages.endpoints import ClientPages
+from trioetcd.server.api.pages.endpoints import ClientPages, Page, made_late
 from trioetcd.server.api.services.maintenance import transfer_leadership
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.bootstrap import refuse_second_bootstrap
 from trioetcd.server.node.components import Components, Seams
-from trioetcd.server.node.corruption import Inconsistent
+from trioetcd.server.node.duties.corruption import Inconsistent
 from trioetcd.server.node.embedded_node import StandardLog, accepting, bound, open_node_client
-from trioetcd.server.node.late_pages import add_late_pages
+from trioetcd.server.node.join import publish, refuse_second_bootstrap
 from trioetcd.server.node.ports import PeerTLS, Transport, open_peer_ports
-from trioetcd.server.node.publication import publish
-from trioetcd.server.node.real_seams import open_engine, real_seams
-from trioetcd.server.node.recovery import StartError, Storage, has_log, open_storage
+from trioetcd.server.node.seams import open_engine, real_seams
+from trioetcd.server.node.storage.recovery import StartError, Storage, has_log, open_storage
 from trioetcd.server.node.tree import build_tree
 from trioetcd.server.peer.join import CannotJoin, Joining, find_cluster
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
@@ -58,7 +57,7 @@ class Node:
         self.web = ClientPages(
             self.tree, parts.membership, parts.alarms, parts.raft.status, parts.reads, log
         )
-        add_late_pages(self.web, parts)
+        _add_lazy_endpoints(self.web, parts)
         self.log = log
         self.transport = Transport(self._log_failure)
         self.stopped = trio.Event()  # set when it was removed from its cluster and has ended
@@ -321,6 +320,37 @@ def _close(storage: Storage) -> None:
     storage.backend.engine.close()
     if storage.lock is not None:
         storage.lock.release()
+
+
+def _add_lazy_endpoints(pages: ClientPages, parts: Components) -> None:
+    """Add the HTTP endpoints for metrics and debugging; each is imported at its first request."""
+
+    def metrics() -> Page:
+        from trioetcd.server.metrics.page import MetricsPage
+
+        return MetricsPage(parts, pages)
+
+    def revisions() -> Page:
+        from trioetcd.server.api.pages.debug import RevisionsPage
+
+        return RevisionsPage(parts.revision_times, parts.unix_seconds)
+
+    def variables() -> Page:
+        from trioetcd.server.api.pages.debug import VariablesPage
+
+        return VariablesPage(parts.core.status)
+
+    def profile() -> Page:
+        from trioetcd.actors.kernel.sampler import Sampler
+        from trioetcd.server.api.pages.debug import ProfilePage
+
+        return ProfilePage(ThreadWorker(1), Sampler)
+
+    pages.add("/metrics", made_late(metrics))
+    pages.add("/debug/revisions", made_late(revisions))
+    pages.add("/debug/vars", made_late(variables))
+    if parts.settings.profiles:
+        pages.add("/debug/profile", made_late(profile))
 
 
 __all__ = ["Node", "StartError", "handing_over", "open_node", "start_node"]

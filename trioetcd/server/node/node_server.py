@@ -21,11 +21,10 @@ from trioetcd.actors.auth.tokens import BadTokenOptions
 from trioetcd.server.api.pages.origin_policy import LateGateway, OriginPolicy
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.tokens import token_settings
-from trioetcd.server.node.collector import spare_collector
-from trioetcd.server.node.freed_memory import keep_freed_memory
+from trioetcd.server.node.memory import keep_freed_memory, spare_collector
 from trioetcd.server.node.node import Node
 from trioetcd.server.node.ports import Answers, PeerTLS, make_port, peer_answers
-from trioetcd.server.node.recovery import StartError
+from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found, plain_refusal
 from trioetcd.wire.net.network import Address, RealNetwork, parse_url

@@ -20,7 +20,7 @@ from trioetcd.server.api.services.maintenance import DowngradeService, Maintenan
 from trioetcd.server.api.services.reflection import ReflectionService
 from trioetcd.server.api.services.snapshot import SnapshotService
 from trioetcd.server.api.services.watch import WatchService
-from trioetcd.server.node.legacy_attributes import may_hold_3_4
+from trioetcd.server.node.duties.cluster_version import may_hold_3_4
 from trioetcd.wire.grpc.server.service import Context
 
 if TYPE_CHECKING:

@@ -35,9 +35,9 @@ from trioetcd.actors.watch.progress_schedule import ProgressSchedule
 from trioetcd.server.api.pipeline.reads import run_long_reads, run_reads
 from trioetcd.server.audit.audit import run_audit
 from trioetcd.server.node.applied_listeners import AppliedListeners
-from trioetcd.server.node.compactor import run_compactor
 from trioetcd.server.node.components import Components
-from trioetcd.server.node.monitor import run_monitor
+from trioetcd.server.node.duties.compactor import run_compactor
+from trioetcd.server.node.duties.monitor import run_monitor
 from trioetcd.server.peer.links import run_links
 
 DERIVED_BURST, PEERS_BURST, PERIOD = 5, 10, 60.0  # restarts within PERIOD seconds

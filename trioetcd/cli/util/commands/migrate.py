@@ -32,7 +32,7 @@ from trioetcd.cli.util.data_dir import DataDir, is_go, locked, opened, places
 from trioetcd.cli.util.in_place_move import Move, move
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.node.restore import Restoration, restore
+from trioetcd.server.node.storage.restore import Restoration, restore
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.durable_files import copy_owner
 from trioetcd.wire.version import STORAGE_VERSION

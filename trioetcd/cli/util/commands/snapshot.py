@@ -23,7 +23,7 @@ from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.node.restore import Restoration, restore
+from trioetcd.server.node.storage.restore import Restoration, restore
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 

@@ -252,7 +252,7 @@ async def transfer_leadership(raft: RaftActor, to: NodeID, log: Log) -> None:
 # Maintenance.Downgrade: announces that members will be replaced by the previous release.
 #
 # `Status` shows the announcement until every member reports the previous release, which becomes
-# the cluster's version (see `node/version_duty.py`).
+# the cluster's version (see `node/duties/cluster_version.py`).
 # Source: etcd server/etcdserver/v3_server.go (downgradeValidate, -Enable, -Cancel).
 
 _Request = etcdserverpb.DowngradeRequest

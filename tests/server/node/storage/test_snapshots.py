@@ -16,7 +16,7 @@ from trioetcd.actors.backend.lmdb_engine import KEPT_SUFFIX, LMDBEngine
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.raft.types import ConfState
 from trioetcd.actors.snapshot.transfer import chunks, metadata_of, store_rows
-from trioetcd.server.node.snapshots import BackendSource, BackendTarget, IncomingBackend
+from trioetcd.server.node.storage.snapshots import BackendSource, BackendTarget, IncomingBackend
 
 
 @pytest.fixture(params=["memory", "lmdb"])

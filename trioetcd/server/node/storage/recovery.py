@@ -178,7 +178,7 @@ def _recover(settings: NodeSettings, disk: Disk, wal: str, snap: str, backend: B
     own, entries, hard_state = metadata.NodeID, recovered.entries, recovered.hard_state
     alone = None
     if settings.force_new_cluster:
-        from trioetcd.server.node.force_new_cluster import NothingToGoOnWith, go_on_alone
+        from trioetcd.server.node.storage.force_new_cluster import NothingToGoOnWith, go_on_alone
 
         try:
             alone = go_on_alone(

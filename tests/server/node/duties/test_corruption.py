@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.server.peer.cluster import Member, three_members
-from trioetcd.server.node.corruption import Inconsistent
+from trioetcd.server.node.duties.corruption import Inconsistent
 from trioetcd.wire.pb import etcdserverpb
 
 

@@ -1,4 +1,4 @@
-"""Spares a member's process the pauses of Python's garbage collector."""
+"""Tunes memory management for a member's process: Python's garbage collector, and malloc."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ COLLECTOR_THRESHOLDS = (2000, 5, 100)
 def spare_collector() -> None:
     """Exclude all present objects from garbage collection, and make full collections rare.
 
-    For processes that only run a member; objects made during recovery live as long as it does.
+    For processes that only run a member; objects created during recovery live as long as it does.
     PyPy's collector works in short steps by itself.  They are not counted: with functions in
-    `gc.hooks`, PyPy 7.3.19 ends after some minutes with an AssertionError of its compiler.
+    `gc.hooks`, PyPy 7.3.19 crashes after some minutes with an AssertionError in its JIT.
     """
     if hasattr(gc, "hooks"):
         return
@@ -31,11 +31,11 @@ def spare_collector() -> None:
 
 @contextmanager
 def without_collections() -> Iterator[None]:
-    """Do a long step that drops no cycles of objects, without garbage collection.
+    """Pause the garbage collector during a long step that creates no cyclic garbage.
 
     Python begins a full collection when the objects it has to examine have grown by a quarter.
-    Records of keys do not count as such, but it goes through their index again each time.
-    PyPy's collector frees all memory, not only cycles, so it goes on.
+    Key records are not tracked, yet every full collection traverses the index that holds them.
+    PyPy's collector frees all memory, not only cycles, so it keeps running.
     """
     is_paused = gc.isenabled() and not hasattr(gc, "hooks")
     if is_paused:
@@ -59,3 +59,19 @@ def _note_collections(steps: LongSteps) -> Callable[[str, dict[str, int]], None]
             steps.ended("collector", began)
 
     return note
+
+
+# Blocks up to this size come from the heap.  A commit of large values frees tens of megabytes.
+HEAP_BLOCK_BYTES = 24 << 20
+
+
+def keep_freed_memory() -> None:
+    """Let the process keep up to twice HEAP_BLOCK_BYTES of free memory.
+
+    By default glibc returns the end of its heap to the kernel as soon as 128 KiB are free there.
+    Each copy of a 64 KiB value then causes sixteen page faults, which cost ten times as much as the
+    copy.  glibc raises its thresholds to the largest block that was ever freed; the block below
+    uses no memory, because nothing is written to it.
+    Source: GNU C library, mallopt(3), M_TRIM_THRESHOLD.
+    """
+    bytes(HEAP_BLOCK_BYTES)

@@ -13,7 +13,7 @@ from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membe
 from trioetcd.actors.lease.table import LeaseTable, min_ttl
 from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Store, StoredState, read_state
-from trioetcd.server.node.auth_log import AuthLog
+from trioetcd.server.node.log_messages import AuthLog
 from trioetcd.wire.support.log import Log, NullLog
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 import time
 from collections.abc import AsyncIterator
@@ -15,7 +16,6 @@ from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
-from trioetcd.server.node.cpu_load import CPULoad
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.tls.factory import ClientTLS
 
@@ -29,7 +29,7 @@ async def real_seams(
     password_worker: Worker | None,
     rng: random.Random | None,
 ) -> AsyncIterator[Seams]:
-    """The seams of a member, of which a caller may give some; its threads end with the block."""
+    """Open a member's seams, with the caller's where given; the threads stop with the block."""
     async with AsyncExitStack() as stack:
         if disk is None:
             disk = _disk(settings)
@@ -73,3 +73,35 @@ def open_engine(settings: NodeSettings, directory: Path) -> Engine:
     if settings.data_dir is None:
         return MemoryEngine()
     return LMDBEngine(directory, fsync=settings.fsync)
+
+
+WAIT_PER_RUN = 0.5  # seconds spent waiting for a CPU, per second of running
+
+
+class CPULoad:
+    """Run queue delay of the thread that creates this object; never busy without /proc.
+
+    A thread waits for a CPU when members share CPUs with each other, or with their clients.
+    Source: Linux Documentation/scheduler/sched-stats.rst, "/proc/<pid>/schedstat".
+    """
+
+    def __init__(self) -> None:
+        try:
+            self._descriptor = os.open("/proc/thread-self/schedstat", os.O_RDONLY | os.O_CLOEXEC)
+        except OSError:  # not Linux
+            self._descriptor = -1
+        self._ran = self._waited = 0  # nanoseconds
+        self.is_busy()  # discards the counts from before
+
+    def is_busy(self) -> bool:
+        """Whether the thread has spent much time in the run queue since the last call."""
+        if self._descriptor < 0:
+            return False
+        before = self._ran, self._waited
+        self._ran, self._waited, _ = map(int, os.pread(self._descriptor, 100, 0).split())
+        return self._waited - before[1] > WAIT_PER_RUN * (self._ran - before[0])
+
+    def close(self) -> None:
+        if self._descriptor >= 0:
+            os.close(self._descriptor)
+            self._descriptor = -1

@@ -1,5 +1,8 @@
 """A leader's duty: sets the cluster's version to that of its oldest member.
 
+The version also decides the form of some entries.  etcd 3.4 reads members' attributes and the
+cluster's version from requests of the v2 API, and panics on those of the v3 API.  etcd 3.7 does the
+opposite; 3.5 and 3.6 read both.
 Source: etcd server/etcdserver/server.go (monitorClusterVersions), version/monitor.go.
 """
 
@@ -9,11 +12,16 @@ from collections.abc import Iterable
 
 import trio
 
+from trioetcd.actors.apply.v2_request import attributes_request, version_request
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.cluster.versions import decide_cluster_version, is_below, versions_match_target
+from trioetcd.actors.cluster.versions import (
+    decide_cluster_version,
+    is_below,
+    may_include_3_4,
+    versions_match_target,
+)
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.api.pipeline.proposals import Proposals
-from trioetcd.server.node.legacy_attributes import cluster_version, may_hold_3_4
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import VERSION
 from trioetcd.wire.errors import EtcdError
@@ -26,7 +34,7 @@ QUICK_SECONDS = 0.1
 
 
 class VersionDuty:
-    """`run` runs while this member leads."""
+    """Negotiates the cluster version; `run` is a task for as long as this member leads."""
 
     def __init__(
         self, own: int, membership: Membership, links: Links, proposals: Proposals, log: Log
@@ -84,7 +92,7 @@ class VersionDuty:
     async def _advance_downgrade(self, versions: Iterable[str | None]) -> None:
         """Lower the cluster's version, and end the downgrade once all members run its release.
 
-        Members of etcd 3.6 and later need the lower version first: it makes them convert their
+        etcd members of 3.6 and later need the lower version first: it makes them convert their
         databases for the older release.
         """
         target = self._membership.downgrade_target
@@ -104,8 +112,8 @@ class VersionDuty:
     async def _propose(self, version: str) -> None:
         before = self._membership.version
         if before:
-            words = {"from": before, "to": version}
-            self._log.info("updating cluster version using v3 API", **words)
+            fields = {"from": before, "to": version}
+            self._log.info("updating cluster version using v3 API", **fields)
         else:
             self._log.info(
                 "setting up initial cluster version using v3 API", cluster_version=version
@@ -117,3 +125,29 @@ class VersionDuty:
             self._log.warning("failed to update cluster version", error=str(error))
         else:
             self._log.info("cluster version is updated", cluster_version=version)
+
+
+def may_hold_3_4(membership: Membership, links: Links) -> bool:
+    """Whether a member may run etcd 3.4, or join with it later and read the log."""
+    return may_include_3_4(membership.version, membership.own_release, links.etcd_members.values())
+
+
+def attributes(
+    member_id: int, name: str, client_urls: tuple[str, ...], *, v2: bool
+) -> tuple[str, bytes]:
+    """Return the kind and the bytes of a request that publishes a member's attributes."""
+    if v2:
+        return "v2", attributes_request(member_id, name, client_urls).SerializeToString()
+    request = membershippb.ClusterMemberAttrSetRequest(
+        member_ID=member_id,
+        member_attributes=membershippb.Attributes(name=name, client_urls=client_urls),
+    )
+    return "cluster_member_attr_set", request.SerializeToString()
+
+
+def cluster_version(version: str, *, v2: bool) -> tuple[str, bytes]:
+    """Return the kind and the bytes of a request that sets the cluster's version."""
+    if v2:
+        return "v2", version_request(version).SerializeToString()
+    request = membershippb.ClusterVersionSetRequest(ver=version)
+    return "cluster_version_set", request.SerializeToString()

@@ -12,7 +12,7 @@ from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from tests.wire.ports import LinesLog
 from trioetcd.server.config.node_settings import CompactionSettings, NodeSettings
-from trioetcd.server.node.compactor import ByAge, ByCount
+from trioetcd.server.node.duties.compactor import ByAge, ByCount
 from trioetcd.server.node.node import open_node
 from trioetcd.wire.pb import etcdserverpb
 

@@ -1,0 +1,1 @@
+"""Background work of a member: compaction, corruption checks, alarms, the cluster version."""
