@@ -51,7 +51,7 @@ from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.cli import log_output
 from trioetcd.cli.util.main import util
 from trioetcd.client.maintenance import SnapshotChunks, save
-from trioetcd.server.audit.audit import AuditFile
+from trioetcd.server.audit import AuditFile
 from trioetcd.wire.errors import EtcdError, Refused
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support import durable_files

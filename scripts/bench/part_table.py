@@ -58,7 +58,7 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
         "wire/support/timing.py",
         "wire/support/timing.py",
     ),
-    REST: ("cli/", "server/audit/", "server/config/", "server/discovery/"),
+    REST: ("cli/", "server/audit", "server/config/", "server/discovery/"),
     CALLER: (
         "wire/",
         "wire/pb/",

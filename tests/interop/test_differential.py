@@ -26,7 +26,7 @@ def differential(request, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         run.close()
 
 
-def test_random_traffic_is_answered_as_by_etcd(differential: Differential):
+def test_random_traffic_gets_etcds_responses(differential: Differential):
     report = differential.run(CALLS)
     assert not report.mismatches, report
     in_json = sum(count for name, count in report.by_method.items() if "JSON" in name)
@@ -34,7 +34,7 @@ def test_random_traffic_is_answered_as_by_etcd(differential: Differential):
 
 
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.__name__)
-def test_so_is_each_scene(differential: Differential, scene):
+def test_each_scene_gets_etcds_responses(differential: Differential, scene):
     known = differential.report.mismatch_count
     scene(differential)
     assert differential.report.mismatch_count == known, differential.report

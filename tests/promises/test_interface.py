@@ -31,7 +31,7 @@ def test_every_name_of_a_release_is_still_there(release, today):
 
 
 @pytest.mark.parametrize("release", RELEASED)
-def test_every_call_and_command_takes_what_it_took(release, today):
+def test_every_call_and_command_accepts_its_released_arguments(release, today):
     for name, before in RELEASED[release].items():
         if before is None or hasattr(typing, name.rpartition(".")[2]):
             continue  # classes of `typing` are Python's own to change

@@ -68,7 +68,7 @@ def _run(arguments: Sequence[str]) -> int:
 
             return util(words)
         case ["version" | "--version", *_]:
-            from trioetcd.cli.serve.startup_log import version_text
+            from trioetcd.cli.serve.startup import version_text
 
             say(version_text())
             return 0

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from trioetcd.cli.log_output import LineLog
-from trioetcd.cli.serve.data_dir_check import BadDataDir, check_data_dir, has_log
+from trioetcd.cli.serve.startup import BadDataDir, check_data_dir, has_log
 
 
-def test_what_does_not_belong_there_is_named(tmp_path: Path):
+def test_unexpected_files_get_a_warning(tmp_path: Path):
     for name in ("member", "fixtures", "notes.txt", "lost+found"):
         (tmp_path / name).mkdir()
     out = io.StringIO()
@@ -26,11 +26,11 @@ def test_what_does_not_belong_there_is_named(tmp_path: Path):
     assert lines[0]["data-dir"] == str(tmp_path)
 
 
-def test_what_is_not_there_yet_is_fine(tmp_path: Path):
+def test_a_missing_directory_is_accepted(tmp_path: Path):
     check_data_dir(tmp_path / "new" / "one", LineLog([]))
 
 
-def test_a_log_is_there_once_it_has_a_segment(tmp_path: Path):
+def test_a_wal_exists_once_it_has_a_segment(tmp_path: Path):
     assert not has_log(tmp_path / "new")
     assert not has_log(tmp_path)
     (tmp_path / "0-0.wal").touch()
@@ -38,7 +38,7 @@ def test_a_log_is_there_once_it_has_a_segment(tmp_path: Path):
 
 
 @pytest.mark.parametrize("inside", ["", "below"])
-def test_a_file_is_no_directory(tmp_path: Path, inside: str):
+def test_a_file_in_place_of_the_directory_is_rejected(tmp_path: Path, inside: str):
     (tmp_path / "file").write_text("x")
     directory = tmp_path / "file" / inside
     with pytest.raises(BadDataDir) as caught:

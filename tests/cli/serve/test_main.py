@@ -161,7 +161,7 @@ def test_a_corrupt_log_is_refused_with_file_and_offset(tmp_path: Path):
     assert "offset" in line
 
 
-def test_a_file_is_all_it_needs(tmp_path: Path):
+def test_a_configuration_file_is_enough_to_start(tmp_path: Path):
     client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     (tmp_path / "etcd.yml").write_text(
         f"name: infra0\ndata-dir: {tmp_path}/d\ninitial-cluster: infra0={peer}\n"
@@ -193,7 +193,7 @@ def test_a_new_member_must_be_in_its_cluster(tmp_path: Path, flag: str, words: s
     assert not (tmp_path / "d").exists()
 
 
-def test_how_a_member_began_does_not_matter_once_it_has_data(tmp_path: Path):
+def test_bootstrap_flags_are_ignored_once_there_is_data(tmp_path: Path):
     given = flags(tmp_path / "d", free_port(), free_port())
     with serving(*given) as process:
         process.terminate()
@@ -202,12 +202,12 @@ def test_how_a_member_began_does_not_matter_once_it_has_data(tmp_path: Path):
         pass
 
 
-def test_unknown_flags_end_with_status_2(capfd: pytest.CaptureFixture[str]):
+def test_unknown_flags_exit_with_status_2(capfd: pytest.CaptureFixture[str]):
     assert main(("serve", "--bogus")) == 2
     assert capfd.readouterr().err.startswith("flag provided but not defined: -bogus\nUsage:")
 
 
-def test_systemd_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_systemd_is_notified(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listening:
         listening.bind(str(tmp_path / "notify"))
         listening.settimeout(DEADLINE)

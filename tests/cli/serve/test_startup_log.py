@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from trioetcd.cli.log_output import LineLog
-from trioetcd.cli.serve.startup_log import log_command_line, log_settings
+from trioetcd.cli.serve.startup import log_command_line, log_settings
 from trioetcd.server.config.server import ServerConfig, load
 
 
@@ -26,7 +26,7 @@ def lines(out: io.StringIO) -> list[dict[str, Any]]:
     return [json.loads(line) for line in out.getvalue().splitlines()]
 
 
-def test_how_it_was_started_comes_first_and_then_what_there_is_to_say():
+def test_the_command_line_is_logged_before_its_warnings():
     out = io.StringIO()
     config = configured("--name=a", ETCD_WAL_DIR="w", ETCD_ROOT_PASSWORD="p")
     log_command_line(config, LineLog([out]), ["--name=a"])
@@ -40,7 +40,7 @@ def test_how_it_was_started_comes_first_and_then_what_there_is_to_say():
     assert lines(out)[-1]["data-dir"] == "a.etcd"
 
 
-def test_slow_checksums_are_said(monkeypatch: pytest.MonkeyPatch):
+def test_slow_checksums_get_a_warning(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("google_crc32c.implementation", "python")
     out = io.StringIO()
     log_command_line(configured("--data-dir=d"), LineLog([out]), [])
@@ -55,7 +55,7 @@ def announced(is_new: bool) -> list[dict[str, Any]]:
     return lines(out)
 
 
-def test_a_new_member_says_whom_it_begins_with():
+def test_a_new_member_logs_its_initial_cluster():
     first, peers, clients, last = announced(is_new=True)
     assert (first["msg"], first["dir-type"]) == ("Initialize and start etcd server", "empty")
     assert peers["listen-peer-urls"] == ["http://localhost:2380"]
@@ -71,7 +71,7 @@ def test_a_new_member_says_whom_it_begins_with():
     assert "LeaseCheckpoint=true" in last["feature-gates"]
 
 
-def test_a_member_with_data_does_not():
+def test_a_member_with_data_logs_no_initial_cluster():
     first, *_, last = announced(is_new=False)
     assert (first["msg"], first["dir-type"]) == (
         "server has already been initialized",

@@ -23,7 +23,7 @@ def certificates(tmp_path: Path) -> Path:
     return folder
 
 
-def test_what_was_written_is_there_after_a_kill_and_in_a_backup(tmp_path: Path, certificates: Path):
+def test_writes_survive_a_kill_and_are_in_a_backup(tmp_path: Path, certificates: Path):
     port, peer = free_port(), f"http://127.0.0.1:{free_port()}"
     url = f"https://127.0.0.1:{port}"
     flags = [

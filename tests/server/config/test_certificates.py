@@ -36,7 +36,7 @@ def configured(*arguments: str) -> ServerConfig:
         ["--tls-min-version="],
     ],
 )
-def test_what_can_be(arguments: list[str]):
+def test_valid_combinations_are_accepted(arguments: list[str]):
     configured(*arguments)
 
 
@@ -92,7 +92,7 @@ def test_what_can_be(arguments: list[str]):
         ),
     ],
 )
-def test_what_cannot_be_is_said_in_etcds_words(arguments: list[str], words: str):
+def test_invalid_settings_get_etcds_message(arguments: list[str], words: str):
     with pytest.raises(ConfigError) as caught:
         configured(*arguments)
     assert str(caught.value) == words
@@ -130,16 +130,18 @@ def test_what_cannot_be_is_said_in_etcds_words(arguments: list[str], words: str)
         ),
     ],
 )
-def test_what_is_not_done_is_said(arguments: list[str], message: str, url: dict[str, str]):
+def test_ineffective_tls_flags_get_a_warning(
+    arguments: list[str], message: str, url: dict[str, str]
+):
     (remark,) = configured(*arguments).remarks
     assert (remark.message, remark.fields, remark.is_warning) == (message, url, True)
 
 
-def test_files_that_no_url_needs_are_not_looked_at():
+def test_certificates_that_no_url_needs_are_not_read():
     listen = configured(*PAIR, "--auto-tls").listen
     assert listen.client_tls.cert_file == ""
     assert not listen.client_auto_tls
 
 
-def test_files_for_other_members_are_kept_since_we_connect_to_them_too():
+def test_peer_certificates_are_kept_for_outgoing_connections():
     assert configured(*PEER_PAIR).listen.peer_tls.cert_file == "c.pem"

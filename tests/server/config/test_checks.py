@@ -93,7 +93,7 @@ MANY = (
         ),
     ],
 )
-def test_what_cannot_be_is_said_in_etcds_words(arguments: list[str], words: str):
+def test_invalid_settings_get_etcds_message(arguments: list[str], words: str):
     with pytest.raises(ConfigError) as caught:
         configured(*arguments)
     assert str(caught.value) == words
@@ -113,11 +113,11 @@ def test_what_cannot_be_is_said_in_etcds_words(arguments: list[str], words: str)
         ["--discovery-fallback=exit", "--proxy=off"],
     ],
 )
-def test_what_can_be(arguments: list[str]):
+def test_valid_combinations_are_accepted(arguments: list[str]):
     assert configured(*arguments).remarks == ()
 
 
-def test_a_file_may_speak_of_the_v2_proxy_as_etcds_sample_does():
+def test_a_file_may_name_the_v2_proxy_as_etcds_sample_does():
     sample = "discovery-fallback: 'proxy'\nproxy: 'off'\nproxy-failure-wait: 5000\n"
     assert load(["--config-file=etcd.yml"], {}, lambda path: sample).node.name == "default"
 
@@ -152,7 +152,7 @@ def test_history_is_kept_for_hours_a_duration_or_revisions(mode: str, text: str,
         ("revision", "5m", 'not a number of revisions: "5m"'),
     ],
 )
-def test_a_retention_that_is_none(mode: str, text: str, words: str):
+def test_an_invalid_retention_is_rejected(mode: str, text: str, words: str):
     with pytest.raises(ConfigError) as caught:
         configured(f"--auto-compaction-mode={mode}", f"--auto-compaction-retention={text}")
     assert str(caught.value) == f"error parsing CompactionRetention: {words}"
@@ -173,12 +173,12 @@ def test_a_retention_that_is_none(mode: str, text: str, words: str):
         (["--enable-v2"], "--enable-v2 has no effect: this server has no v2 API", True),
     ],
 )
-def test_what_is_possible_and_worth_a_remark(arguments: list[str], message: str, is_warning: bool):
+def test_unusual_settings_get_a_warning(arguments: list[str], message: str, is_warning: bool):
     (remark,) = configured(*arguments).remarks
     assert (remark.message, remark.is_warning) == (message, is_warning)
 
 
-def test_an_initial_cluster_that_is_given_empty_names_nobody():
+def test_an_empty_initial_cluster_has_no_members():
     assert configured("--initial-cluster=").node.initial_cluster == {}
 
 

@@ -55,11 +55,11 @@ def test_a_file_may_be_json():
 
 
 @pytest.mark.parametrize("text", ["", "---\n", "# nothing\n", "{}"])
-def test_an_empty_file_says_nothing(text: str):
+def test_an_empty_file_sets_nothing(text: str):
     assert values(text) == {}
 
 
-def test_the_log_is_told_that_there_was_a_file():
+def test_loading_a_file_is_logged():
     (remark,) = read_file("name: a", "etcd.yml").remarks
     assert remark.message.startswith("loaded server configuration, other configuration")
     assert remark.fields == {"path": "etcd.yml"}
@@ -120,7 +120,7 @@ def test_values_are_of_their_flags_types(line: str, found: dict[str, Any]):
         "trusted-ca-file: counts-only-in-its-section.pem",
     ],
 )
-def test_what_says_nothing(line: str):
+def test_empty_values_count_as_not_given(line: str):
     assert values(line) == {}
 
 
@@ -151,7 +151,7 @@ def test_what_says_nothing(line: str):
         ("name: !!python/object:os.system {}", "could not determine a constructor"),
     ],
 )
-def test_what_is_wrong_is_said_in_one_line(text: str, words: str):
+def test_errors_in_a_file_take_one_line(text: str, words: str):
     with pytest.raises(ConfigError) as caught:
         read_file(text, "etcd.yml")
     assert str(caught.value).startswith("cannot parse etcd.yml: ")
@@ -159,7 +159,7 @@ def test_what_is_wrong_is_said_in_one_line(text: str, words: str):
     assert "\n" not in str(caught.value)
 
 
-def test_the_default_of_advertised_urls_stands_in_a_file():
+def test_a_file_need_not_set_advertised_urls():
     build(read_file("listen-client-urls: http://127.0.0.1:2379", "etcd.yml"))
 
 
@@ -185,7 +185,7 @@ def test_yaml_means_what_it_means_to_go(line: str, found: dict[str, Any] | None)
 @pytest.mark.parametrize(
     "line", ["quota-backend-bytes: 1:30", "quota-backend-bytes: '8e9'", "quota-backend-bytes: .inf"]
 )
-def test_what_is_no_number_to_go_is_refused(line: str):
+def test_values_that_go_does_not_read_as_numbers_are_rejected(line: str):
     with pytest.raises(ConfigError, match="must be a whole number"):
         values(line)
 

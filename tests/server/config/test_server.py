@@ -42,7 +42,7 @@ def test_defaults_are_etcds():
     assert config.node.request_timeout == 7.0
 
 
-def test_no_streams_at_all_are_as_many_as_there_can_be():
+def test_zero_concurrent_streams_means_no_limit():
     """So it is in Go's gRPC; else nobody could call."""
     limits = configured("--max-concurrent-streams=0").listen.limits
     assert limits == configured().listen.limits
@@ -95,7 +95,7 @@ def test_gos_forms_of_flags_mean_the_same(arguments: list[str]):
         (["--=x"], "bad flag syntax: --=x"),
     ],
 )
-def test_what_is_not_understood_is_said_in_gos_words(arguments: list[str], words: str):
+def test_usage_errors_get_gos_message(arguments: list[str], words: str):
     with pytest.raises(UsageError) as caught:
         read_command_line(arguments)
     assert str(caught.value) == words
@@ -137,7 +137,7 @@ def test_what_is_not_understood_is_said_in_gos_words(arguments: list[str], words
         ),
     ],
 )
-def test_what_cannot_be_is_said_in_etcds_words(arguments: list[str], words: str):
+def test_invalid_settings_get_etcds_message(arguments: list[str], words: str):
     with pytest.raises(ConfigError) as caught:
         configured(*arguments)
     assert str(caught.value).startswith(words)
@@ -196,7 +196,7 @@ def test_a_file_may_be_named_by_a_variable_and_must_be_there():
         load([], {"ETCD_CONFIG_FILE": "etcd.yml"}, no_file)
 
 
-def test_the_version_is_asked_for_by_a_flag():
+def test_the_version_flag_starts_no_member():
     with pytest.raises(VersionAsked):
         configured("--version", "--name=x")
 
@@ -249,7 +249,7 @@ def test_flags_that_deployments_pass_are_known(name: str):
     assert name in BY_NAME
 
 
-def test_settings_that_a_configuration_file_makes_void_are_named():
+def test_settings_that_a_file_overrides_are_named():
     config = load(
         ["--config-file=etcd.yml", "--force-new-cluster", "--name=a"],
         {"ETCD_DATA_DIR": "/d", "ETCD_WAL_DIR": "", "HOME": "/"},

@@ -36,7 +36,7 @@ from trioetcd.server.config.sources import (
         (["--quota-backend-bytes=-1"], {"quota-backend-bytes": -1}),
     ],
 )
-def test_a_command_line(arguments: list[str], values: dict[str, Any]):
+def test_command_lines_are_parsed(arguments: list[str], values: dict[str, Any]):
     assert read_command_line(arguments).values == values
 
 
@@ -55,7 +55,7 @@ def test_an_empty_list_of_urls_changes_nothing_and_counts_as_given():
         ("--max-concurrent-streams=x", "x|invalid syntax"),
     ],
 )
-def test_a_flag_of_32_bits_is_etcds_own_and_says_more(argument: str, why: str):
+def test_a_32_bit_flag_has_etcds_own_error_message(argument: str, why: str):
     text, words = why.split("|")
     with pytest.raises(UsageError) as caught:
         read_command_line([argument])
@@ -103,14 +103,14 @@ def test_a_flag_of_32_bits_is_etcds_own_and_says_more(argument: str, why: str):
         ),
     ],
 )
-def test_a_bad_value_is_said_with_the_flag_as_it_was_given(argument: str, words: str):
+def test_a_bad_value_is_reported_with_the_flag_as_given(argument: str, words: str):
     with pytest.raises(UsageError) as caught:
         read_command_line([argument])
     assert str(caught.value) == words
 
 
 @pytest.mark.parametrize("arguments", [["-h"], ["--help"], ["--name=a", "-help", "extra"]])
-def test_help_is_asked_for(arguments: list[str]):
+def test_the_help_flags_start_no_member(arguments: list[str]):
     with pytest.raises(HelpAsked):
         read_command_line(arguments)
 
@@ -119,18 +119,18 @@ def test_help_is_asked_for(arguments: list[str]):
     ("arguments", "word"),
     [(["extra"], "extra"), (["--", "-x"], "-x"), (["-"], "-"), (["--snapshot", "3"], "3")],
 )
-def test_a_word_that_is_no_flag(arguments: list[str], word: str):
+def test_a_stray_word_is_rejected(arguments: list[str], word: str):
     with pytest.raises(ConfigError, match=f"^'{word}' is not a valid flag$"):
         read_command_line(arguments)
 
 
 @pytest.mark.parametrize("name", [flag.name for flag in ANCIENT])
-def test_flags_of_etcd_2_are_taken_with_and_without_a_value(name: str):
+def test_flags_of_etcd_2_are_accepted_with_and_without_a_value(name: str):
     read_command_line([f"--{name}"])
     read_command_line([f"--{name}=7"])
 
 
-def test_no_name_stands_for_two_flags():
+def test_no_name_belongs_to_two_flags():
     names = [name for flag in FLAGS for name in (flag.name, *flag.aliases)]
     assert len(names) == len(set(names)) == len(BY_NAME)
 
@@ -157,7 +157,7 @@ def test_what_the_command_line_leaves_out_comes_from_the_environment():
         ),
     ],
 )
-def test_a_variable_of_the_wrong_type(variable: str, text: str, words: str):
+def test_a_variable_of_the_wrong_type_is_rejected(variable: str, text: str, words: str):
     with pytest.raises(ConfigError) as caught:
         read_environment({variable: text}, Given())
     assert str(caught.value) == f'invalid value "{text}" for {variable}: {words}'
@@ -187,7 +187,7 @@ def test_a_password_that_is_a_flag_is_used_and_not_logged():
 
 
 @pytest.mark.parametrize("name", ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH", "ETCD_CONFIG_FILE"])
-def test_variables_with_a_meaning_of_their_own_are_no_flags(name: str):
+def test_special_variables_are_not_flags(name: str):
     given = read_environment({name: "x"}, Given())
     assert (given.values, given.remarks) == ({}, [])
 

@@ -62,9 +62,9 @@ def test_every_flag_of_etcd_is_known():
 
 
 @pytest.mark.parametrize("name", [*NO_EFFECT, *GATES_WITHOUT_EFFECT])
-def test_what_has_no_effect_is_a_difference_that_is_written_down(name: str):
+def test_flags_without_effect_are_documented(name: str):
     assert name in DIFFERENCES
 
 
-def test_only_flags_that_there_are_can_be_without_effect():
+def test_flags_without_effect_exist():
     assert set(NO_EFFECT) <= set(BY_NAME)

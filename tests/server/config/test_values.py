@@ -35,7 +35,7 @@ def test_durations(text: str, seconds: float):
 
 
 @pytest.mark.parametrize("text", ["", "5", "1d", "s", "1m30", "abc", "1s 2s", "."])
-def test_what_is_no_duration(text: str):
+def test_invalid_durations_are_rejected(text: str):
     with pytest.raises(BadValue):
         parse_duration(text)
 
@@ -68,7 +68,7 @@ def test_false(text: str):
 
 
 @pytest.mark.parametrize("text", ["yes", "tRue", "", "2"])
-def test_what_is_no_boolean(text: str):
+def test_invalid_booleans_are_rejected(text: str):
     with pytest.raises(BadValue):
         parse_bool(text)
 
@@ -81,7 +81,7 @@ def test_integers(text: str, value: int):
 
 
 @pytest.mark.parametrize("text", ["", "1.5", "ten", "9223372036854775808"])
-def test_what_is_no_integer(text: str):
+def test_invalid_integers_are_rejected(text: str):
     with pytest.raises(BadValue):
         parse_int(text)
     with pytest.raises(BadValue):

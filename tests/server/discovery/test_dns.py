@@ -46,7 +46,7 @@ async def test_a_record_that_leads_to_this_member_has_its_name_and_others_are_nu
     }
 
 
-async def test_what_is_advertised_by_name_is_found_by_its_address():
+async def test_an_advertised_host_name_matches_by_its_address():
     found = await find(Table(etcd_server=THREE), "http://c.example.com:2380")
     assert found["me"] == ("http://c.example.com:2380",)
 
@@ -72,12 +72,12 @@ async def test_a_host_without_an_address_is_left_out():
     assert await find(table, "http://10.0.0.1:2380") == {"me": ("http://a.example.com:2380",)}
 
 
-async def test_a_member_that_is_not_in_the_records_cannot_begin():
+async def test_a_member_that_is_not_in_the_records_cannot_start():
     with pytest.raises(DiscoveryError, match='cannot find local etcd member "me" in SRV records'):
         await find(Table(etcd_server=THREE), "http://10.0.0.2:9999")
 
 
-async def test_a_domain_without_records_is_refused_with_both_questions():
+async def test_a_domain_without_records_is_reported_with_both_queries():
     with pytest.raises(DiscoveryError) as refused:
         await find(Table(), "http://10.0.0.2:2380")
     for service in ("etcd-server", "etcd-server-ssl"):

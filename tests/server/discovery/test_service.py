@@ -75,25 +75,25 @@ async def test_all_find_the_same_members(autojump_clock):
     assert found == [{name: (f"http://{name}:2380",) for name in "abc"}] * 3
 
 
-async def test_one_too_many_is_refused(autojump_clock):
+async def test_a_member_beyond_the_cluster_size_is_rejected(autojump_clock):
     table = Table(1)
     assert await find(table, "a") == {"a": ("http://a:2380",)}
     with pytest.raises(DiscoveryError, match=r"\(discovery: cluster is full\)$"):
         await find(table, "b")
 
 
-async def test_one_that_was_there_before_is_still_in_it(autojump_clock):
+async def test_a_member_that_registered_earlier_keeps_its_slot(autojump_clock):
     table = Table(1)
     assert await find(table, "a") == await find(table, "a")
 
 
-async def test_a_service_that_is_away_is_waited_for(autojump_clock):
+async def test_an_unreachable_service_is_retried(autojump_clock):
     began = trio.current_time()
     await find(Table(1, absent=3), "a")
     assert trio.current_time() - began > 2 + 4  # pauses that double
 
 
-async def test_a_url_that_two_have_is_refused(autojump_clock):
+async def test_a_duplicate_url_is_rejected(autojump_clock):
     table = Table(2)
     await table.register("1", "b=http://a:2380")
     with pytest.raises(DiscoveryError, match="has duplicate url"):
@@ -138,7 +138,7 @@ def test_three_processes_find_each_other(tmp_path: Path):
             assert "discovery joined cluster successfully" in messages
 
 
-def test_a_token_that_nobody_gave_a_size_is_refused(tmp_path: Path):
+def test_a_token_without_a_size_is_rejected(tmp_path: Path):
     port = free_port()
     with serving(*flags(tmp_path / "service", port, free_port())):
         status, line = refused(
@@ -150,7 +150,7 @@ def test_a_token_that_nobody_gave_a_size_is_refused(tmp_path: Path):
     assert "failed to join discovery cluster (discovery: size key not found)" in line
 
 
-async def test_what_is_no_endpoint_is_refused():
+async def test_an_invalid_endpoint_is_rejected():
     with pytest.raises(DiscoveryError, match="discovery: "):
         async with open_registry(
             RealNetwork(),

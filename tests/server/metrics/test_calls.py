@@ -61,7 +61,7 @@ async def test_unary_calls_are_counted_by_method_and_code(autojump_clock):
     assert found.total("etcd_network_client_grpc_sent_bytes_total") == len(answer)
 
 
-async def test_a_stream_is_handled_when_it_ends(autojump_clock):
+async def test_a_stream_counts_as_handled_when_it_closes(autojump_clock):
     """The dashboard's active streams are those started and not handled."""
     async with served() as (node, channel):
         of_watch = 'grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"'
@@ -83,7 +83,7 @@ async def test_a_stream_is_handled_when_it_ends(autojump_clock):
         assert found.total("etcd_debugging_mvcc_watcher_total") == 0
 
 
-async def test_clients_are_counted_by_the_version_they_say(autojump_clock):
+async def test_clients_are_counted_by_their_api_version(autojump_clock):
     async with served() as (node, channel):
         for version in (b"3.5", b"3.5", b"3.4", b"x" * 100):
             metadata = ((b"client-api-version", version),)
@@ -97,7 +97,7 @@ async def test_clients_are_counted_by_the_version_they_say(autojump_clock):
     assert found.total(requests, f'client_api_version="{"x" * 32}"') == 1
 
 
-async def test_clients_that_say_ever_new_versions_are_counted_together(autojump_clock):
+async def test_too_many_client_versions_are_counted_together(autojump_clock):
     async with served() as (node, channel):
         for number in range(100):
             metadata = ((b"client-api-version", b"%d" % number),)
@@ -108,7 +108,7 @@ async def test_clients_that_say_ever_new_versions_are_counted_together(autojump_
     assert sum(sample.startswith(requests) for sample in found.samples) <= 33
 
 
-async def test_handling_is_timed_when_that_was_asked_for(autojump_clock):
+async def test_handling_is_timed_with_extensive_metrics(autojump_clock):
     async with served(extensive_metrics=True) as (node, channel):
         await channel.unary(PUT, put(b"a"))
         found = await scrape(node)

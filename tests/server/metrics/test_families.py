@@ -29,7 +29,7 @@ def test_the_buckets_of_a_histogram_add_up():
     ]
 
 
-def test_a_large_bucket_is_called_what_go_calls_it():
+def test_large_bucket_bounds_are_formatted_as_in_go():
     family = histogram("ttl", "TTLs.").buckets((262144.0, 1048576.0, 8388608.0), (0, 0, 0, 1), 1.0)
     assert [line.partition("}")[0] for line in family.lines[:3]] == [
         'ttl_bucket{le="262144"',
@@ -38,12 +38,12 @@ def test_a_large_bucket_is_called_what_go_calls_it():
     ]
 
 
-def test_what_has_no_value_is_left_out_and_the_rest_is_in_order():
+def test_families_are_sorted_and_empty_ones_omitted():
     text = render([gauge("z", "Z.", 1), gauge("m", "M."), gauge("a", "A.", 2.5)]).decode()
     assert [line for line in text.splitlines() if line[0] != "#"] == ["a 2.5", "z 1"]
 
 
-def test_a_label_may_hold_anything():
+def test_label_values_are_escaped():
     text = render([gauge("a", "back\\slash\nand line").add(1, name='q"uo\\te\n')]).decode()
     assert r"# HELP a back\\slash\nand line" in text
     assert r'a{name="q\"uo\\te\n"} 1' in text

@@ -107,7 +107,7 @@ async def work(caller: Caller) -> None:
         )
 
 
-async def test_what_etcd_shows_is_there_with_type_and_labels_or_left_out_on_purpose(autojump_clock):
+async def test_etcds_metrics_have_their_types_and_labels_unless_absent(autojump_clock):
     async with open_node(NodeSettings(extensive_metrics=True)) as node:
         caller = Caller(node)
         await work(caller)
@@ -121,7 +121,7 @@ async def test_what_etcd_shows_is_there_with_type_and_labels_or_left_out_on_purp
     assert not [name for name in found.types if ABSENT.fullmatch(name)]
 
 
-def test_what_is_left_out_stands_among_the_differences():
+def test_absent_metrics_are_documented():
     text = (ROOT / "docs" / "coming-from-etcd.md").read_text()
     patterns = re.findall(r"`([a-z0-9_]+\*?)`", text.partition("## Differences")[2])
     left_out = [name for name in ETCD_3_5 if ABSENT.fullmatch(name)]
@@ -151,7 +151,7 @@ async def test_members_of_a_cluster_show_their_traffic_by_member(autojump_clock)
         assert found.total("etcd_server_has_leader") == 1
 
 
-async def test_a_member_that_is_lost_shows_in_what_alerts_ask_for(autojump_clock):
+async def test_a_lost_member_shows_in_the_metrics_of_alerts(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
         assert leader.node is not None
@@ -179,7 +179,7 @@ async def test_a_member_that_is_lost_shows_in_what_alerts_ask_for(autojump_clock
         assert found.total("etcd_server_proposals_pending") == 0
 
 
-async def test_a_change_of_leaders_shows_on_who_stays(autojump_clock):
+async def test_the_remaining_members_count_a_leader_change(autojump_clock):
     changes = "etcd_server_leader_changes_seen_total"
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -192,7 +192,7 @@ async def test_a_change_of_leaders_shows_on_who_stays(autojump_clock):
         ]
 
 
-async def test_what_is_stored_shows_beside_the_quota(tmp_path: Path):
+async def test_the_database_size_and_the_quota_are_reported(tmp_path: Path):
     """On disk: what the alerts of the database's size compare."""
     size, in_use = "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"
     async with open_node(NodeSettings(data_dir=tmp_path, quota_bytes=1 << 30)) as node:
@@ -227,7 +227,7 @@ STILL = {  # in a quiet cluster whose callers have no connections; other tests m
 }
 
 
-async def test_what_the_mixin_asks_for_is_there_and_moves(autojump_clock):
+async def test_the_metrics_of_etcds_mixin_exist_and_change(autojump_clock):
     async with three_members(extensive_metrics=True) as cluster:
         leader = await cluster.leader()
         assert leader.node is not None
@@ -240,7 +240,7 @@ async def test_what_the_mixin_asks_for_is_there_and_moves(autojump_clock):
         assert name in STILL or found.total(sample) > 0, name
 
 
-async def test_who_takes_gzip_gets_it():
+async def test_a_client_that_accepts_gzip_gets_it():
     """With Prometheus' own words."""
     asked = ((b"accept-encoding", b"gzip"),)
     async with open_node(NodeSettings()) as node:
@@ -280,7 +280,7 @@ async def test_operations_are_counted_as_etcd_counts_them(autojump_clock):
     assert after.total("etcd_debugging_mvcc_keys_total") == 1
 
 
-async def test_no_quota_is_negative_as_an_alert_would_go_off_at_0():
+async def test_a_disabled_quota_is_negative_because_0_fires_an_alert():
     """Alerts compare the size with it: `size / quota * 100 > 95`."""
     async with open_node(NodeSettings(quota_bytes=-1)) as node:
         assert (await scrape(node)).total("etcd_server_quota_backend_bytes") == -1
@@ -289,7 +289,7 @@ async def test_no_quota_is_negative_as_an_alert_would_go_off_at_0():
         assert status.dbSizeQuota == -1
 
 
-async def test_dashboards_of_3_4_find_what_has_another_name_since():
+async def test_metrics_keep_their_names_of_3_4():
     async with open_node(NodeSettings()) as node:
         await Caller(node).put(b"a")
         found = await scrape(node)
@@ -336,7 +336,7 @@ async def test_two_members_in_one_process_count_for_themselves():
         assert puts == [1, 0]
 
 
-async def test_calls_go_on_while_a_scrape_is_answered():
+async def test_calls_continue_during_a_scrape():
     async with open_node() as node, trio.open_nursery() as nursery:
         steps = 0
 

@@ -14,7 +14,7 @@ from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, lock_of
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.log_output import RotatingFile
 from trioetcd.cli.util.main import util
-from trioetcd.server.audit.audit import AuditFile
+from trioetcd.server.audit import AuditFile
 from trioetcd.server.config.log import Rotation
 from trioetcd.wire.support.durable_files import copy_access, create_file, replace_file
 
@@ -132,7 +132,7 @@ def test_a_log_is_readable_by_the_same_users_after_rotation(tmp_path, is_compres
 
 
 def test_an_audit_log_is_read_by_the_same_users_after_rotation(tmp_path, monkeypatch):
-    monkeypatch.setattr("trioetcd.server.audit.audit.FILE_BYTES", 0)  # every write fills it
+    monkeypatch.setattr("trioetcd.server.audit.FILE_BYTES", 0)  # every write fills it
     path = tmp_path / "audit.log"
     path.touch()
     before = give_away(path)

@@ -19,10 +19,15 @@ import trio
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster, check_bootstrap, check_join
 from trioetcd.actors.kernel import ThreadWorker, describe
 from trioetcd.cli.log_output import BadOutput, LineLog, open_log
-from trioetcd.cli.serve import systemd
-from trioetcd.cli.serve.clock import ProcessClock
-from trioetcd.cli.serve.data_dir_check import BadDataDir, check_data_dir, has_log
-from trioetcd.cli.serve.startup_log import log_command_line, log_settings, version_text
+from trioetcd.cli.serve.process import ProcessClock, notify_systemd
+from trioetcd.cli.serve.startup import (
+    BadDataDir,
+    check_data_dir,
+    has_log,
+    log_command_line,
+    log_settings,
+    version_text,
+)
 from trioetcd.cli.standard_streams import say
 from trioetcd.server.config.flags import USAGE, full_help
 from trioetcd.server.config.server import ServerConfig, load
@@ -36,7 +41,7 @@ from trioetcd.wire.net.network import RealNetwork
 
 FATAL, MISUSED = 1, 2  # exit statuses
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
-REST_DELAY = 0.5  # seconds: clients that were waiting for the member come first
+PRELOAD_DELAY = 0.5  # seconds: clients that were waiting for the member come first
 # Modules that only requests over HTTP/1.1 need, and members of Go's etcd.
 HTTP1 = (
     "email.utils",
@@ -52,7 +57,7 @@ WORDS = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}  # Go's names
 
 
 def serve(arguments: Sequence[str]) -> int:
-    """Run a member until a signal; return the exit status, or end by that signal as etcd does."""
+    """Run a member until a signal; return the exit status, or die of that signal as etcd does."""
     try:
         config = load(arguments, os.environ, lambda path: Path(path).read_bytes())
         log = open_log(config.log)
@@ -73,7 +78,7 @@ def serve(arguments: Sequence[str]) -> int:
         check_data_dir(config.node.data_dir or Path(), log)
         is_new = not _has_log(config)
         if is_new and not config.cluster.discovery.is_enabled:
-            check_beginning(config)
+            check_initial_cluster(config)
     except (ConfigError, BadInitialCluster, BadDataDir) as error:
         log.fatal("failed to start etcd", error=str(error))
         return FATAL
@@ -81,7 +86,7 @@ def serve(arguments: Sequence[str]) -> int:
     return run(config, log)
 
 
-def check_beginning(config: ServerConfig) -> None:
+def check_initial_cluster(config: ServerConfig) -> None:
     """Raises BadInitialCluster."""
     node = config.node
     if node.joins or config.cluster.discovery.is_enabled:
@@ -91,7 +96,7 @@ def check_beginning(config: ServerConfig) -> None:
 
 
 def _has_log(config: ServerConfig) -> bool:
-    """Whether the member has run before: its log then counts, not the flags about a new member.
+    """Whether the member has run before: its WAL then overrides the bootstrap flags.
 
     Raises:
         BadDataDir: the directory of the log exists and cannot be listed.
@@ -101,7 +106,7 @@ def _has_log(config: ServerConfig) -> bool:
 
 
 def run(config: ServerConfig, log: LineLog) -> int:
-    """Run the member and log what ended it in one line; return the exit status."""
+    """Run the member and log the cause of a failure in one line; return the exit status."""
     received: list[signal.Signals] = []
     failed = False
     try:
@@ -118,7 +123,7 @@ def run(config: ServerConfig, log: LineLog) -> int:
 
 
 async def _main(config: ServerConfig, log: LineLog, received: list[signal.Signals]) -> None:
-    """Start the member, wait for a signal, and stop in the reverse order of the start."""
+    """Start the member, wait for a signal, and stop in reverse order."""
     ready, stop = trio.Event(), trio.Event()
     with trio.open_signal_receiver(*SIGNALS) as arriving:
         async with trio.open_nursery() as nursery:
@@ -126,10 +131,10 @@ async def _main(config: ServerConfig, log: LineLog, received: list[signal.Signal
             async def stop_on_signal() -> None:
                 number = signal.Signals(await anext(arriving))
                 received.append(number)
-                _die_by_the_next()
+                _exit_on_next_signal()
                 log.info("received signal; shutting down", signal=WORDS[number])
-                log.info("closing etcd server", **_who(config))
-                systemd.notify("STOPPING=1")
+                log.info("closing etcd server", **_identity(config))
+                notify_systemd("STOPPING=1")
                 stop.set()
                 if not ready.is_set():  # no client is served yet, so there is nothing to finish
                     nursery.cancel_scope.cancel()
@@ -139,15 +144,15 @@ async def _main(config: ServerConfig, log: LineLog, received: list[signal.Signal
                 config = await _discover(config, log)
             async with serve_node(config, log, open_node) as node:
                 ready.set()
-                systemd.notify("READY=1")
+                notify_systemd("READY=1")
                 nursery.start_soon(_stop_with, node, stop)
-                nursery.start_soon(_load_the_rest)
+                nursery.start_soon(_preload_modules)
                 await stop.wait()
             nursery.cancel_scope.cancel()
-    log.info("closed etcd server", **_who(config))
+    log.info("closed etcd server", **_identity(config))
 
 
-def _who(config: ServerConfig) -> dict[str, object]:
+def _identity(config: ServerConfig) -> dict[str, object]:
     node = config.node
     return {
         "name": node.name,
@@ -164,18 +169,18 @@ async def _discover(config: ServerConfig, log: LineLog) -> ServerConfig:
     try:
         network = RealNetwork(config.listen.reuse_port, reuse_address=True)
         found = await discover(config, network, SystemNameService(), random.Random(), log)
-        check_beginning(found)
+        check_initial_cluster(found)
     except (DiscoveryError, BadInitialCluster) as error:
         raise StartError(str(error)) from error
     return found
 
 
-async def _load_the_rest() -> None:
+async def _preload_modules() -> None:
     """Import HTTP1 before the first request has to wait for it.
 
     On a thread, because one such import may take longer than a step of the event loop should.
     """
-    await trio.sleep(REST_DELAY)
+    await trio.sleep(PRELOAD_DELAY)
     worker = ThreadWorker(1)
     for module in HTTP1:
         await worker.run(import_module, module)
@@ -187,8 +192,8 @@ async def _stop_with(node: Node, stop: trio.Event) -> None:
     stop.set()
 
 
-def _die_by_the_next() -> None:
-    """Let a second signal end the process at once; the log on disk survives that."""
+def _exit_on_next_signal() -> None:
+    """Let a second signal kill the process at once, which the WAL survives."""
     is_init = os.getpid() == 1  # the kernel applies no default action to PID 1
     for number in SIGNALS:
         signal.signal(number, _exit_at_once if is_init else signal.SIG_DFL)
@@ -199,7 +204,7 @@ def _exit_at_once(number: int, frame: FrameType | None) -> None:
 
 
 def die_by(number: signal.Signals) -> int:
-    """End by the signal itself, as its sender expects; PID 1 cannot, and returns 0."""
+    """Die of the signal itself, as its sender expects; PID 1 cannot, and returns 0."""
     sys.stdout.flush()
     if os.getpid() == 1:
         return 0

@@ -1,4 +1,4 @@
-"""Finds the first members as the configuration says, if it asks for discovery.
+"""Finds the first members by the discovery method that the configuration names.
 
 The result is the same as if `--initial-cluster` had listed the members.
 """

@@ -23,7 +23,7 @@ async def find_in_dns(
     """Peer URLs by member name.  DNS has no names of members, so all but `name` are numbered.
 
     A record is this member's own if it leads to the address and port of one of the peer URLs
-    that it advertises.  `suffix` is put behind the service's name, after a dash.
+    that it advertises.  `suffix` is appended to the service's name, after a dash.
 
     Raises:
         DiscoveryError: there are no records, or none is this member's.
@@ -32,9 +32,9 @@ async def find_in_dns(
     failures: list[str] = []
     for scheme, service in SERVICES:
         service = f"{service}-{suffix}" if suffix else service
-        question = f"_{service}._tcp.{domain}"
+        query = f"_{service}._tcp.{domain}"
         try:
-            cluster = await _members(names, scheme, question, name, advertised)
+            cluster = await _members(names, scheme, query, name, advertised)
         except NameNotFound as error:
             failures.append(f"error querying DNS SRV records for _{service} {error}")
             continue
@@ -59,7 +59,7 @@ async def find_in_dns(
 
 
 async def _members(
-    names: NameService, scheme: str, question: str, name: str, advertised: Sequence[str]
+    names: NameService, scheme: str, query: str, name: str, advertised: Sequence[str]
 ) -> dict[str, tuple[str, ...]]:
     """The members that one SRV service lists.
 
@@ -68,7 +68,7 @@ async def _members(
     own = await _own(names, advertised)
     found: dict[str, tuple[str, ...]] = {}
     unknown: NameNotFound | None = None
-    for target in await names.services(question):
+    for target in await names.services(query):
         try:
             at = await names.address(target.host), target.port
         except NameNotFound as error:
@@ -77,12 +77,12 @@ async def _members(
         if at in own and own[at] != scheme:
             unknown = NameNotFound(
                 None,
-                f"bootstrap at {_url(scheme, target)} from DNS for {question} has scheme mismatch "
+                f"bootstrap at {_url(scheme, target)} from DNS for {query} has scheme mismatch "
                 f"with expected peer {own[at]}://{target.host}:{target.port}",
             )
             continue
-        called = name if at in own else str(sum(one != name for one in found))
-        found[called] = (*found.get(called, ()), _url(scheme, target))
+        member = name if at in own else str(sum(one != name for one in found))
+        found[member] = (*found.get(member, ()), _url(scheme, target))
     if not found and unknown is not None:
         raise unknown
     return found

@@ -39,7 +39,7 @@ from trioetcd.server.api.pipeline.quota import CommitTimes, Quota
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.services.lease import PrimaryLessor
 from trioetcd.server.api.services.peer_rpcs import PeerRPCs
-from trioetcd.server.audit.audit import Audit, AuditFile
+from trioetcd.server.audit import Audit, AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node import services
 from trioetcd.server.node.duties.cluster_version import VersionDuty

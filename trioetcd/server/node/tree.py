@@ -33,7 +33,7 @@ from trioetcd.actors.wal.actor import run_wal
 from trioetcd.actors.watch.actor import WatchHub, run_watch_hub
 from trioetcd.actors.watch.progress_schedule import ProgressSchedule
 from trioetcd.server.api.pipeline.reads import run_long_reads, run_reads
-from trioetcd.server.audit.audit import run_audit
+from trioetcd.server.audit import run_audit
 from trioetcd.server.node.applied_listeners import AppliedListeners
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.compactor import run_compactor

@@ -1,6 +1,6 @@
 """Audit log: writes one line for each call to a file of its own.
 
-Inbox     none: calls append records; further calls wait while MOST_RECORDS are unwritten.
+Inbox     none: calls append records; further calls wait while MAX_RECORDS are unwritten.
 Waits on  the worker, to write all gathered records at once.
 Restarts  no: an operator who asked for an audit log wants no call without a line.
 
@@ -14,26 +14,30 @@ from __future__ import annotations
 import datetime
 import json
 import os.path
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import closing
+from typing import NamedTuple
 
 import trio
+from google.protobuf.message import DecodeError
 
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.wal.disk import Disk, WritableFile
 from trioetcd.server.api.observe.interceptors import Ended
+from trioetcd.server.api.observe.request_summary import request_of, summarize_message
 from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
-from trioetcd.server.audit.records import Record, line_of
 from trioetcd.wire.errors import EtcdError, code_name
 from trioetcd.wire.grpc.server.service import Context, Method
+from trioetcd.wire.net.network import Peer
+from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
-MOST_RECORDS = 10_000  # unwritten
-FILE_BYTES = 100 << 20  # after which another file is begun, and this one gets the time as suffix
+MAX_RECORDS = 10_000  # unwritten
+FILE_BYTES = 100 << 20  # after which the file is rotated, with the time as its suffix
 RETRY_SECONDS = 1.0  # after a write that failed
-HEADER_BYTES = 64  # of an answer: its header is in them
+HEADER_BYTES = 64  # kept of a response, enough for its header
 WATCH = "/etcdserverpb.Watch/Watch"
-CREATE = b"\x0a"  # what a WatchRequest begins with that begins a watch
+CREATE = b"\x0a"  # the tag of WatchRequest field 1, create_request
 
 
 class Audit:
@@ -46,7 +50,7 @@ class Audit:
         self.gathered = trio.Event()
         self.records: list[Record] = []
 
-    # -- What calls leave
+    # -- Recording calls
 
     def caller(self, context: Context) -> str:
         """The user of a call.  After AuthDisable there are no users, so its own line names none."""
@@ -95,13 +99,13 @@ class Audit:
 
     @property
     def is_full(self) -> bool:
-        return len(self.records) >= MOST_RECORDS
+        return len(self.records) >= MAX_RECORDS
 
     async def room(self) -> None:
         while self.is_full:
             await self._written.park()
 
-    # -- What is written
+    # -- Writing
 
     def take(self) -> list[Record]:
         taken, self.records = self.records, []
@@ -111,7 +115,7 @@ class Audit:
 
 
 class AuditFile:
-    """Lines at the end of a file.  Blocks."""
+    """Appends lines to the audit file.  Blocks."""
 
     def __init__(self, disk: Disk, path: str, unix_seconds: Callable[[], float]) -> None:
         self._disk = disk
@@ -119,7 +123,7 @@ class AuditFile:
         self._unix_seconds = unix_seconds
         self._file: WritableFile | None = None
         self._size = 0
-        self._aside = ""  # where the last file has gone
+        self._rotated = ""  # path of the last rotated file
         self.lost = 0  # records, since the last that was written
 
     def write(self, records: list[Record]) -> None:
@@ -137,23 +141,23 @@ class AuditFile:
         self._size += len(data)
         if self._size >= FILE_BYTES:
             self.close()
-            self._aside = f"{self._path}.{int(self._unix_seconds())}"
-            self._disk.rename(self._path, self._aside)
+            self._rotated = f"{self._path}.{int(self._unix_seconds())}"
+            self._disk.rename(self._path, self._rotated)
 
     def open(self) -> WritableFile:
         """Raises OSError."""
         if self._file is None:
             directory = os.path.dirname(self._path) or "."
             if os.path.basename(self._path) in self._disk.list(directory):
-                there = self._disk.open(self._path)
-                self._size = there.size
-                there.close()
+                existing = self._disk.open(self._path)
+                self._size = existing.size
+                existing.close()
                 self._file = self._disk.append(self._path, self._size)
             else:
                 self._size = 0
                 self._file = self._disk.create(self._path, 0)
-                if self._aside:  # the new file gets the permissions of the old one
-                    self._disk.copy_access(self._aside, self._path)
+                if self._rotated:  # the new file gets the permissions of the old one
+                    self._disk.copy_access(self._rotated, self._path)
         return self._file
 
     def close(self) -> None:
@@ -175,7 +179,7 @@ async def run_audit(
     """Write records until cancelled, and then those that are still unwritten.
 
     Raises:
-        OSError: the file cannot be opened at the start.
+        OSError: the file cannot be opened at startup.
     """
     await worker.run(file.open)
     task_status.started(audit)
@@ -203,3 +207,116 @@ async def _write(audit: Audit, file: AuditFile, worker: Worker, log: Log) -> boo
         log.error("failed to write audit log", error=str(error))
         return False
     return True
+
+
+# -- Lines: user, address, request and result.  Never values or secrets.
+
+MAX_OPERATIONS = 100  # of one transaction that are listed; the rest are counted
+MAX_KEY_BYTES = 1024  # of one key
+_WITH_KEYS = {f"/etcdserverpb.KV/{name}" for name in ("Range", "RangeStream", "Put", "DeleteRange")}
+_TXN = "/etcdserverpb.KV/Txn"
+_encode = json.JSONEncoder(separators=(",", ":")).encode  # `dumps` would make one for each line
+
+
+class Record(NamedTuple):
+    """A call whose line is not yet written."""
+
+    time: str
+    user: str  # empty without authentication
+    peer: Peer
+    path: str
+    payload: bytes
+    result: str  # the status's name, or what happened
+    error: str
+    message: bytes  # the response, for its revision
+
+
+def line_of(record: Record) -> str:
+    shown: dict[str, object] = {
+        "time": record.time,
+        "user": record.user,
+        "address": record.peer.address,
+        "method": record.path,
+        **_request_fields(record.path, record.payload),
+    }
+    if record.peer.common_name:
+        shown["common-name"] = record.peer.common_name
+    revision = revision_of(record.message)
+    if revision:
+        shown["revision"] = revision
+    shown["result"] = record.result
+    if record.error:
+        shown["error"] = record.error
+    return _encode(shown) + "\n"
+
+
+def revision_of(message: bytes) -> int:
+    """The revision in the header of a response, which is its first field; 0 if there is none."""
+    if message[:1] != b"\x0a" or len(message) < 2 or message[1] > 0x7F:
+        return 0
+    try:
+        header = etcdserverpb.ResponseHeader.FromString(message[2 : 2 + message[1]])
+    except DecodeError:
+        return 0
+    return header.revision
+
+
+def _request_fields(path: str, payload: bytes) -> dict[str, object]:
+    if path == WATCH:
+        return _watch(payload)
+    request = request_of(path, payload)
+    if request is None:
+        return {}
+    if path in _WITH_KEYS:
+        return _keys(request)
+    if isinstance(request, etcdserverpb.TxnRequest):
+        return _transaction(request)
+    words = summarize_message(request)
+    return {"request": words} if words else {}
+
+
+def _watch(payload: bytes) -> dict[str, object]:
+    try:
+        request = etcdserverpb.WatchRequest.FromString(payload)
+    except DecodeError:
+        return {}
+    return _keys(request.create_request) if request.HasField("create_request") else {}
+
+
+def _keys(request: object) -> dict[str, object]:
+    shown = text_of("key", getattr(request, "key", b""))
+    range_end = getattr(request, "range_end", b"")
+    return shown | text_of("range-end", range_end) if range_end else shown
+
+
+def _transaction(request: etcdserverpb.TxnRequest) -> dict[str, object]:
+    """A transaction's comparisons, and the operations of both branches."""
+    shown: dict[str, object] = {"compare": [_keys(one) for one in request.compare]}
+    for branch in ("success", "failure"):
+        operations = getattr(request, branch)
+        shown[branch] = _operations(operations[:MAX_OPERATIONS])
+        if len(operations) > MAX_OPERATIONS:
+            shown[f"{branch}-more"] = len(operations) - MAX_OPERATIONS
+    return {name: value for name, value in shown.items() if value}
+
+
+def _operations(operations: Iterable[etcdserverpb.RequestOp]) -> list[dict[str, object]]:
+    found: list[dict[str, object]] = []
+    for operation in operations:
+        kind = operation.WhichOneof("request")
+        if kind is None:
+            continue
+        inner = getattr(operation, kind)
+        what = _transaction(inner) if kind == "request_txn" else _keys(inner)
+        found.append({"operation": kind.removeprefix("request_"), **what})
+    return found
+
+
+def text_of(name: str, key: bytes) -> dict[str, object]:
+    """A key as text, or in hexadecimal under another name if it is not valid UTF-8."""
+    cut, key = len(key) > MAX_KEY_BYTES, key[:MAX_KEY_BYTES]
+    more: dict[str, object] = {f"{name}-is-cut": True} if cut else {}
+    try:
+        return {name: key.decode(), **more}
+    except UnicodeDecodeError:
+        return {f"{name}-hex": key.hex(), **more}

@@ -1,6 +1,6 @@
-"""First lines of the log: the settings that a member starts with.
+"""What `serve` does before it starts the member: logs its settings, and checks its data directory.
 
-Source: etcd server/embed/etcd.go (print).
+Source: etcd server/embed/etcd.go (print), server/etcdmain/etcd.go (identifyDataDirOrDie).
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import platform
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 import google_crc32c
 
@@ -16,11 +17,13 @@ from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.cli.log_output import LineLog
 from trioetcd.server.config.server import ServerConfig
 from trioetcd.wire.go import show_duration
+from trioetcd.wire.net.network import reason
+from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import ETCD_VERSION
 
 
 def version_text() -> str:
-    """The answer to `--version`, in etcd's form, which scripts parse."""
+    """The output of `--version`, in etcd's form, which scripts parse."""
     return (
         f"etcd Version: {ETCD_VERSION}\nGit SHA: trioetcd\n"
         f"Go Version: none (Python {platform.python_version()})\n"
@@ -32,8 +35,8 @@ def log_command_line(config: ServerConfig, log: LineLog, arguments: Sequence[str
     """Log how the member was started, and warnings about that."""
     log.info("Running: ", args=["trioetcd", "serve", *arguments])
     for remark in config.remarks:
-        say = log.warning if remark.is_warning else log.info
-        say(remark.message, **remark.fields)
+        write = log.warning if remark.is_warning else log.info
+        write(remark.message, **remark.fields)
     if google_crc32c.implementation == "python":
         log.warning(
             "checksums are made by Python, a second for each MiB that is written; install "
@@ -88,3 +91,42 @@ def _fields(config: ServerConfig, is_new: bool) -> dict[str, object]:
             f"{gate}={str(value).lower()}" for gate, value in sorted(config.gates.items()) if value
         ),
     }
+
+
+# -- The data directory, before anything in it is opened
+
+EXPECTED = ("member", "fixtures")  # the member's data, and certificates of --auto-tls
+KEPT = ("member.etcd", "member.trioetcd")  # what `util migrate --in-place` leaves to be removed
+
+
+class BadDataDir(Exception):
+    """The data directory is not a directory, or cannot be read."""
+
+
+def check_data_dir(directory: Path, log: Log) -> None:
+    """Warn of files that do not belong in a data directory.
+
+    Raises:
+        BadDataDir: the directory exists and cannot be listed.
+    """
+    for name in _names_in(directory, "data"):
+        if name not in EXPECTED and not name.startswith(KEPT):
+            log.warning(
+                "found invalid file under data directory", filename=name, data_dir=str(directory)
+            )
+
+
+def has_log(directory: Path) -> bool:
+    """Whether the directory of the log has segments.  Raises BadDataDir if it cannot be listed."""
+    return any(name.endswith(".wal") for name in _names_in(directory, "log"))
+
+
+def _names_in(directory: Path, what: str) -> list[str]:
+    """The sorted entries of a directory; none if it does not exist yet."""
+    try:
+        return sorted(entry.name for entry in directory.iterdir())
+    except FileNotFoundError:
+        return []
+    except OSError as error:
+        words = f"failed to list {what} directory: open {directory}: {reason(error)}"
+        raise BadDataDir(words) from error

@@ -15,8 +15,15 @@ from tests.server.node.caller import Caller
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal.disk import DiskFull, RealDisk
 from trioetcd.server.api.observe.interceptors import Ended
-from trioetcd.server.audit.audit import MOST_RECORDS, Audit, AuditFile, run_audit
-from trioetcd.server.audit.records import MOST_KEY_BYTES, Record, line_of
+from trioetcd.server.audit import (
+    MAX_KEY_BYTES,
+    MAX_RECORDS,
+    Audit,
+    AuditFile,
+    Record,
+    line_of,
+    run_audit,
+)
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
 from trioetcd.server.node.node import open_node
 from trioetcd.wire.errors import Status
@@ -68,7 +75,7 @@ async def test_calls_of_a_member_are_written_with_their_revisions_and_results(tm
     assert path.stat().st_mode & 0o777 == 0o600
 
 
-async def test_a_restart_writes_on_where_the_file_ended(tmp_path: Path):
+async def test_a_restart_appends_to_the_file(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path / "n", audit_log=tmp_path / "audit.log")
     for _ in range(2):
         async with open_node(settings) as node:
@@ -77,12 +84,12 @@ async def test_a_restart_writes_on_where_the_file_ended(tmp_path: Path):
     assert [json.loads(line)["key"] for line in lines] == ["a", "a"]
 
 
-async def test_without_it_no_handler_is_wrapped():
+async def test_without_an_audit_log_no_handler_is_wrapped():
     async with open_node(NodeSettings()) as node:
         assert node.parts.registry.methods[PUT.encode()].batch is node.parts.kv
 
 
-async def test_a_file_that_cannot_be_had_is_found_out_at_the_start(tmp_path: Path):
+async def test_an_unwritable_file_fails_at_startup(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path / "n", audit_log=tmp_path / "no" / "audit.log")
     with pytest.raises(ExceptionGroup) as caught:
         async with open_node(settings):
@@ -90,7 +97,7 @@ async def test_a_file_that_cannot_be_had_is_found_out_at_the_start(tmp_path: Pat
     assert caught.group_contains(FileNotFoundError)
 
 
-async def test_what_services_of_locks_and_streams_were_asked_is_written(tmp_path: Path):
+async def test_requests_of_locks_and_streams_are_recorded(tmp_path: Path):
     path = tmp_path / "audit.log"
     async with open_node(NodeSettings(data_dir=tmp_path / "n", audit_log=path)) as node:
         caller = Caller(node)
@@ -140,10 +147,10 @@ def test_large_transactions_are_cut_and_counted():
     assert (len(line["success"]), line["success-more"]) == (100, 3)
 
 
-def test_a_key_that_is_no_text_is_in_hexadecimal_and_a_long_one_is_cut():
+def test_binary_keys_are_hexadecimal_and_long_keys_are_cut():
     assert shown(PUT, etcdserverpb.PutRequest(key=b"\xff\n"))["key-hex"] == "ff0a"
     line = shown(PUT, etcdserverpb.PutRequest(key=b"k" * 5000))
-    assert (len(line["key"]), line["key-is-cut"]) == (MOST_KEY_BYTES, True)
+    assert (len(line["key"]), line["key-is-cut"]) == (MAX_KEY_BYTES, True)
 
 
 def test_a_key_cannot_make_a_line_of_its_own():
@@ -151,7 +158,7 @@ def test_a_key_cannot_make_a_line_of_its_own():
     assert line.count("\n") == 1
 
 
-async def test_who_ends_authentication_is_named(tmp_path: Path):
+async def test_the_user_who_disables_authentication_is_named(tmp_path: Path):
     path = tmp_path / "audit.log"
     tokens = SimpleTokenSettings(ttl=300.0)
     settings = NodeSettings(data_dir=tmp_path / "n", audit_log=path, tokens=tokens, bcrypt_cost=4)
@@ -203,8 +210,8 @@ def test_lines_that_were_lost_are_counted_in_the_file(tmp_path: Path):
     assert lines[1] == {"lost": 4}
 
 
-def test_a_file_that_has_grown_is_put_aside(tmp_path: Path, monkeypatch):
-    monkeypatch.setattr("trioetcd.server.audit.audit.FILE_BYTES", 100)
+def test_a_full_file_is_rotated(tmp_path: Path, monkeypatch):
+    monkeypatch.setattr("trioetcd.server.audit.FILE_BYTES", 100)
     file = AuditFile(RealDisk(), str(tmp_path / "audit.log"), lambda: 7.0)
     one = record(PUT, etcdserverpb.PutRequest(key=b"a"))
     file.write([one])
@@ -213,7 +220,7 @@ def test_a_file_that_has_grown_is_put_aside(tmp_path: Path, monkeypatch):
     assert sorted(path.name for path in tmp_path.iterdir()) == ["audit.log.7"]
 
 
-def test_each_watch_of_a_stream_has_a_line_and_what_else_is_asked_there_has_none():
+def test_only_the_create_requests_of_a_watch_stream_get_lines():
     audit = Audit(OneUser(), lambda: 0.0)
     watch = "/etcdserverpb.Watch/Watch"
     method, context = Method(watch, kind="bidi_stream"), Context(watch, {}, Peer())
@@ -241,7 +248,7 @@ class OneUser:
 
 async def test_calls_wait_while_too_much_is_unwritten(autojump_clock, tmp_path: Path):
     audit = Audit(OneUser(), lambda: 0.0)
-    for _ in range(MOST_RECORDS):
+    for _ in range(MAX_RECORDS):
         audit._add(Method(PUT), Context(PUT, {}, Peer()), "bob", b"", "OK", "", b"")
     assert audit.is_full
     file = AuditFile(RealDisk(), str(tmp_path / "audit.log"), lambda: 0.0)
@@ -251,5 +258,5 @@ async def test_calls_wait_while_too_much_is_unwritten(autojump_clock, tmp_path: 
             await audit.room()
             nursery.cancel_scope.cancel()
     lines = (tmp_path / "audit.log").read_text().splitlines()
-    assert len(lines) == MOST_RECORDS
+    assert len(lines) == MAX_RECORDS
     assert json.loads(lines[0])["user"] == "bob"
