@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 
 from google.protobuf.message import DecodeError
 
+from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, is_long
 from trioetcd.actors.raft.types import Entry
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.lenient_parser import parse
@@ -86,7 +87,7 @@ def locate(data: bytes) -> tuple[int, int, int]:
 def leading_requests(tag: bytes, entries: Iterable[Entry]) -> Iterator[bytes]:
     """Like `unwrap` for the first entries, as long as they begin with this tag of one byte.
 
-    They also end before a request of 16 KiB.
+    The run also stops before a request of 16 KiB.
     """
     (first,) = tag
     for kind, _, _, data in entries:
@@ -157,3 +158,28 @@ def _locate_any(data: bytes) -> tuple[int, int, int]:
     except ValueError as error:
         raise Malformed(str(error)) from error
     raise Malformed("no request")
+
+
+_USER_ADD, _ROLE_ADD = tag_of("auth_user_add"), tag_of("auth_role_add")
+_ADDS = (_USER_ADD, _ROLE_ADD)  # the first bytes of such an entry, in every release
+
+
+def make_long_names(entries: Iterable[Entry]) -> bool:
+    """Whether an entry adds a user or a role with a name of more than MAX_KEY_BYTES.
+
+    Such an entry crashes a member of format 1; see `actors/cluster/versions.py`.
+    """
+    return any(
+        len(entry.data) > MAX_KEY_BYTES and entry.data.startswith(_ADDS) and _is_long(entry.data)
+        for entry in entries
+    )
+
+
+def _is_long(data: bytes) -> bool:
+    try:
+        _, payload = unwrap(data)
+        if data.startswith(_USER_ADD):
+            return is_long(etcdserverpb.AuthUserAddRequest.FromString(payload).name.encode())
+        return is_long(etcdserverpb.AuthRoleAddRequest.FromString(payload).name.encode())
+    except (Malformed, DecodeError):
+        return False  # refused when it is applied

@@ -25,7 +25,7 @@ _CHANGES_NOTHING = frozenset({"QGET", "SYNC"})
 class UnknownEntry(Exception):
     """An entry that this release cannot read, or does not know.
 
-    The other members may have applied it. A member that went on without it would have other data.
+    The other members may have applied it. A member that continued without it would have other data.
     """
 
     def __init__(self, index: int, what: str) -> None:

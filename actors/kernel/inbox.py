@@ -237,26 +237,6 @@ class Inbox:
         self._receive_nowait()
         return self._pop_messages()
 
-    # TRANSITION
-
-    async def wait(self) -> None:
-        if self._received:
-            await trio.lowlevel.checkpoint()
-        else:
-            self._received.append(await self._receiver.receive())
-
-    async def batch(self, until: float = math.inf) -> list[Any]:
-        with trio.move_on_at(until):
-            await self.wait()
-        return self.drain()
-
-    async def receive(self) -> Any:
-        await self.wait()
-        first, *others = self.drain()
-        if others:
-            self._received.append(others)
-        return first
-
     # Stopping
 
     def __enter__(self) -> Self:

@@ -16,8 +16,7 @@ from typing import NamedTuple
 import trio
 
 from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
-from trioetcd.actors.lease.queue import LeaseQueue
-from trioetcd.actors.lease.schedule import NEVER
+from trioetcd.actors.lease.queue import NEVER, LeaseQueue
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID, LeaseTable
 from trioetcd.actors.mvcc.step_limits import SORTED_ITEMS, sort_in_slices
 from trioetcd.wire.errors import (
@@ -37,13 +36,13 @@ MAX_WAITING_RENEWALS = 10_000  # renewals that wait for the log; more are refuse
 Propose = Callable[[str, bytes, int], Awaitable[tuple[int, bytes]]]
 """Proposes a request ("lease_revoke", its bytes, the term), and waits until it is applied.
 
-Raises LeaderChanged if this member does not lead in the given term.  Under the next leader, with
-whom leases were renewed in the meantime, they may not have expired.
+Raises LeaderChanged if this member does not lead in the given term.  Under the next leader, where
+leases were renewed in the meantime, they may not have expired.
 """
 
 
 class TimeLeft(NamedTuple):
-    """Answer of TimeToLive: whole seconds left, the granted TTL, and the attached keys."""
+    """Result of TimeToLive: whole seconds left, the granted TTL, and the attached keys."""
 
     remaining: int
     granted_ttl: int
@@ -151,7 +150,7 @@ class Lessor:
         self.inbox.notify(LeadershipChanged(term))
 
     def follow(self) -> None:
-        """This member has ceased to lead."""
+        """This member has stepped down."""
         self.term = None
         self.inbox.notify(LeadershipChanged(None))
 
@@ -217,7 +216,7 @@ class _Role:
 class _State:
     """The lessor's state across roles: its queue, renewals that wait, and proposals in flight.
 
-    Invariant: a renewal waits in at most one place, and a lease has at most one revoke under way.
+    Invariant: a renewal waits in at most one dict, and a lease has at most one revoke under way.
     """
 
     lessor: Lessor
@@ -283,11 +282,11 @@ class _State:
             reply.refuse(refusal)
 
     def _defer(
-        self, place: dict[LeaseID, list[Reply[int]]], lease_id: LeaseID, reply: Reply[int]
+        self, waiting: dict[LeaseID, list[Reply[int]]], lease_id: LeaseID, reply: Reply[int]
     ) -> None:
         if self.waiting >= MAX_WAITING_RENEWALS:
             raise TooManyRequests
-        place.setdefault(lease_id, []).append(reply)
+        waiting.setdefault(lease_id, []).append(reply)
         self.waiting += 1
 
     def _refuse(self, replies: Iterable[Reply[int]], error: EtcdError) -> None:
@@ -303,10 +302,10 @@ class _State:
     def give_up_leadership(self) -> None:
         """Refuse the renewals that wait, and forget the proposals.  The new leader handles them."""
         self.queue.demote()
-        for place in (self.overdue, self.to_clear, self.clearing):
-            for replies in place.values():
+        for waiting in (self.overdue, self.to_clear, self.clearing):
+            for replies in waiting.values():
                 self._refuse(replies, NotPrimaryLessor())
-            place.clear()
+            waiting.clear()
         self.backlog.clear()
         self.revoking.clear()
         self.is_checkpointing = False

@@ -36,7 +36,7 @@ class IDGenerator:
         return self._prefix | self._suffix or self.next()
 
     def next_run(self) -> int:
-        """Take the next RUN ids that begin with a positive multiple of RUN; return the first."""
+        """Reserve the next RUN ids that begin with a positive multiple of RUN; return the first."""
         self._suffix |= RUN - 1
         first = self.next()
         if first % RUN:  # 0 was skipped

@@ -12,21 +12,28 @@ checkpointScheduledLeases), lease_queue.go.
 
 from __future__ import annotations
 
+import heapq
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import Generic, TypeVar
 
-from trioetcd.actors.lease.schedule import NEVER, Schedule
 from trioetcd.actors.lease.table import LeaseChanges, LeaseID
 from trioetcd.wire.errors import LeaseNotFound, NotPrimaryLessor
 from trioetcd.wire.support.invariant import invariant
 
 REVOKE_RETRY = 3.0  # seconds before a lease is reported again if it was not revoked; etcd's value
 EXPIRY_WINDOW = 0.5  # seconds; etcd's interval between searches for expired leases
-EXPIRIES_PER_WINDOW = 500  # at most 1000 revokes/s, which leaves room in the log for clients
-EXPIRIES_PER_SECOND_PROMOTED = 750  # 3/4 of that rate, which leaves room for leases granted later
+EXPIRIES_PER_WINDOW = 500  # at most 1000 revokes/s, which leaves capacity in the log for clients
+EXPIRIES_PER_SECOND_PROMOTED = (
+    750  # 3/4 of that rate, which leaves capacity for leases granted later
+)
 SPREAD_FROM = 1000  # leases; fewer than that cannot exceed the rate for long
 CHECKPOINT_BATCH = 1000  # leases in one LeaseCheckpoint entry
+T = TypeVar("T")
+
+SWEEP_FROM = 64  # entries; in a smaller heap, stale entries cost less than a sweep
+NEVER = float("inf")
 
 
 @dataclass(slots=True, eq=False)
@@ -249,7 +256,7 @@ class LeaseQueue:
     def _plan_checkpoint(self, lease: QueuedLease, now: float) -> None:
         if self._checkpoint_interval is None or not self.is_primary:
             return
-        # A lease that ends within the interval needs no checkpoint. A lease must not be planned
+        # A lease that expires within the interval needs no checkpoint. A lease must not be planned
         # twice: each plan leads to two more, one when the checkpoint is written and one when it is
         # reset.
         if lease.start_ttl > self._checkpoint_interval and not lease.has_checkpoint_planned:
@@ -259,3 +266,61 @@ class LeaseQueue:
 
 def _deadline(lease: QueuedLease) -> float:
     return lease.deadline
+
+
+class Schedule(Generic[T]):
+    """Items by time, the earliest first.  Items of equal times are in the order of their insertion.
+
+    Entries are never searched for or moved.  When an item dies, its entry stays in the heap until
+    it reaches the top, or until stale entries are the majority.  So every operation is O(log n),
+    amortised.
+
+    Invariant: the top of the heap is live, so `next_time` is the time of a live item.
+    """
+
+    def __init__(self, is_live: Callable[[T], bool]) -> None:
+        self._is_live = is_live
+        self._heap: list[tuple[float, int, T]] = []
+        self._pushed = 0  # items ever pushed; breaks ties, so items need not be comparable
+        self._sweep_at = SWEEP_FROM
+        self.next_time = NEVER
+
+    def __len__(self) -> int:
+        """Return the number of entries, including stale ones."""
+        return len(self._heap)
+
+    def push(self, time: float, thing: T) -> None:
+        self._pushed += 1
+        heapq.heappush(self._heap, (time, self._pushed, thing))
+        self.next_time = self._heap[0][0]
+        if len(self._heap) >= self._sweep_at:
+            self._sweep()
+
+    def push_all(self, things: Iterable[tuple[float, T]]) -> None:
+        """Add many items, for the cost of one heapify."""
+        filed = enumerate(things, self._pushed + 1)
+        self._heap += [(time, number, thing) for number, (time, thing) in filed]
+        self._pushed += len(self._heap)
+        self._sweep()
+
+    def pop(self) -> T:
+        """Remove and return the earliest item, which is live."""
+        thing = heapq.heappop(self._heap)[2]
+        self.drop_stale()
+        return thing
+
+    def drop_stale(self) -> None:
+        """Restore the invariant after an item may have died."""
+        while self._heap and not self._is_live(self._heap[0][2]):
+            heapq.heappop(self._heap)
+        self.next_time = self._heap[0][0] if self._heap else NEVER
+
+    def clear(self) -> None:
+        self._heap.clear()
+        self.next_time = NEVER
+
+    def _sweep(self) -> None:
+        self._heap = [entry for entry in self._heap if self._is_live(entry[2])]
+        heapq.heapify(self._heap)
+        self._sweep_at = max(SWEEP_FROM, 2 * len(self._heap))
+        self.next_time = self._heap[0][0] if self._heap else NEVER

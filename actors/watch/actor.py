@@ -16,8 +16,7 @@ import trio
 from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice
 from trioetcd.actors.watch.encoding import Header
 from trioetcd.actors.watch.hub import FRAGMENT_BYTES, WatchableStore, WatchSet
-from trioetcd.actors.watch.progress_schedule import ProgressSchedule
-from trioetcd.actors.watch.watcher import ResponseSink, Stream
+from trioetcd.actors.watch.watcher import ProgressSchedule, ResponseSink, Stream
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.timing import long_steps
 
@@ -86,7 +85,7 @@ class StoreReplaced(Notice):
 class WatchHub:
     """Handle of the hub, for other tasks.  It outlives restarts of the actor; streams do not.
 
-    Requests return when the hub has received them.  Their answers come through the stream's sink,
+    Requests return when the hub has received them.  Their responses come through the stream's sink,
     in the order of the requests.
     """
 

@@ -76,7 +76,7 @@ class CatchUp:
         self._round: dict[Watcher, None] = {}
         self._interests = Interests()  # interests of the watchers in the round
         self._at = 0  # the next revision that the round reads
-        self._sub = 0  # where to go on in a revision that has more changes than a step reads
+        self._sub = 0  # where to continue in a revision that has more changes than a step reads
         self._touched: list[Interest] = []  # interests with events of such a revision
         self._steps_left = 0
         self._limit = FIRST_CHANGES  # changes to read in the next step
@@ -118,7 +118,7 @@ class CatchUp:
         self._touched += matched
         # A revision with more changes than one step reads is gathered over several steps, and then
         # sent as a whole: clients must not see half of it.
-        if _may_go_on(changes, limit):
+        if _may_continue(changes, limit):
             self._at, self._sub = changes[-1].main, changes[-1].sub + 1
             return outcome
         matched, self._touched, self._sub = self._touched, [], 0
@@ -206,7 +206,7 @@ class CatchUp:
             self._limit = min(CHANGES_PER_STEP, 2 * self._limit)
 
 
-def _may_go_on(changes: Sequence[Event], limit: int) -> bool:
+def _may_continue(changes: Sequence[Event], limit: int) -> bool:
     """Return whether these changes have one revision, and that revision may have more."""
     if not changes or changes[0].main != changes[-1].main:
         return False

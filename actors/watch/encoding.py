@@ -50,7 +50,7 @@ def id_field(watch_id: int) -> bytes:
 
 
 def compacted_fields(compact_revision: int) -> bytes:
-    """Return the fields that end a watch whose history has been compacted.
+    """Return the fields that cancel a watch whose history has been compacted.
 
     After a compaction to 0, which can only affect a watch that starts below 0, there are no fields:
     etcd sends an empty response in this case.

@@ -31,16 +31,15 @@ from trioetcd.actors.watch.encoding import (
     refused_fields,
 )
 from trioetcd.actors.watch.key_interest import Interests
-from trioetcd.actors.watch.progress_schedule import ProgressSchedule
-from trioetcd.actors.watch.watcher import State, Stream, Watcher, options_of
+from trioetcd.actors.watch.watcher import ProgressSchedule, State, Stream, Watcher, options_of
 from trioetcd.wire.errors import TooManyRequests
 from trioetcd.wire.pb import etcdserverpb
 
 FRAGMENT_BYTES = 1_572_864 + 512 * 1024  # etcd's: the request limit plus 512 KiB
 BATCH_BYTES = 1 << 20  # of changes in one response; only a single revision may have more
-MATCHED_PER_TURN = 1000  # changes matched between two turns of the event loop: 1 to 3 ms
-OFFERS_PER_TURN = 500  # responses offered between two turns of the event loop: about a millisecond
-PLACED_PER_TURN = 1000  # watchers moved between two turns of the event loop: 1 to 2 ms
+MATCHED_PER_TURN = 1000  # changes matched between two passes of the event loop: 1 to 3 ms
+OFFERS_PER_TURN = 500  # responses offered between two passes of the event loop: about a millisecond
+PLACED_PER_TURN = 1000  # watchers moved between two passes of the event loop: 1 to 2 ms
 SHARED_FRAMES = 16  # of one batch, kept while it is sent; one for each watch id
 WATCHERS_PER_STREAM = 1_000_000
 
@@ -138,7 +137,7 @@ class WatchSet:
         self._answer(stream, id_field(NO_ID) + refused_fields(reason))
 
     def cancel(self, stream: Stream, watch_id: int) -> None:
-        """Cancel a watch.  An unknown id gets no answer, as in etcd."""
+        """Cancel a watch.  An unknown id gets no response, as in etcd."""
         watcher = stream.watchers.get(watch_id)
         if watcher is not None:
             self._forget(watcher)
@@ -147,9 +146,9 @@ class WatchSet:
     def progress(self, stream: Stream) -> None:
         """Send the revision that the stream's watches have reached, if all of them are up to date.
 
-        Watches that were ended by compaction do not count, and a stream without watches is
-        answered, as in 3.4.23 and 3.5.1.  A watch that has yet to start prevents the answer, as in
-        3.6, because its client could resume too early otherwise.
+        Watches that compaction has cancelled do not count, and a stream without watches gets a
+        response, as in 3.4.23 and 3.5.1.  A watch that has yet to start prevents the response, as
+        in 3.6, because its client could resume too early otherwise.
         """
         if all(map(self._is_settled, stream.watchers.values())):
             stream.sink.push(frame(self.header(self.position), id_field(NO_ID)))
@@ -170,7 +169,7 @@ class WatchSet:
                 self._forget(watcher)
 
     def unblock(self, stream: Stream) -> None:
-        """Let the watchers of a stream go on, whose sink was full and accepts more again."""
+        """Let the watchers of a stream continue, whose sink was full and accepts more again."""
         blocked, stream.blocked = stream.blocked, {}
         for watcher in blocked:
             self.behind.add(watcher)
@@ -294,7 +293,7 @@ class WatchSet:
         self._release_feed()
 
     def restore(self, store: WatchableStore) -> None:
-        """Go on with a store that was replaced by a snapshot from the leader."""
+        """Continue with a store that was replaced by a snapshot from the leader."""
         self.store = store
         revision = store.revision
         if store.feed.is_active:
@@ -315,10 +314,10 @@ class WatchSet:
         for watcher in outcome.blocked:
             self._block(watcher)
         for watcher in outcome.compacted:
-            self._end_compacted(watcher)
+            self._cancel_compacted(watcher)
 
-    def _end_compacted(self, watcher: Watcher) -> None:
-        """End a watch whose history was compacted.
+    def _cancel_compacted(self, watcher: Watcher) -> None:
+        """Cancel a watch whose history was compacted.
 
         Its id stays in use until the client cancels it, as in etcd.
         """

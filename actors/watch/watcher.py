@@ -1,17 +1,26 @@
-"""Watchers, their streams, and the sink that a stream's responses go to.
+"""Watchers, their streams with a sink for responses, and the schedule of progress notifications.
 
 Source: etcd server/storage/mvcc/watcher.go, watchable_store.go.
 """
 
 from __future__ import annotations
 
+import random
+from collections.abc import Iterator
 from enum import Enum
 from typing import Protocol
+
+from sortedcontainers import SortedDict
 
 from trioetcd.actors.watch.encoding import id_field
 from trioetcd.wire.pb import etcdserverpb
 
 NO_PUTS, NO_DELETIONS, WITH_PREVIOUS = 1, 2, 4  # options of a watcher, as bits
+
+DEFAULT_INTERVAL = 600.0  # seconds between progress notifications; etcd's
+MIN_INTERVAL = 0.1  # seconds; etcd's
+JITTER = 0.1  # random addition, as a part of the interval
+NEVER = float("inf")
 
 
 class ResponseSink(Protocol):
@@ -20,20 +29,20 @@ class ResponseSink(Protocol):
     def offer(self, frame: bytes) -> bool:
         """Accept a whole framed response, or refuse it (False) because the sink is full.
 
-        After a refusal the hub must be told when the sink accepts more; see `WatchHub.unblock`.
+        After a refusal the hub must be notified when the sink accepts more; see `WatchHub.unblock`.
         """
         ...
 
     def push(self, frame: bytes) -> None:
         """Accept a response even when the sink is full.
 
-        These are answers to requests, and fragments after the first.  They are few, because a
-        client's requests are read only while its sink has room.
+        These are responses to requests, and fragments after the first.  They are few, because a
+        client's requests are read only while its sink has capacity.
         """
         ...
 
     def stop(self) -> None:
-        """End the stream, because the hub has stopped."""
+        """Close the stream, because the hub has stopped."""
         ...
 
 
@@ -44,8 +53,8 @@ class State(Enum):
     SYNCED = "synced"  # has received everything, and receives changes as they happen
     FUTURE = "future"  # starts at a revision that does not exist yet
     BEHIND = "behind"  # reads history, or waits to do so (etcd: unsynced)
-    BLOCKED = "blocked"  # cannot go on, because its sink is full (etcd: victim)
-    COMPACTED = "compacted"  # ended by compaction; only its id is still in use
+    BLOCKED = "blocked"  # cannot continue, because its sink is full (etcd: victim)
+    COMPACTED = "compacted"  # cancelled by compaction; only its id is still in use
 
 
 class Stream:
@@ -138,3 +147,49 @@ def options_of(request: etcdserverpb.WatchCreateRequest) -> int:
         elif unwanted == etcdserverpb.WatchCreateRequest.NODELETE:
             options |= NO_DELETIONS
     return options
+
+
+class ProgressSchedule:
+    """Streams by the time of their next progress notification.
+
+    Each stream has its own interval with some jitter.  Otherwise all watchers that a client creates
+    when it reconnects would be due together.
+    Source: etcd server/etcdserver/api/v3rpc/watch.go (GetProgressReportInterval).
+
+    Invariant: a stream is in `_streams` exactly while it has watchers that want such messages.
+    """
+
+    def __init__(self, rng: random.Random, interval: float = DEFAULT_INTERVAL) -> None:
+        """Make an empty schedule.  `interval` is in seconds, and at least MIN_INTERVAL."""
+        self._rng = rng
+        self._interval = max(interval, MIN_INTERVAL)
+        self._streams: SortedDict = SortedDict()  # (time, stream number) -> stream
+
+    @property
+    def next_time(self) -> float:
+        return float(self._streams.peekitem(0)[0][0]) if self._streams else NEVER
+
+    def add(self, watcher: Watcher, now: float) -> None:
+        stream = watcher.stream
+        if not stream.notified:
+            self._plan(stream, now)
+        stream.notified[watcher] = None
+
+    def remove(self, watcher: Watcher) -> None:
+        """Remove a watcher if it is in the schedule."""
+        stream = watcher.stream
+        if watcher in stream.notified:
+            del stream.notified[watcher]
+            if not stream.notified:
+                del self._streams[stream.next_progress, stream.number]
+
+    def due(self, now: float) -> Iterator[Watcher]:
+        """Yield the watchers of every stream that is due, and plan the stream's next time."""
+        while self._streams and self.next_time <= now:
+            stream = self._streams.popitem(0)[1]
+            self._plan(stream, now)
+            yield from stream.notified
+
+    def _plan(self, stream: Stream, now: float) -> None:
+        stream.next_progress = now + self._interval * (1 + JITTER * self._rng.random())
+        self._streams[stream.next_progress, stream.number] = stream

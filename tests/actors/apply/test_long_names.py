@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.actors.apply.long_names import make_long_names
-from trioetcd.actors.apply.operation import header_field, tag_of, wrap
+from trioetcd.actors.apply.operation import header_field, make_long_names, tag_of, wrap
 from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.wire.pb import etcdserverpb
 

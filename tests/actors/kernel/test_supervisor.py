@@ -286,15 +286,20 @@ async def test_a_handle_stays_good_over_a_restart():
     inbox = Inbox("echo", calls=4)
     deaths = []
 
-    async def run(*, task_status: trio.TaskStatus[None]) -> None:
-        with inbox:
-            task_status.started()
-            while True:
-                message = await inbox.receive()
+    class Echo:
+        deadline = float("inf")
+
+        def step(self, messages) -> None:
+            for message in messages:
                 if not deaths:
                     deaths.append("first")
                     raise RuntimeError("dies holding a call")
                 message.reply.answer("alive")
+
+    async def run(*, task_status: trio.TaskStatus[None]) -> None:
+        with inbox:
+            task_status.started()
+            await inbox.serve(Echo())
 
     top = Supervisor(
         TreeNode("top"),

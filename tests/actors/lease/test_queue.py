@@ -11,10 +11,11 @@ from trioetcd.actors.lease.queue import (
     EXPIRIES_PER_SECOND_PROMOTED,
     EXPIRIES_PER_WINDOW,
     EXPIRY_WINDOW,
+    NEVER,
     REVOKE_RETRY,
+    SWEEP_FROM,
     LeaseQueue,
 )
-from trioetcd.actors.lease.schedule import NEVER, SWEEP_FROM
 from trioetcd.actors.lease.table import LeaseChanges
 from trioetcd.wire.errors import LeaseNotFound, NotPrimaryLessor
 

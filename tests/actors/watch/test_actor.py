@@ -15,8 +15,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.watch import actor
 from trioetcd.actors.watch.actor import WatchHub, run_watch_hub
 from trioetcd.actors.watch.hub import OFFERS_PER_TURN
-from trioetcd.actors.watch.progress_schedule import ProgressSchedule
-from trioetcd.actors.watch.watcher import Stream
+from trioetcd.actors.watch.watcher import ProgressSchedule, Stream
 from trioetcd.wire.pb import etcdserverpb
 
 INTERVAL = 600.0

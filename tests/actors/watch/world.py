@@ -12,8 +12,7 @@ from trioetcd.actors.mvcc.compaction import Compaction
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.watch.encoding import PREFIX_BYTES
 from trioetcd.actors.watch.hub import WatchSet
-from trioetcd.actors.watch.progress_schedule import ProgressSchedule
-from trioetcd.actors.watch.watcher import Stream
+from trioetcd.actors.watch.watcher import ProgressSchedule, Stream
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import encode
 

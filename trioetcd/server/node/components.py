@@ -31,11 +31,10 @@ from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
-from trioetcd.server.api.pipeline.call_filter import CallFilter
+from trioetcd.server.api.pipeline.admission import CallFilter, CommitTimes, Quota
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import Proposals
-from trioetcd.server.api.pipeline.quota import CommitTimes, Quota
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.services.lease import PrimaryLessor
 from trioetcd.server.api.services.peer_rpcs import PeerRPCs

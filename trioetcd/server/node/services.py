@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from trioetcd.actors.cluster.versions import is_below
-from trioetcd.server.api.pipeline.call_filter import FilteredRegistry
+from trioetcd.server.api.pipeline.admission import FilteredRegistry
 from trioetcd.server.api.pipeline.local_calls import Caller
 from trioetcd.server.api.services.auth import AuthService, Passwords
 from trioetcd.server.api.services.cluster import ClusterService

@@ -31,7 +31,7 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.actor import run_snapshotter
 from trioetcd.actors.wal.actor import run_wal
 from trioetcd.actors.watch.actor import WatchHub, run_watch_hub
-from trioetcd.actors.watch.progress_schedule import ProgressSchedule
+from trioetcd.actors.watch.watcher import ProgressSchedule
 from trioetcd.server.api.pipeline.reads import run_long_reads, run_reads
 from trioetcd.server.audit import run_audit
 from trioetcd.server.node.applied_listeners import AppliedListeners

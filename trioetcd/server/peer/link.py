@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Literal, Protocol
 
 import trio
 
-from trioetcd.actors.apply.long_names import make_long_names
+from trioetcd.actors.apply.operation import make_long_names
 from trioetcd.actors.cluster.versions import LONG_NAMES, Formats
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Message, MessageType, NodeID, SnapshotMetadata

@@ -13,7 +13,7 @@ from tests.server.node.caller import call_of
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.lease.actor import TimeLeft
 from trioetcd.actors.lease.ids import IDGenerator
-from trioetcd.server.api.pipeline.quota import Quota
+from trioetcd.server.api.pipeline.admission import Quota
 from trioetcd.server.api.services.lease import LeaseService
 from trioetcd.wire.errors import (
     EtcdError,

@@ -1,14 +1,13 @@
 """The KV service: ranges, puts, deletions, transactions and compactions.
 
-All complete KV calls in one chunk from a connection arrive together.  Their writes are checked and
-become one proposal with one reply.  Reads that the local state can answer are answered in the same
-step.
+All complete KV calls in one chunk from a connection arrive together.  Writes are validated and
+added to the next proposal.  Reads that the local state can serve are answered in the same step.
 Source: etcd server/etcdserver/api/v3rpc/key.go, quota.go; server/etcdserver/v3_server.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
@@ -21,6 +20,7 @@ from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.mvcc.checks import (
     DEFAULT_MAX_TXN_OPS,
+    KEY_BYTES,
     TxnFacts,
     check_delete_range,
     check_put,
@@ -30,14 +30,14 @@ from trioetcd.actors.mvcc.checks import (
 )
 from trioetcd.actors.mvcc.flat_txn import FlatTxn, check_flat_txn, decode_txn, run_flat_txn
 from trioetcd.actors.mvcc.incremental_txn import Cursor, TxnCursor, apply_txn
-from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
+from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN, decode_run, find_put
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, READ_ONLY_TXN, ReadIndexWait
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
-from trioetcd.server.api.pipeline.call_filter import CallFilter
+from trioetcd.server.api.pipeline.admission import CallFilter, Quota
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import NotYetApplied, Permissions
 from trioetcd.server.api.pipeline.proposals import (
@@ -46,23 +46,19 @@ from trioetcd.server.api.pipeline.proposals import (
     Proposals,
     refuse_all,
 )
-from trioetcd.server.api.pipeline.quota import Quota
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat
 from trioetcd.server.api.pipeline.sliced_work import in_turns
 from trioetcd.server.api.services.range_stream import RangeStream
-from trioetcd.server.api.services.usual_requests import (
-    cost_of_leading_puts,
-    cost_of_usual_put,
-    key_of_usual_range,
-)
 from trioetcd.wire.errors import EtcdError, NoSpace, RequestTooLarge, TooManyRequests
 from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall, finish
 from trioetcd.wire.pb import etcdserverpb
 
 PUT, DELETE, TXN = tag_of("put"), tag_of("delete_range"), tag_of("txn")
 PUT_PATH, RANGE_PATH = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
-MOST_HELD = 1024  # calls with a token that the local log does not have yet
+MAX_DEFERRED = 1024  # calls with a token that the local log does not have yet
+
+_ONE_ROW = b"\x18\x01"  # RangeRequest.limit (field 3) = 1
 
 _RangeRequest = etcdserverpb.RangeRequest
 _LongRead = tuple[Identity, Cursor]  # the caller, and what remains to be read in slices
@@ -79,7 +75,7 @@ class KVService:
         headers: HeaderWriter,
         status: RaftStatus,
         quota: Quota,
-        gate: CallFilter,
+        call_filter: CallFilter,
         permissions: Permissions,
         slow: SlowRequestLog,
         checked_txns: CheckedTxns,
@@ -94,7 +90,7 @@ class KVService:
         self._header = headers.write
         self._status = status
         self._quota = quota
-        self._gate = gate
+        self._filter = call_filter
         self._permissions = permissions
         self._slow = slow
         self._times = proposals.times
@@ -104,19 +100,19 @@ class KVService:
         self._max_txn_ops = max_txn_ops
         self._range_stream = RangeStream(store, reads, headers.write, permissions, chunk_bytes)
         self._pending = PendingProposals(proposals, headers.write, slow)
-        self._take: dict[str, Callable[[UnaryCall, _Batch], None]] = {
+        self._handlers: dict[str, Callable[[UnaryCall, _Batch], None]] = {
             RANGE_PATH: self._range,
             PUT_PATH: self._put,
             "/etcdserverpb.KV/DeleteRange": self._delete_range,
             "/etcdserverpb.KV/Txn": self._txn,
         }
-        # With authentication on, each call is checked.
-        self._take_checked = self._take | {RANGE_PATH: self._any_range}
-        self._held = 0
+        # With authentication on, each read needs a permission check.
+        self._handlers_with_auth = self._handlers | {RANGE_PATH: self._any_range}
+        self._deferred = 0
         self._nursery: trio.Nursery | None = None  # while it runs
 
     def register(self, registry: Registry) -> None:
-        registry.batch(self, *self._take)
+        registry.batch(self, *self._handlers)
         registry.unary("/etcdserverpb.KV/Compact", self.compact)
         registry.stream("/etcdserverpb.KV/RangeStream", self._range_stream.serve, "server_stream")
 
@@ -129,52 +125,52 @@ class KVService:
 
     def submit(self, calls: list[UnaryCall]) -> Rest | None:
         """`BatchHandler.submit`."""
-        checked = self._auth.enabled
-        batch, began = _Batch(checked), self._now()
-        take = self._take_checked if checked else self._take
-        is_open = self._gate.is_open
-        if len(calls) >= SHORTEST_RUN and is_open and not checked:
-            self._take_leading_puts(calls, batch)
+        auth_enabled = self._auth.enabled
+        batch, began = _Batch(auth_enabled), self._now()
+        handlers = self._handlers_with_auth if auth_enabled else self._handlers
+        is_open = self._filter.is_open
+        if len(calls) >= SHORTEST_RUN and is_open and not auth_enabled:
+            self._accept_put_run(calls, batch)
         for call in calls[len(batch.entries) :]:
             try:
                 if not is_open:
-                    self._gate.check(call)
-                take[call.method.path](call, batch)
+                    self._filter.check(call)
+                handlers[call.method.path](call, batch)
             except NoSpace as refusal:
                 self._quota.when_alarmed(partial(call.refuse, refusal))
             except EtcdError as refusal:
                 call.refuse(refusal)
             except NotYetApplied as early:
-                self._hold(call, early.index)
+                self._defer(call, early.index)
         if batch.key_reads:
             mean = (self._now() - began) / len(calls)
             self._times.note_reads(RANGE, 0.0, mean, True, batch.key_reads)
-        if batch.unchecked:
-            return partial(self._check_on, batch)
-        return self._hand_in(batch)
+        if batch.long_txns:
+            return partial(self._validate_long_txns, batch)
+        return self._dispatch(batch)
 
-    def _hand_in(self, batch: _Batch) -> Rest | None:
+    def _dispatch(self, batch: _Batch) -> Rest | None:
         if batch.waiting_reads:
-            self._ask_for_currency(batch.waiting_reads)
+            self._wait_for_read_index(batch.waiting_reads)
         if batch.entries:
-            return self._pending.add(batch.entries, batch.proposers)
+            return self._pending.add(batch.entries, batch.writers)
         return None
 
-    async def _check_on(self, batch: _Batch) -> None:
-        """Submit the checked calls, then check and submit each long transaction.
+    async def _validate_long_txns(self, batch: _Batch) -> None:
+        """Dispatch the validated calls, then each long transaction once it is validated.
 
-        The connection waits meanwhile, so that each client has at most one chunk of them checked.
+        The connection waits meanwhile, so a client has at most one chunk in validation.
         """
-        await finish(self._hand_in(batch))
-        for call, request, work in batch.unchecked:
+        await finish(self._dispatch(batch))
+        for call, request, work in batch.long_txns:
             last = _Batch(self._auth.enabled)
             try:
-                self._take_txn(call, request, await in_turns(work), last)
+                self._accept_txn(call, request, await in_turns(work), last)
             except EtcdError as refusal:
                 call.refuse(refusal)
             except NotYetApplied as early:
-                self._hold(call, early.index)
-            await finish(self._hand_in(last))
+                self._defer(call, early.index)
+            await finish(self._dispatch(last))
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Answer proposals that time out, and retry calls that wait for their token."""
@@ -186,55 +182,55 @@ class KVService:
         """Refuse all open proposals, because this member will not learn their results."""
         self._pending.give_up()
 
-    def _hold(self, call: UnaryCall, index: int) -> None:
+    def _defer(self, call: UnaryCall, index: int) -> None:
         """Submit a call again once the log has been applied as far as its token needs."""
-        if self._nursery is None or self._held >= MOST_HELD:
+        if self._nursery is None or self._deferred >= MAX_DEFERRED:
             call.refuse(TooManyRequests())
             return
-        self._held += 1
-        self._nursery.start_soon(self._take_again, call, index)
+        self._deferred += 1
+        self._nursery.start_soon(self._resubmit, call, index)
 
-    async def _take_again(self, call: UnaryCall, index: int) -> None:
+    async def _resubmit(self, call: UnaryCall, index: int) -> None:
         try:
             await self._permissions.reached(index)
             await finish(self.submit([call]))
         except EtcdError as refusal:
             call.refuse(refusal)
         finally:
-            self._held -= 1
+            self._deferred -= 1
 
     # -- Writes
 
     def _put(self, call: UnaryCall, batch: _Batch) -> None:
-        cost = cost_of_usual_put(call.payload)
+        cost = cost_of_plain_put(call.payload)
         if cost is None:
             request = parse_flat(etcdserverpb.PutRequest, call)
             check_put(request)
             cost = cost_of_put(request)
         self._propose(PUT, call, cost, batch)
 
-    def _take_leading_puts(self, calls: list[UnaryCall], batch: _Batch) -> None:
-        """Do as `_put` for the plain puts with which the calls begin, unless one is refused."""
+    def _accept_put_run(self, calls: list[UnaryCall], batch: _Batch) -> None:
+        """Like `_put`, for the run of plain puts at the start of `calls`, unless one is refused."""
         payloads = [call.payload if call.method.path == PUT_PATH else b"" for call in calls]
         count, cost = cost_of_leading_puts(payloads)
         if count:
             with suppress(RequestTooLarge, NoSpace):
                 entries = self._proposals.anonymous_entries(PUT, payloads[:count])
                 self._quota.take(cost)
-                batch.entries, batch.proposers = entries, calls[:count]
+                batch.entries, batch.writers = entries, calls[:count]
 
     def _delete_range(self, call: UnaryCall, batch: _Batch) -> None:
         check_delete_range(parse_flat(etcdserverpb.DeleteRangeRequest, call))
         self._propose(DELETE, call, 0, batch)
 
     def _propose(self, tag: bytes, call: UnaryCall, cost: int, batch: _Batch) -> None:
-        """Add the entry of a checked write; `cost` is 0 if it does not grow the database."""
-        who = self._permissions.identify(call.context) if batch.checked else ANONYMOUS
-        entry = self._proposals.entry(tag, call.payload, who)
+        """Add the entry of a validated write; `cost` is 0 if it does not grow the database."""
+        user = self._permissions.identify(call.context) if batch.auth_enabled else ANONYMOUS
+        entry = self._proposals.entry(tag, call.payload, user)
         if cost:
             self._quota.take(cost)
         batch.entries.append(entry)
-        batch.proposers.append(call)
+        batch.writers.append(call)
 
     def _txn(self, call: UnaryCall, batch: _Batch) -> None:
         flat = decode_txn(call.payload)
@@ -243,11 +239,11 @@ class KVService:
             cost, is_read_only, is_serializable = facts
             if is_read_only:
                 read = _Read(call, lambda: self._answer_flat_txn(call, flat))
-                self._now_or_later(read, is_serializable, batch)
+                self._serve_or_wait(read, is_serializable, batch)
             else:
                 self._propose(TXN, call, cost, batch)
                 # A leader will apply this very object.
-                if self._status.leading_term and not batch.checked:
+                if self._status.leading_term and not batch.auth_enabled:
                     self._checked_txns.keep(batch.entries[-1], flat)
             return
         request = parse(etcdserverpb.TxnRequest, call)
@@ -255,17 +251,17 @@ class KVService:
         try:
             next(work)
         except StopIteration as end:
-            self._take_txn(call, request, end.value, batch)
+            self._accept_txn(call, request, end.value, batch)
         else:
-            batch.unchecked.append((call, request, work))
+            batch.long_txns.append((call, request, work))
 
-    def _take_txn(
+    def _accept_txn(
         self, call: UnaryCall, request: etcdserverpb.TxnRequest, facts: TxnFacts, batch: _Batch
     ) -> None:
         cost, is_read_only, is_serializable = facts
         if is_read_only:
             read = _Read(call, lambda: self._answer_txn(call, request))
-            self._now_or_later(read, is_serializable, batch)
+            self._serve_or_wait(read, is_serializable, batch)
             return
         self._propose(TXN, call, cost, batch)
 
@@ -281,10 +277,10 @@ class KVService:
 
     def _answer_txn(self, call: UnaryCall, request: etcdserverpb.TxnRequest) -> _LongRead | None:
         """Answer a transaction that only reads: at once, or in slices if it is long."""
-        who = ANONYMOUS
+        user = ANONYMOUS
         if self._auth.enabled:
-            who = self._permissions.identify(call.context)
-            self._permissions.checks.txn(who, request)
+            user = self._permissions.identify(call.context)
+            self._permissions.checks.txn(user, request)
         store = self._store
         try:
             if not store.has_unpublished:
@@ -293,12 +289,12 @@ class KVService:
                 return None
         except NeedsIncrementalRun:
             pass
-        return who, TxnCursor(store, request)
+        return user, TxnCursor(store, request)
 
     # -- Reads
 
     def _range(self, call: UnaryCall, batch: _Batch) -> None:
-        key, store = key_of_usual_range(call.payload), self._store
+        key, store = key_of_plain_range(call.payload), self._store
         if not key:
             self._any_range(call, batch)
         elif self._status.reads_open and not store.has_unpublished:
@@ -306,7 +302,7 @@ class KVService:
             call.reply(self._header(store.revision) + store.read_key(key))
             batch.key_reads += 1
         else:
-            self._now_or_later(_Read(call, partial(self._answer_key, call, key)), False, batch)
+            self._serve_or_wait(_Read(call, partial(self._answer_key, call, key)), False, batch)
 
     def _answer_key(self, call: UnaryCall, key: bytes) -> _LongRead | None:
         """Answer a read of one key that may have waited."""
@@ -320,9 +316,9 @@ class KVService:
         request = parse_flat(_RangeRequest, call)
         check_range(request)
         read = _Read(call, lambda: self._start_range(call, request))
-        self._now_or_later(read, request.serializable, batch)
+        self._serve_or_wait(read, request.serializable, batch)
 
-    def _now_or_later(self, read: _Read, serializable: bool, batch: _Batch) -> None:
+    def _serve_or_wait(self, read: _Read, serializable: bool, batch: _Batch) -> None:
         if serializable or self._status.reads_open:
             self._serve(read, 0.0)
         else:
@@ -348,23 +344,23 @@ class KVService:
 
     def _start_range(self, call: UnaryCall, request: _RangeRequest) -> _LongRead | None:
         """Answer a range at once, unless it is long."""
-        who = ANONYMOUS
+        user = ANONYMOUS
         if self._auth.enabled:
-            who = self._permissions.identify(call.context)
-            self._permissions.checks.range(who, request)
+            user = self._permissions.identify(call.context)
+            self._permissions.checks.range(user, request)
         immediate_keys = -1 if call.connection.is_backlogged else SLICE_KEYS
         cursor = self._store.cursor(request, immediate_keys)
         if not cursor.is_complete:
-            return who, cursor
+            return user, cursor
         call.reply_in_pieces(cursor.pieces(self._header(cursor.current)))
         return None
 
     def _finish_range(
-        self, who: Identity, note: Callable[[bool], None], call: UnaryCall, cursor: Cursor
+        self, user: Identity, note: Callable[[bool], None], call: UnaryCall, cursor: Cursor
     ) -> None:
         """Answer a long range, unless the user's permissions changed while it was read."""
         try:
-            self._permissions.still(who)
+            self._permissions.still(user)
         except EtcdError as refusal:
             note(False)
             call.refuse(refusal)
@@ -372,8 +368,8 @@ class KVService:
             note(True)
             call.reply_in_pieces(cursor.pieces(self._header(cursor.current)))
 
-    def _ask_for_currency(self, waiting: list[_Read]) -> None:
-        """Ask for one read index for all reads of the chunk, and answer them once it is applied."""
+    def _wait_for_read_index(self, waiting: list[_Read]) -> None:
+        """Request one read index for all reads of the chunk, and answer them once it is applied."""
         began = trio.current_time()
         calls = [read.call for read in waiting]
 
@@ -400,7 +396,7 @@ class KVService:
                 except EtcdError as refusal:
                     read.call.refuse(refusal)
                 except NotYetApplied as early:
-                    self._hold(read.call, early.index)
+                    self._defer(read.call, early.index)
             connection.uncork()
             self._times.responding = None
 
@@ -423,16 +419,15 @@ def _type_of(read: UnaryCall) -> str:
 class _Batch:
     """The calls of one chunk, sorted by how they are answered."""
 
-    __slots__ = ("checked", "entries", "key_reads", "proposers", "unchecked", "waiting_reads")
+    __slots__ = ("auth_enabled", "entries", "key_reads", "long_txns", "waiting_reads", "writers")
 
-    def __init__(self, checked: bool) -> None:
-        """`checked`: authentication is on, so each call needs a permission check."""
-        self.checked = checked
+    def __init__(self, auth_enabled: bool) -> None:
+        self.auth_enabled = auth_enabled
         self.entries: list[bytes] = []
-        self.proposers: list[UnaryCall] = []
+        self.writers: list[UnaryCall] = []
         self.key_reads = 0  # answered at once
         self.waiting_reads: list[_Read] = []
-        self.unchecked: list[tuple[UnaryCall, etcdserverpb.TxnRequest, Slices[TxnFacts]]] = []
+        self.long_txns: list[tuple[UnaryCall, etcdserverpb.TxnRequest, Slices[TxnFacts]]] = []
 
 
 class _Read(NamedTuple):
@@ -440,3 +435,35 @@ class _Read(NamedTuple):
 
     call: UnaryCall
     answer: Callable[[], _LongRead | None]  # None: it has responded
+
+
+# Requests that are validated from their bytes; any other one gives None, and is parsed.
+# Source: etcd api/etcdserverpb/rpc.proto.
+
+
+def key_of_plain_range(payload: bytes) -> bytes | None:
+    """Return the key of a RangeRequest that has only that, or a limit of 1, too."""
+    size = len(payload)
+    if not 2 < size < 130 or payload[0] != 0x0A:  # RangeRequest.key (field 1), a short one
+        return None
+    key_bytes = payload[1]
+    if key_bytes == size - 2:
+        return payload[2:]
+    if key_bytes == size - 4 and payload[-2:] == _ONE_ROW:
+        return payload[2:-2] or None
+    return None
+
+
+def cost_of_plain_put(payload: bytes) -> int | None:
+    """Return `cost_of_put` of a PutRequest that has a key and a value, and perhaps a lease."""
+    found = find_put(payload, 0, len(payload))
+    if found is None:
+        return None
+    key_end, value_start, value_end, _ = found
+    return KEY_BYTES + key_end - 2 + value_end - value_start
+
+
+def cost_of_leading_puts(payloads: Iterable[bytes]) -> tuple[int, int]:
+    """Return how many PutRequests `decode_run` accepts, and the sum of their `cost_of_put`."""
+    keys, values = decode_run(payloads)
+    return len(keys), KEY_BYTES * len(keys) + sum(map(len, keys)) + sum(map(len, values))

@@ -23,8 +23,8 @@ from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.lease.table import NO_LEASE, LeaseID
 from trioetcd.actors.mvcc.checks import LEASE_BYTES
 from trioetcd.actors.raft.actor import RaftActor
+from trioetcd.server.api.pipeline.admission import Quota
 from trioetcd.server.api.pipeline.permissions import Permissions
-from trioetcd.server.api.pipeline.quota import Quota
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse, parse_streamed
 from trioetcd.server.peer.links import Links

@@ -20,10 +20,10 @@ from trioetcd.actors.mvcc.hash import KVHash, backend_hash
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.api.pipeline.admission import Quota
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import Proposals
-from trioetcd.server.api.pipeline.quota import Quota
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
 from trioetcd.server.api.pipeline.sliced_work import read_through

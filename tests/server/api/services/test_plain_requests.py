@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from trioetcd.actors.mvcc.checks import check_put, check_range, cost_of_put
-from trioetcd.server.api.services.usual_requests import (
-    cost_of_usual_put,
-    key_of_usual_range,
+from trioetcd.server.api.services.kv import (
+    cost_of_plain_put,
+    key_of_plain_range,
 )
 from trioetcd.wire.pb import etcdserverpb
 
@@ -36,27 +36,27 @@ def general_cost_of_put(payload: bytes) -> int:
 @pytest.mark.parametrize("size", [1, 100, 127, 128, 4096, 16383, 16384, 100_000])
 def test_usual_puts_are_recognized_with_values_of_any_length(size: int):
     put = Put(key=KEY, value=b"v" * size).SerializeToString()
-    assert cost_of_usual_put(put) == general_cost_of_put(put)
+    assert cost_of_plain_put(put) == general_cost_of_put(put)
 
 
 @pytest.mark.parametrize("lease", [1, 200, 1 << 40, (1 << 63) - 1])
 def test_puts_with_a_lease_are_recognized(lease: int):
     put = Put(key=KEY, value=b"v", lease=lease).SerializeToString()
-    assert cost_of_usual_put(put) == general_cost_of_put(put)
+    assert cost_of_plain_put(put) == general_cost_of_put(put)
 
 
 @pytest.mark.parametrize("key", [b"k", KEY, b"\x18\x01", b"k\x18\x01", b"k" * 125])
 def test_a_read_of_one_key_is_recognized_with_and_without_a_limit(key: bytes):
-    assert key_of_usual_range(Range(key=key).SerializeToString()) == key
-    assert key_of_usual_range(Range(key=key, limit=1).SerializeToString()) == key
+    assert key_of_plain_range(Range(key=key).SerializeToString()) == key
+    assert key_of_plain_range(Range(key=key, limit=1).SerializeToString()) == key
 
 
 PAYLOADS: list[tuple[Recognize, Recognize, bytes]] = [
-    (key_of_usual_range, general_key_of_range, Range(key=KEY).SerializeToString()),
-    (key_of_usual_range, general_key_of_range, Range(key=b"k", limit=1).SerializeToString()),
-    (cost_of_usual_put, general_cost_of_put, Put(key=KEY, value=b"", lease=9).SerializeToString()),
-    (cost_of_usual_put, general_cost_of_put, Put(key=KEY, value=b"v").SerializeToString()),
-    (cost_of_usual_put, general_cost_of_put, Put(key=KEY, value=b"v" * 130).SerializeToString()),
+    (key_of_plain_range, general_key_of_range, Range(key=KEY).SerializeToString()),
+    (key_of_plain_range, general_key_of_range, Range(key=b"k", limit=1).SerializeToString()),
+    (cost_of_plain_put, general_cost_of_put, Put(key=KEY, value=b"", lease=9).SerializeToString()),
+    (cost_of_plain_put, general_cost_of_put, Put(key=KEY, value=b"v").SerializeToString()),
+    (cost_of_plain_put, general_cost_of_put, Put(key=KEY, value=b"v" * 130).SerializeToString()),
 ]
 
 
