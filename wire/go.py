@@ -171,9 +171,9 @@ def _shown(character: str) -> str:
 
 
 _ESCAPES = {shown[1]: character for character, shown in _SHORT.items()}
-_DIGITS = {"x": 2, "u": 4, "U": 8}
-_HEX = {count: re.compile(f"[0-9a-fA-F]{{{count}}}") for count in _DIGITS.values()}
-_OCTAL = re.compile("[0-3][0-7]{2}")
+_ESCAPE = re.compile(
+    rb"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-3][0-7]{2}|.?)", re.DOTALL
+)
 
 
 def go_unquote(text: str) -> bytes:
@@ -182,26 +182,18 @@ def go_unquote(text: str) -> bytes:
         return text[1:-1].replace("\r", "").encode(errors="surrogateescape")
     if len(text) < 2 or text[0] != '"' or text[-1] != '"':
         raise ValueError("invalid syntax")
-    found, rest = bytearray(), text[1:-1]
-    while rest:
-        if rest[0] != "\\":
-            found += rest[0].encode(errors="surrogateescape")
-            rest = rest[1:]
-            continue
-        kind = rest[1:2]
-        if kind in _ESCAPES:
-            found += _ESCAPES[kind].encode()
-            rest = rest[2:]
-        elif kind in _DIGITS:
-            stop = 2 + _DIGITS[kind]
-            if not _HEX[_DIGITS[kind]].fullmatch(rest[2:stop]):
-                raise ValueError("invalid syntax")
-            code = int(rest[2:stop], 16)
-            found += bytes((code,)) if kind == "x" else chr(code).encode()
-            rest = rest[stop:]
-        elif _OCTAL.fullmatch(rest[1:4]):
-            found.append(int(rest[1:4], 8))
-            rest = rest[4:]
-        else:
+    return _ESCAPE.sub(_unescape, text[1:-1].encode(errors="surrogateescape"))
+
+
+def _unescape(found: re.Match[bytes]) -> bytes:
+    escape = found[1].decode("latin-1")
+    if escape in _ESCAPES:
+        return _ESCAPES[escape].encode()
+    if len(escape) < 2:
+        raise ValueError("invalid syntax")
+    if escape[0] in "uU":
+        code = int(escape[1:], 16)
+        if code > 0x10FFFF or 0xD800 <= code <= 0xDFFF:
             raise ValueError("invalid syntax")
-    return bytes(found)
+        return chr(code).encode()
+    return bytes((int(escape[1:], 16) if escape[0] == "x" else int(escape, 8),))
