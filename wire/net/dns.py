@@ -29,6 +29,8 @@ class ServiceTarget:
 
     host: str
     port: int
+    priority: int = 0  # lower ones are preferred
+    weight: int = 0  # its share among the records of its priority
 
 
 class NameService(Protocol):
@@ -67,7 +69,11 @@ class SystemNameService:
         import dns.asyncresolver  # slow to import, and rarely needed
         from dns.rdtypes.IN.SRV import SRV
 
-        resolver = dns.asyncresolver.Resolver(configure=not self._servers)
+        try:
+            resolver = dns.asyncresolver.Resolver(configure=not self._servers)
+        except (dns.exception.DNSException, ValueError) as error:
+            why = f"no usable name server in /etc/resolv.conf ({error})"
+            raise NameNotFound(None, f"lookup {name}: {why}") from error
         if self._servers:
             resolver.nameservers = list(self._servers)
             resolver.port = self._port
@@ -80,7 +86,12 @@ class SystemNameService:
         records = [record for record in answer if isinstance(record, SRV)]
         records.sort(key=lambda record: (record.priority, -record.weight))
         return [
-            ServiceTarget(record.target.to_text(omit_final_dot=True), record.port)
+            ServiceTarget(
+                record.target.to_text(omit_final_dot=True),
+                record.port,
+                record.priority,
+                record.weight,
+            )
             for record in records
         ]
 
