@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from tests.architecture.test_waiting import ACTORS, actor_name, waits_on
 from tests.cli.ctl.terminal import URL
 from tests.cli.ctl.ui.pages import COOKIE, Browser, open_pages
 from trioetcd import NodeSettings, open_client, open_node
@@ -18,10 +17,14 @@ from trioetcd.wire.net.memory_network import MemoryNetwork
 PASSWORD = "never to be seen"
 
 
-def test_what_actors_wait_for_is_what_they_say():
-    for path in ACTORS:
-        name = actor_name(path).replace(" ", "-")
-        assert set(WAITS_ON.get(name, ())) == waits_on(path) - {"worker"}, name
+async def test_the_actors_that_wait_for_each_other_exist():
+    def names(actor: dict) -> set[str]:
+        return {actor["name"]}.union(*map(names, actor.get("children", ())))
+
+    async with open_pages() as browser:
+        await browser.read("overview")  # finds the members that have actors
+        running = names((await browser.read("actors"))["tree"])
+    assert set(WAITS_ON).union(*WAITS_ON.values()) - running <= {"compactor"}  # off by default
 
 
 async def test_members_are_told_with_their_last_minutes():

@@ -80,8 +80,14 @@ def fragmented(facts: ClusterFacts) -> Iterator[Finding]:
 def _has_room(facts: ClusterFacts) -> bool:
     """Whether compaction or defragmentation would free space."""
     latest = max((status.header.revision for _, status in answering_members(facts)), default=0)
-    compacted = max((one.hash[2] for one in facts.members if one.hash), default=0)
+    compacted = max(map(_compact_revision, facts.members), default=0)
     return latest > compacted or any(is_loose(one) for one, _ in answering_members(facts))
+
+
+def _compact_revision(one: MemberFacts) -> int:
+    """From 3.6 on, a hash at the compacted revision names the compaction before the last one."""
+    metric = one.metrics.number("etcd_debugging_mvcc_compact_revision") if one.metrics else 0.0
+    return max(int(metric), one.hash[2] if one.hash else 0)
 
 
 def size_of(one: MemberFacts) -> int:
