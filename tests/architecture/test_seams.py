@@ -39,8 +39,8 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/server/config/tokens.py": "keys of tokens",
         "trioetcd/cli/util/commands/certs.py": "certificates",
         "trioetcd/cli/ctl/commands/export_import.py": "a file of keys that is read",
-        "trioetcd/cli/serve/main.py": "the configuration file",
         "trioetcd/cli/standard_streams.py": "the null device",
+        "trioetcd/cli/text_lines.py": "configuration files",
     },
     "threads": {
         "actors/kernel/worker.py": "the one door to threads",

@@ -13,7 +13,6 @@ from tests.interop.ctl_differences import differences, reason_of
 from tests.interop.ctl_random import random_lines
 from tests.interop.ctl_terminals import (
     Etcdctl,
-    OldEtcdctl,
     Ours,
     Printed,
     Terminal,
@@ -21,8 +20,10 @@ from tests.interop.ctl_terminals import (
     type_all,
 )
 from tests.interop.ctl_words import FORMATS
+from tests.interop.etcd_process import EXTRA, minor_version
+from tests.interop.processes import Server
 
-TERMINALS = {"3.5": Etcdctl, "3.4": OldEtcdctl}  # of etcdctl, by its version
+VERSIONS = ("3.5", "3.4", *(minor_version(one) for one in EXTRA if one >= "3.6"))  # of etcdctl
 
 
 class Row(NamedTuple):
@@ -70,19 +71,19 @@ def compare(
     return Table(kind, version, rows)
 
 
-def compare_random(kind: str, home: Path, seed: int, count: int) -> Table:
+def compare_random(kind: str, home: Path, seed: int, count: int, version: str = "3.5") -> Table:
     """As `compare`, of so many lines that nobody has chosen; none may differ."""
 
-    def run(where: Path, terminal: type[Terminal]) -> list[Printed]:
+    def run(where: Path, terminal: Callable[[Server], Terminal]) -> list[Printed]:
         return type_all(kind, where, terminal, random_lines(seed, count))
 
-    return Table(kind, "3.5", [Row(*pair, "") for pair in _both(run, home, "3.5")])
+    return Table(kind, version, [Row(*pair, "") for pair in _both(run, home, version)])
 
 
 def _both(
-    run: Callable[[Path, type[Terminal]], list[Printed]], home: Path, version: str
+    run: Callable[[Path, Callable[[Server], Terminal]], list[Printed]], home: Path, version: str
 ) -> list[tuple[Printed, Printed]]:
     with ThreadPoolExecutor(1) as pool:
-        theirs = pool.submit(run, home / "etcdctl", TERMINALS[version])
-        ours = run(home / "ours", Ours)
+        theirs = pool.submit(run, home / "etcdctl", partial(Etcdctl, version=version))
+        ours = run(home / "ours", partial(Ours, version=version))
         return list(zip(theirs.result(), ours, strict=True))

@@ -19,7 +19,7 @@ import trio
 
 from tests.interop.commands import varint
 from tests.interop.ctl_words import ALARMED, FORMATS, NO_QUORUM, Typed, words
-from tests.interop.etcd_process import program
+from tests.interop.etcd_process import INSTALLED, program
 from tests.interop.processes import Server, clean_environment, running
 from trioetcd import open_client
 from trioetcd.cli.console import Console
@@ -49,6 +49,8 @@ def _sorted(found: re.Match[bytes]) -> bytes:
 
 
 MASKS = (
+    _mask("3.7's borders, which ctl_recording.py compares", "│".encode(), b"|"),
+    _mask("3.7's borders, which ctl_recording.py compares", "─".encode(), b"-"),
     _mask("what Go's client logs of calls that fail", rb'\{"level":"warn"[^\n]*\n', b""),
     _mask("a lease's remaining time", rb"remaining\(\d+s\)", b"remaining(N)"),
     _mask("a lease's remaining time", rb'"ttl":\d+', b'"ttl":N'),
@@ -65,6 +67,7 @@ MASKS = (
     _mask("how long it took", rb'"took":"[^"]+"', b'"took":"N"'),
     _mask("how long it took", rb'"Took" : \S+', b'"Took" : N'),
     _mask("how long it took", rb"[\d.]+(m|n|\xc2\xb5)?s \|", b"N |"),
+    _mask("how long it took", rb"\. took [\d.]+(m|n|\xc2\xb5)?s", b". took N"),
     _mask("what Go and we log of restoring", rb'\{"level":"info"[^\n]*\n', b""),
     _mask("what Go and we log of restoring", rb"\d{4}-\d\d-\d\dT[^\n]*\tinfo\t[^\n]*\n", b""),
     _mask("hashes, which count leases' ids", rb"\b[0-9a-f]{5,8}, (\d+, \d+, \d+ kB)", rb"N, \1"),
@@ -77,7 +80,8 @@ MASKS = (
     _mask("the database's size", rb'"Size" : \d+', b'"Size" : N'),
     _mask("the database's size", rb"\d+ kB\n", b"N kB\n"),
     _mask("the database's size", rb'"dbSize(InUse)?":\d+', b'"dbSize":N'),
-    _mask("the database's size", rb'"DBSize" : \d+', b'"DBSize" : N'),
+    _mask("the database's size", rb'"DBSize(InUse)?" : \d+', b'"DBSize" : N'),
+    _mask("the database's size", rb"\d+%(, | \|)", rb"N%\1"),
     _mask("the database's size", rb"\d+ [kM]?B(, | \|)", rb"N kB\1"),
     _mask("hashes, which count leases' ids", rb'"[Hh]ash"(?:: | : |:)\d+', b'"hash":N'),
     _mask("hashes, which count leases' ids", rb"(ADDRESS)(, | \| )\d{5,10}\b( \|)?", rb"\1 N"),
@@ -94,6 +98,11 @@ MASKS = (
     _mask("the program's name", rb"trioetcd ctl", b"etcdctl"),
     _mask("the program's name", rb"trioetcd util", b"etcdutl"),
 )
+# JSON fields that etcdctl 3.4 and 3.5 drop or misspell.  ctl_recording.py compares them.
+NEWER_JSON = re.compile(
+    rb',"storageVersion":"[^"]*"|,"dbSizeQuota":\d+|,"downgradeInfo":\{[^}]*\}|,"hash_revision":\d+'
+    rb'|("clientURLS":(?:null|\[[^]]*\])),"clientURLs":(?:null|\[[^]]*\])'
+)
 _GRANTED = re.compile(rb'lease ([0-9a-f]{16}) granted|"ID"(?: : |:)(\d+)')
 _UNSTARTED = re.compile(rb"([0-9a-f]+), unstarted")
 
@@ -109,9 +118,10 @@ class Printed(NamedTuple):
 
 
 class Terminal(ABC):
-    """One of the programs, at one server."""
+    """One of the programs, at one server, with the output of one `version` of etcdctl."""
 
-    def __init__(self, server: Server) -> None:
+    def __init__(self, server: Server, version: str = "3.5") -> None:
+        self.version = version
         self._address = server.address
         self._home = server.home
         self.seconds = COMMAND_SECONDS
@@ -209,8 +219,6 @@ async def _raise_alarm(url: str) -> None:
 class Etcdctl(Terminal):
     """Go's, of a version."""
 
-    version = "3.5"
-
     def program(
         self, arguments: list[str], stdin: bytes, environ: Mapping[str, str]
     ) -> tuple[int, bytes, bytes]:
@@ -244,23 +252,24 @@ def _run(
     return ENDLESS if status is None else status, out, err
 
 
-class OldEtcdctl(Etcdctl):
-    version = "3.4"
-
-
 class Ours(Terminal):
     """In this process: starting Python takes longer than most commands."""
 
     def program(
         self, arguments: list[str], stdin: bytes, environ: Mapping[str, str]
     ) -> tuple[int, bytes, bytes]:
+        if self.version not in INSTALLED:
+            environ = {**environ, "ETCDCTL_LAYOUT": self.version}
         if "lock" in arguments:  # whose command writes to the process's own output
             command = [sys.executable, "-m", "trioetcd", "ctl", *arguments]
             return _run(command, stdin, environ, self._home)
         out, err = BytesIO(), BytesIO()
         console = Console(BytesIO(stdin), out, err, {**clean_environment(), **environ})
         status = trio.run(self._until_tired, arguments, console)
-        return status, out.getvalue(), err.getvalue()
+        printed = out.getvalue()
+        if self.version in INSTALLED:
+            printed = NEWER_JSON.sub(rb"\1", printed)
+        return status, printed, err.getvalue()
 
     async def _until_tired(self, arguments: list[str], console: Console) -> int:
         with trio.move_on_after(self.seconds):
@@ -271,7 +280,7 @@ class Ours(Terminal):
 def transcript(
     kind: str,
     home: Path,
-    terminal: type[Terminal],
+    terminal: Callable[[Server], Terminal],
     formats: Sequence[str] = FORMATS,
     *,
     whole: bool = True,
@@ -294,7 +303,7 @@ def transcript(
 
 
 def type_all(
-    kind: str, home: Path, terminal: type[Terminal], lines: Iterable[Typed]
+    kind: str, home: Path, terminal: Callable[[Server], Terminal], lines: Iterable[Typed]
 ) -> list[Printed]:
     """These, typed to a fresh server of a kind."""
     with running(kind, home, peer_url=PEER_URL) as server:

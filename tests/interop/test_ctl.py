@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.interop.ctl_table import Table, compare, compare_random
+from tests.interop.ctl_table import VERSIONS, Table, compare, compare_random
 from tests.interop.ctl_terminals import Etcdctl, Ours, Terminal
 from tests.interop.ctl_words import FORMATS
 from tests.interop.processes import running
@@ -16,8 +16,10 @@ from tests.interop.processes import running
 # The formats are shared out among the servers; scripts/ctl_table.py takes all of them to both.
 
 
-def test_every_command_prints_what_etcdctl_prints(tmp_path: Path):
-    table = compare("trioetcd", "3.5", tmp_path, ("simple", "json", "fields"))
+@pytest.mark.parametrize("version", [one for one in VERSIONS if one != "3.4"])
+def test_every_command_prints_what_etcdctl_prints(version: str, tmp_path: Path):
+    """3.6 and 3.7 need TRIOETCD_EXTRA_ETCD; test_ctl_layouts.py has their recorded output."""
+    table = compare("trioetcd", version, tmp_path, ("simple", "json", "fields"))
     assert not wrong_rows(table)
     assert not table.idle()
 
@@ -32,7 +34,7 @@ def test_what_etcdctl_3_4_does_otherwise_is_known(tmp_path: Path):
     assert not wrong_rows(compare("trioetcd", "3.4", tmp_path, ("simple",), whole=False))
 
 
-def test_lines_that_nobody_has_chosen_print_the_same(tmp_path: Path):
+def test_random_lines_print_the_same(tmp_path: Path):
     """Others: python scripts/ctl_table.py --random 1000 --seed 7."""
     assert not wrong_rows(compare_random("trioetcd", tmp_path, seed=6, count=100))
 
@@ -40,6 +42,7 @@ def test_lines_that_nobody_has_chosen_print_the_same(tmp_path: Path):
 READS = (
     *("get a", "get a --hex", "get --prefix '' --limit=3", "get a --keys-only", "member list"),
     *("member list --hex", "endpoint status", "endpoint status --cluster", "endpoint hashkv"),
+    *("endpoint --cluster status", "endpoint --rev 2 hashkv", "endpoint --cluster=true hashkv"),
     *("alarm list", "lease list", "lease timetolive LEASE --keys", "user list", "role list"),
     *("role get readers", "user get joe", "user get joe --detail", "auth status", "get a --rev=2"),
     *("--limit 1 get a --prefix", "--rev 2 get a", "--print-value-only=true get a"),
@@ -49,7 +52,7 @@ READS = (
 
 @pytest.mark.parametrize("kind", ["trioetcd", "etcd-3.5.1"])
 def test_at_one_server_every_byte_is_the_same(kind: str, tmp_path: Path):
-    """Nothing is masked but a lease's remaining time and the programs' names."""
+    """Nothing is masked but a lease's remaining time, the programs' names and NEWER_JSON."""
     with running(kind, tmp_path / "server") as server:
         for line in ("put a 1", "put a 2", "user add joe:x", "role add readers", "put b <&>"):
             server.etcdctl(*line.split())

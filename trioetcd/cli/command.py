@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from importlib import import_module
 from typing import Generic, TypeVar
 
-from trioetcd.cli.errors import Misused
-from trioetcd.cli.pflag import Flag, Parsed
+from trioetcd.cli.errors import CommandFailed, Misused
+from trioetcd.cli.pflag import HELP, BadFlags, Flag, Flags, Parsed, parse_flags
 
 Run = TypeVar("Run")  # the type of the functions that a program's commands call
 
@@ -18,6 +18,7 @@ class TypedCommand:
     """A command as it was typed; each program adds what its commands work with."""
 
     parsed: Parsed  # flags of the command and of the program; arguments without the command's name
+    program: str  # as it was called, such as "trioetcd ctl" or "etcdctl"
 
     @property
     def arguments(self) -> list[str]:
@@ -96,6 +97,96 @@ class Catalog(Generic[Run]):
             return commands[0], commands[1:]
         return None, commands
 
+    def resolve(self, arguments: Sequence[str], flags: Flags) -> Resolution[Run]:
+        """Find the command in a command line; `flags` are the program's global flags.
+
+        Flags may precede the command's words, where it is still unknown whether they take a value.
+        So both readings are tried, and the first one counts that the command's own flags confirm.
+        `help COMMAND` is read as `COMMAND --help`.
+        """
+        flags = {"help": HELP, **flags}
+        reader = CommandWords(flags, unknown_take_values=True)
+        if reader.find(arguments)[:1] == ["help"]:
+            arguments = ["--help", *reader.remove(arguments, ["help"])]
+        readings = [
+            self._read(arguments, CommandWords(flags, unknown_take_values))
+            for unknown_take_values in (True, False)
+        ]
+        return max(readings, key=lambda reading: reading[0])[1]
+
+    def _read(self, arguments: Sequence[str], reader: CommandWords) -> tuple[int, Resolution[Run]]:
+        """One reading of a command line, and its rank.
+
+        3: a command and its flags; 2: a command with wrong flags; 1: a group; 0: nothing.
+        """
+        group, _ = self.find(reader.find(arguments)[:1])
+        reader = reader.knowing(group.inherited if group else {})
+        words = reader.find(arguments)
+        command, within = self.find(words)
+        if command is not None and command.run is not None:
+            name, reader = words[: len(command.path)], reader.knowing(command.flags)
+            if reader.find(arguments)[: len(name)] == name:
+                found = Resolution(command, [], reader.remove(arguments, name))
+                try:
+                    parse_flags(reader.flags, found.arguments)
+                except BadFlags:
+                    return 2, found
+                return 3, found
+        if within:
+            return 1, Resolution(command, within, reader.remove(arguments, words[:1]))
+        return 0, Resolution(None, [], list(arguments))
+
+    def unknown(self, word: str, program: str, within: Sequence[Command[Run]] = ()) -> str:
+        """The error message for a word that is no command of the program, or of a group."""
+        names = [command.path[1] for command in within] or sorted(self.modules)
+        caller = f"{program} {within[0].path[0]}" if within else program
+        near = [name for name in names if name.startswith(word) or _distance(word, name) <= 2]
+        meant = "\n\nDid you mean this?\n\t" + "\n\t".join(near) + "\n" if near else ""
+        return f'unknown command "{word}" for "{caller}"{meant}\nRun \'{caller} --help\' for usage.'
+
+    def check_help(self, found: Resolution[Run], flags: Flags, program: str) -> None:
+        """Validate a command line that names nothing to run: it has to be a request for help.
+
+        Raises:
+            CommandFailed: it is not.  etcdctl prints its help and exits with 0 for some of these,
+                which scripts mistake for success.
+        """
+        flags = {"help": HELP, **flags, **(found.command.inherited if found.command else {})}
+        words = CommandWords(flags, unknown_take_values=True).find(found.arguments)
+        if words:
+            raise CommandFailed(self.unknown(words[0], program, found.within))
+        caller = f"{program} {found.within[0].path[0]}" if found.within else program
+        hint = f"Run '{caller} --help' for usage."
+        try:
+            asked = parse_flags(flags, found.arguments).is_on("help")
+        except BadFlags as error:
+            raise CommandFailed(f"{error}\n{hint}") from error
+        if found.within and not asked:
+            names = ", ".join(command.path[1] for command in found.within)
+            raise CommandFailed(f'"{caller}" needs one of these commands: {names}\n{hint}')
+        if found.arguments and not asked:
+            raise CommandFailed(f'"{caller}" needs a command\n{hint}')
+
+
+@dataclass(frozen=True)
+class Resolution(Generic[Run]):
+    """What a command line names: a command, a group, or neither."""
+
+    command: Command[Run] | None  # None also for a group without an entry of its own
+    within: list[Command[Run]]  # the commands of the group
+    arguments: list[str]  # without the words that name the command or group
+
+
+def _distance(word: str, name: str) -> int:
+    """Levenshtein distance: the letters to change, add or remove."""
+    row = list(range(len(name) + 1))
+    for number, letter in enumerate(word, 1):
+        before, row[0] = row[0], number
+        for column, other in enumerate(name, 1):
+            cost = before if letter == other else 1 + min(before, row[column], row[column - 1])
+            before, row[column] = row[column], cost
+    return row[-1]
+
 
 def _complete(word: str, names: Iterable[str]) -> str:
     """The only name that begins with this word; the word itself if there is none or several."""
@@ -112,6 +203,9 @@ class CommandWords:
 
     flags: Mapping[str, Flag]
     unknown_take_values: bool  # whether the word after an unknown flag is its value, as for cobra
+
+    def knowing(self, flags: Flags) -> CommandWords:
+        return CommandWords({**self.flags, **flags}, self.unknown_take_values)
 
     def find(self, arguments: Sequence[str]) -> list[str]:
         """The first two words that are neither flags nor values of flags."""

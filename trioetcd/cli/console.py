@@ -9,8 +9,8 @@ import os
 import select
 import signal
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from io import FileIO
@@ -19,10 +19,13 @@ from typing import BinaryIO, Self
 
 import trio
 
-from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.formatting import printable
 from trioetcd.cli.standard_streams import write_whole, writing
-from trioetcd.cli.text_lines import TextLines
+from trioetcd.cli.text_lines import INPUT_BYTES, TextLines, read_limited
+from trioetcd.wire.support.tasks import background_tasks
 
+PASSWORD_BYTES = 64 << 10
 GIVEN_UP = 255  # exit status when a signal comes while a password is typed
 _SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM)
 
@@ -68,12 +71,59 @@ def wait_until_typed(terminal: BinaryIO) -> None:
         os.close(signalled)
 
 
+@asynccontextmanager
+async def until_quit(console: Console) -> AsyncIterator[None]:
+    """Run the block until `q` is pressed, if the command is in the foreground of a terminal."""
+    if not (console.is_terminal and _is_foreground(console.stdin)):
+        yield
+        return
+    import termios  # missing on some systems
+    import tty
+
+    descriptor = console.stdin.fileno()
+    received: list[int] = []
+
+    async def wait_for_key() -> None:
+        with suppress(OSError):  # the terminal has hung up
+            while True:
+                await trio.lowlevel.wait_readable(descriptor)
+                if not (keys := os.read(descriptor, 1024)) or b"q" in keys.lower():
+                    break
+        scope.cancel()
+
+    async def wait_for_signal() -> None:
+        received.append(await anext(signals))
+        scope.cancel()
+
+    before = termios.tcgetattr(descriptor)
+    with trio.open_signal_receiver(*_SIGNALS) as signals, trio.CancelScope() as scope:
+        try:
+            tty.setcbreak(descriptor, termios.TCSANOW)
+            async with background_tasks(wait_for_key, wait_for_signal):
+                yield
+        finally:
+            with suppress(termios.error):
+                termios.tcsetattr(descriptor, termios.TCSANOW, before)
+    for number in received:  # it has its usual effect, now that the terminal is restored
+        signal.raise_signal(number)
+
+
+def _is_foreground(stdin: BinaryIO) -> bool:
+    """Whether the input is a terminal that this process may change without being stopped."""
+    if not stdin.isatty():
+        return False
+    try:
+        return os.tcgetpgrp(stdin.fileno()) == os.getpgrp()
+    except OSError:  # not the controlling terminal, so there is no job control
+        return True
+
+
 HOME, REST_OF_LINE, REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"  # escape codes
 
 
 @dataclass
 class Console:
-    # Unbuffered: a thread that waits for a line would hold the buffer's lock at exit.
+    # Unbuffered, so that reading a password leaves the rest of the input to the next reader.
     stdin: BinaryIO = field(default_factory=lambda: FileIO(0, "rb", closefd=False))
     stdout: BinaryIO = field(default_factory=lambda: sys.stdout.buffer)
     stderr: BinaryIO = field(default_factory=lambda: sys.stderr.buffer)
@@ -98,8 +148,9 @@ class Console:
         self.print(text)
 
     def complain(self, text: str) -> None:
+        """Write a line to standard error, escaped: names in it may come from the cluster."""
         with suppress(OSError):  # standard error is closed: the message has no other place to go
-            self.stderr.write(text.encode(errors="surrogateescape") + b"\n")
+            self.stderr.write(printable(text).encode(errors="surrogateescape") + b"\n")
             self.stderr.flush()
 
     @property
@@ -136,11 +187,16 @@ class Console:
         return line.strip()
 
     def read(self) -> bytes:
-        return self.stdin.read()
+        """The rest of standard input.  Raises CommandFailed if it exceeds INPUT_BYTES."""
+        try:
+            return read_limited(self.stdin, INPUT_BYTES)
+        except OSError as error:
+            why = (error.strerror or "").lower()
+            raise CommandFailed(f"read standard input: {why}", Exit.INVALID_INPUT) from error
 
     def line(self) -> str:
-        """The next line without its line break; empty at the end of the input."""
-        return self.text.readline().decode(errors="surrogateescape").rstrip("\r\n")
+        """The next line, a password, without its line break; empty at the end of the input."""
+        return self.text.readline(PASSWORD_BYTES).decode(errors="surrogateescape").rstrip("\r\n")
 
 
 _CODES = {"red": 31, "green": 32, "yellow": 33, "cyan": 36, "bold": 1}

@@ -1,16 +1,49 @@
-"""Tables in text, and the names of the output formats.
+"""Text for terminals: tables, and escapes for characters that must not reach a terminal.
 
 Source: github.com/dustin/go-humanize (bytes.go), github.com/olekukonko/tablewriter.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import zip_longest
 
 FORMATS = ("fields", "json", "protobuf", "simple", "table")
 LONG = 30  # characters of a cell on one line
+# Control characters other than tab and line feed; marks, overrides and isolates of bidirectional
+# text; line and paragraph separators.
+_UNSAFE = r"\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069"
+_IN_TEXT, _IN_LINE = re.compile(f"[{_UNSAFE}]"), re.compile(rf"[{_UNSAFE}\t\n]")
+_ASCII_BORDERS = ("+++", "+++", "+++", "-", "|")  # top, middle, bottom, horizontal, vertical
+_BOX_BORDERS = ("┌┬┐", "├┼┤", "└┴┘", "─", "│")
+
+
+def printable(text: str | bytes) -> str:
+    """The text with escapes for whatever could command a terminal, or reorder what it shows."""
+    return _IN_TEXT.sub(_escape, _decoded(text))
+
+
+def one_line(text: str | bytes) -> str:
+    """Like `printable`, for keys and names, which must not forge lines or columns either."""
+    return _IN_LINE.sub(_escape, _decoded(text))
+
+
+def printable_json(text: str) -> str:
+    """Like `printable`, for JSON, with escapes that a parser reads as the original characters."""
+    return _IN_TEXT.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+
+
+def _decoded(text: str | bytes) -> str:
+    return text if isinstance(text, str) else text.decode("utf-8", "backslashreplace")
+
+
+def _escape(found: re.Match[str]) -> str:
+    code = ord(found[0])
+    if found[0] in "\t\n":
+        return "\\t" if found[0] == "\t" else "\\n"
+    return f"\\x{code:02x}" if code < 0x100 else f"\\u{code:04x}"
 
 
 @dataclass(frozen=True)
@@ -18,15 +51,24 @@ class Table:
     columns: Sequence[str]
     rows: Sequence[Sequence[str]]
 
-    def draw(self) -> str:
-        """The table as text: titles centred, cells to the right, long cells on several lines."""
-        columns = zip(self.columns, *self.rows, strict=True)
-        widths = [max((len(title), *map(_width, cells))) for title, *cells in columns]
-        rows = [row for cells in self.rows for row in _lines(cells)]
-        line = "+" + "".join("-" * (width + 2) + "+" for width in widths)
-        titles = _row([_centred(*one) for one in zip(self.columns, widths, strict=True)], widths)
-        drawn = [_row(row, widths) for row in rows]
-        return "\n".join((line, titles, line, *drawn, line)) + "\n"
+    def draw(self, *, boxed: bool = False) -> str:
+        """The table as text: titles centred, cells to the right, long cells on several lines.
+
+        `boxed` is etcdctl 3.7's style: box-drawing characters, and each row on one line.
+        """
+        if boxed:
+            rows: list[Sequence[str]] = [[cell.strip() for cell in row] for row in self.rows]
+        else:
+            rows = [row for cells in self.rows for row in _lines(cells)]
+        columns = zip(self.columns, *(rows if boxed else self.rows), strict=True)
+        width = len if boxed else _width
+        widths = [max((len(title), *map(width, cells))) for title, *cells in columns]
+        *corners, dash, bar = _BOX_BORDERS if boxed else _ASCII_BORDERS
+        dashes = [dash * (width + 2) for width in widths]
+        top, middle, bottom = (one[0] + one[1].join(dashes) + one[2] for one in corners)
+        titles = [_centred(*one) for one in zip(self.columns, widths, strict=True)]
+        head, *body = (_row(row, widths, bar) for row in (titles, *rows))
+        return "\n".join((top, head, middle, *body, bottom)) + "\n"
 
 
 def _width(cell: str) -> int:
@@ -63,9 +105,9 @@ def wrapped(cell: str) -> list[str]:
 
 def _centred(title: str, width: int) -> str:
     before = " " * ((width - len(title)) // 2)
-    return f"{before + title.upper():<{width}}"
+    return f"{before + title.upper().replace('_', ' '):<{width}}"
 
 
-def _row(cells: Sequence[str], widths: Sequence[int]) -> str:
-    padded = [f" {cell:>{width}} |" for cell, width in zip(cells, widths, strict=True)]
-    return "|" + "".join(padded)
+def _row(cells: Sequence[str], widths: Sequence[int], bar: str) -> str:
+    padded = [f" {cell:>{width}} {bar}" for cell, width in zip(cells, widths, strict=True)]
+    return bar + "".join(padded)

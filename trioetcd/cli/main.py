@@ -1,15 +1,19 @@
-"""`trioetcd COMMAND`: runs serve, ctl or util.
+"""`trioetcd COMMAND`: runs serve, gateway, ctl or util.
 
+Under the names `etcd`, `etcdctl` and `etcdutl` the program acts like those programs.
 Only the program that is asked for is imported, so the others do not delay its start.
 """
 
 from __future__ import annotations
 
 import gc
+import os
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from importlib import import_module
 
+from trioetcd.cli import ETCD_NAMES
 from trioetcd.cli.standard_streams import (
     OutputLost,
     discard_output,
@@ -21,65 +25,77 @@ from trioetcd.cli.standard_streams import (
 USAGE = """Usage: trioetcd COMMAND [flags]
 
 Commands:
-  serve      start a member; takes etcd's flags (see `trioetcd serve --help`)
-  ctl        ask a cluster, or change it: etcdctl's commands and flags
+  serve      start a member; accepts etcd's flags (see `trioetcd serve --help`)
+  gateway    forward TCP connections to the members of a cluster, like `etcd gateway`
+  ctl        query or change a cluster: etcdctl's commands and flags
   util       work on files: snapshots, data directories, logs, certificates
   version    show the version
   help       show this
 """
+PROGRAMS = ("serve", "gateway", "ctl", "util")
+COMMANDS = (*PROGRAMS, "version", "help")
 MISUSED = FAILED = 1  # exit status, as in cobra
 
 # For PyPy's compiler.  It counts how often code runs, and lowers the counts with each collection of
 # young objects, about every hundred requests.  What runs once per request would be compiled late.
-PATIENT = "decay=0"
+NO_DECAY = "decay=0"
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a command and return its exit status.  Without `arguments`, take those of the process."""
+def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
+    """Run a command and return its exit status.
+
+    `name` is the program's file name.  Without `arguments`, both are those of the process.
+    """
     if arguments is None:
         ensure_utf8()
         open_closed_streams()
-        arguments = sys.argv[1:]
+        arguments, name = sys.argv[1:], os.path.basename(sys.argv[0])
     try:
-        return _run(arguments)
+        return _run(arguments, name)
     except OutputLost as lost:
         discard_output()
         if str(lost):
             sys.stderr.write(f"Error: {lost}\n")
-        return FAILED
+    except MemoryError:
+        sys.stderr.write("Error: out of memory\n")
+    return FAILED
 
 
-def _run(arguments: Sequence[str]) -> int:
+def _run(arguments: Sequence[str], name: str) -> int:
+    name = name.partition("-")[0]  # installers keep releases side by side: etcdctl-3.6.0
+    if name == "etcd" and list(arguments[:1]) == ["gateway"]:
+        return _start("gateway", arguments[1:], "etcd gateway")
+    if name in ETCD_NAMES:
+        return _start(ETCD_NAMES[name], arguments, name)
     match list(arguments):
-        case ["serve", *flags]:
-            with loading():
-                from trioetcd.cli.serve.main import serve
-
-            set_compiler(PATIENT)
-            return serve(flags)
-        case ["ctl", *words]:
-            with loading():
-                from trioetcd.cli.ctl.main import ctl
-
-            return ctl(words)
-        case ["util", *words]:
-            with loading():
-                from trioetcd.cli.util.main import util
-
-            return util(words)
-        case ["version" | "--version", *_]:
+        case [command, *words] if command in PROGRAMS:
+            return _start(command, words, f"trioetcd {command}")
+        case ["version" | "--version"]:
             from trioetcd.cli.serve.startup import version_text
 
             say(version_text())
             return 0
-        case ["-h" | "--help" | "help", *_]:
+        case ["-h" | "--help" | "help", *words] if all(word in COMMANDS for word in words[:1]):
             say(USAGE)
             return 0
         case []:
             sys.stderr.write(USAGE)
-        case [unknown, *_]:
+        case ["version" | "--version" | "-h" | "--help" | "help", unknown, *_] | [unknown, *_]:
             sys.stderr.write(f'Error: unknown command "{unknown}" for "trioetcd"\n{USAGE}')
     return MISUSED
+
+
+def _start(command: str, arguments: Sequence[str], program: str) -> int:
+    """Import one of PROGRAMS and run it; `program` is its name in help texts and errors."""
+    if command == "serve":
+        with loading():
+            from trioetcd.cli.serve.main import serve
+
+        set_compiler(NO_DECAY)
+        return serve(arguments)
+    with loading():
+        run = getattr(import_module(f"trioetcd.cli.{command}.main"), command)
+    return int(run(arguments, program))
 
 
 @contextmanager

@@ -81,7 +81,8 @@ class Flag:
                 return parse_int(text) if self.kind == "int" else parse_uint(text)
             case float():
                 return read_duration(text)
-        return tuple(text.split(","))
+        # pflag reads a list as CSV, so quotes that reach it from a unit or manifest do no harm.
+        return tuple(word.strip().strip("\"'") for word in text.split(","))
 
     def refusal(self, text: str, error: BadValue) -> str:
         """The message of Go's parsers for a text that is no value of this flag."""
@@ -135,7 +136,7 @@ def parse_flags(flags: Flags, words: Sequence[str]) -> Parsed:
         BadFlags: a flag is unknown, or its value is wrong or missing.
         HelpAsked: help is asked for, and nothing is wrong.
     """
-    known = {"help": _HELP, **flags}
+    known = {"help": HELP, **flags}
     values = {name: flag.default for name, flag in known.items()}
     given: set[str] = set()
     arguments: list[str] = []
@@ -161,7 +162,7 @@ def parse_flags(flags: Flags, words: Sequence[str]) -> Parsed:
     return Parsed(values, arguments, frozenset(given), after_dashes)
 
 
-_HELP = Flag(False, "", "h")
+HELP = Flag(False, "", "h")
 
 
 def _value(name: str, flag: Flag, text: str) -> Value:

@@ -52,7 +52,10 @@ def _text(stream: BytesIO) -> str:
 
 
 @asynccontextmanager
-async def open_terminal(*, is_terminal: bool = False) -> AsyncIterator[Terminal]:
+async def open_terminal(*, is_terminal: bool = False, **settings) -> AsyncIterator[Terminal]:
     network = MemoryNetwork()
-    async with open_node(NodeSettings()) as node, serve_clients(node, URL, network=network):
+    async with (
+        open_node(NodeSettings(**settings)) as node,
+        serve_clients(node, URL, network=network),
+    ):
         yield Terminal(network, is_terminal=is_terminal)

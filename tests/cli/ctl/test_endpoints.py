@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
+from dns import asyncresolver
 
 from tests.cli.ctl.terminal import URL, Terminal, open_terminal
 from tests.wire.ca_files import Authority
@@ -92,3 +95,26 @@ async def test_a_comma_too_many_is_no_endpoint():
         await terminal.run("put", "a", "1")
         assert (await terminal.run("--endpoints", f",{URL},", "get", "a")).out == "a\n1\n"
         assert (await terminal.run("--endpoints", ",", "get", "a")).status == 2
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        *("[127.0.0.1]:2379", "http://[127.0.0.1]:2379", f"{URL}/v3/kv?a=b#c", f"{URL}/"),
+        *(f'"{URL}"', f"'{URL}'", f'"{URL}", "127.0.0.1:2379"', f'"{URL},{URL}"'),
+    ],
+)
+async def test_brackets_quotes_and_paths_in_endpoints_are_ignored(typed: str):
+    async with open_terminal() as terminal:
+        assert await terminal.run("--endpoints", typed, "put", "a", "1") == (0, "OK\n", "")
+        assert (await terminal.run("actors", ETCDCTL_ENDPOINTS=typed)).status == 0
+
+
+@pytest.mark.parametrize("contents", ["", "search example.com\n", "nameserver nonsense\n"])
+async def test_discovery_without_a_name_server_is_one_error(contents, tmp_path, monkeypatch):
+    (tmp_path / "resolv.conf").write_text(contents)
+    resolver = partial(asyncresolver.Resolver, str(tmp_path / "resolv.conf"))
+    monkeypatch.setattr(asyncresolver, "Resolver", resolver)
+    done = await Terminal(MemoryNetwork()).run("--discovery-srv=example.com", "get", "a")
+    assert done.status == 1
+    assert "no usable name server in /etc/resolv.conf" in done.err

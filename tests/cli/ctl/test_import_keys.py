@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
+
 import pytest
+import trio
 
 from tests.cli.ctl.terminal import Terminal, open_terminal
 from trioetcd.cli.ctl.commands.export_format import FileHeader, Item, tail
@@ -111,3 +114,57 @@ async def test_who_may_write_a_prefix_alone_can_import_it(terminal, tmp_path):
     path.write_text(FileHeader(b"b/", 10).line() + Item(b"b/1", b"v", 10).line() + tail(1))
     refused = await imported(terminal, "--user=joe:x", str(path))
     assert refused == "etcdserver: permission denied\n"
+
+
+async def test_large_values_are_not_put_into_one_transaction(terminal, export):
+    path = export(f"a={'x' * 400_000} b={'y' * 1_200_000} c=1", 5)
+    assert "3 new" in await imported(terminal, path)
+
+
+@pytest.mark.parametrize("limit", [{"max_txn_ops": 3}, {"max_request_bytes": 4000}], ids=str)
+async def test_batches_fit_a_server_with_lower_limits(limit, export):
+    many = export(" ".join(f"k{number}{'k' * 1500}=v" for number in range(20)), 5)
+    async with open_terminal(**limit) as terminal:
+        assert "20 new" in await imported(terminal, many)
+        assert "20 deleted" in await imported(terminal, export("a=1", 6), "--prune")
+        assert await keys(terminal) == "a=1"
+
+
+async def test_the_largest_value_that_a_put_accepts_is_imported(export):
+    async with open_terminal(max_request_bytes=4000) as terminal:
+        size = 4000
+        while (await terminal.run("put", "b", "v" * size)).status:
+            size -= 1
+        assert "1 new" in await imported(terminal, export(f"a={'v' * size}", 5))
+
+
+@pytest.mark.parametrize("flags", [(), ("--dry-run",)])
+@pytest.mark.parametrize("size", [4000, 1_000_000])  # etcd's limit, and gRPC's
+async def test_a_value_past_the_limit_is_named_before_anything_is_written(flags, size, export):
+    async with open_terminal(max_request_bytes=4000) as terminal:
+        done = await terminal.run("import", export(f"a=1 b={'v' * size}", 5), *flags)
+        assert done.status == 1
+        assert done.err.startswith('Error: line 3, key "b" needs a request of ')
+        assert (await terminal.run("get", "", "--prefix")).out == ""
+
+
+async def test_a_rejected_key_is_named_with_its_line(export):
+    async with open_terminal(bcrypt_cost=4) as terminal:
+        for line in ("user add root:x", "user add u:x", "role add r", "user grant-role u r"):
+            await terminal.run(*line.split())
+        await terminal.run("role", "grant-permission", "r", "readwrite", "a", "c")
+        await terminal.run("auth", "enable")
+        said = await imported(terminal, export("a=1 b=2 c=3", 5), "--user=u:x", "--force")
+        assert said == 'line 4, key "c": etcdserver: permission denied\n'
+        said = await imported(
+            terminal, export(f"a={'v' * 1_600_000}", 5), "--user=u:x", "--dry-run"
+        )
+        assert said.startswith('line 2, key "a" needs a request of ')
+
+
+async def test_a_named_pipe_is_read_once(terminal, export):
+    readable, writable = os.pipe()
+    os.write(writable, await trio.Path(export("a=1", 5)).read_bytes())
+    os.close(writable)
+    with os.fdopen(readable, "rb"):
+        assert "1 new" in await imported(terminal, f"/dev/fd/{readable}")

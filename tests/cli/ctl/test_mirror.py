@@ -19,12 +19,12 @@ SOURCE, COPY = "http://127.0.0.1:2379", "http://127.0.0.1:22379"
 
 
 @asynccontextmanager
-async def two_nodes() -> AsyncIterator[tuple[Terminal, Client, Client]]:
+async def two_nodes(**limits: int) -> AsyncIterator[tuple[Terminal, Client, Client]]:
     """A terminal at the first, and clients of both."""
     network = MemoryNetwork()
     async with (
         open_node(NodeSettings()) as one,
-        open_node(NodeSettings()) as other,
+        open_node(NodeSettings(**limits)) as other,
         serve_clients(one, SOURCE, network=network),
         serve_clients(other, COPY, network=network),
         open_client(SOURCE, network=network) as source,
@@ -149,3 +149,20 @@ async def test_who_is_not_there_is_named_while_it_is_awaited(autojump_clock):
         await trio.sleep(10)
         assert terminal.err.getvalue() == b"destination http://127.0.0.1:1: connection refused\n"
         nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("limit", [{"max_txn_ops": 3}, {"max_request_bytes": 4000}], ids=str)
+async def test_a_revision_is_split_to_fit_the_limits_of_the_copy(limit, autojump_clock):
+    async with two_nodes(**limit) as (terminal, source, copy), trio.open_nursery() as nursery:
+        await source.txn(then=[put(f"k{number}", "v" * 1500) for number in range(10)])
+        nursery.start_soon(terminal.run, "make-mirror", "--rev=2", COPY)
+        await until_marked(source, copy, "mark", "mark")
+        assert await keys_of(copy) == await keys_of(source)
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_value_that_the_copy_rejects_is_named(autojump_clock):
+    async with two_nodes(max_request_bytes=4000) as (terminal, source, _):
+        await source.put("large", "v" * 5000)
+        done = await terminal.run("make-mirror", COPY)
+    assert done == (1, "", 'Error: key "large": etcdserver: request is too large\n')

@@ -198,7 +198,7 @@ async def test_the_status_is_shown_in_etcdutls_formats(
         ("snapshot restore --foo", 1, "unknown flag: --foo"),
         ("snapshot restore -x", 1, "unknown shorthand flag: 'x' in -x"),
         ("snapshot restore FILE --name", 1, "flag needs an argument: --name"),
-        ("snapshot forget", 1, 'unknown command "forget" for "trioetcd util"'),
+        ("snapshot forget", 1, 'unknown command "forget" for "trioetcd util snapshot"'),
     ],
 )
 async def test_mistakes_get_etcdutls_words(

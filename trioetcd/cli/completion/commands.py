@@ -37,8 +37,8 @@ async def complete_ctl(invocation: CtlInvocation) -> None:
         raise CommandFailed(f"accepts 1 arg(s), received {len(invocation.arguments)}")
     shell = invocation.arguments[0]
     if shell not in SHELLS:
-        raise CommandFailed(f'invalid argument "{shell}" for "trioetcd ctl completion"')
-    invocation.session.console.print(script(shell))
+        raise CommandFailed(f'invalid argument "{shell}" for "{invocation.program} completion"')
+    invocation.session.console.print(script(shell, invocation.program))
 
 
 CTL_COMMANDS = [
@@ -58,8 +58,8 @@ def complete_util(invocation: UtilInvocation) -> None:
         f"completion requires the name of a shell: {', '.join(SHELLS)}"
     )
     if shell not in SHELLS:
-        raise CommandFailed(f'invalid argument "{shell}" for "trioetcd util completion"')
-    invocation.print(script(shell))
+        raise CommandFailed(f'invalid argument "{shell}" for "{invocation.program} completion"')
+    invocation.print(script(shell, invocation.program))
 
 
 UTIL_COMMANDS = [

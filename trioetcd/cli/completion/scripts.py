@@ -5,13 +5,16 @@ The scripts contain all words, so a shell does not start Python at a key press.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 
+from trioetcd.cli import ETCD_NAMES
 from trioetcd.cli.completion.templates import BASH, FISH, POWERSHELL, ZSH
 from trioetcd.cli.ctl.command import CATALOG as CTL
-from trioetcd.cli.ctl.flags import GLOBAL
+from trioetcd.cli.ctl.flags import GLOBAL, LAYOUTS
 from trioetcd.cli.formatting import FORMATS
+from trioetcd.cli.gateway.main import FLAGS as GATEWAY_FLAGS
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import CATALOG as UTIL
 from trioetcd.cli.util.main import GLOBAL as UTIL_GLOBAL
@@ -20,13 +23,15 @@ from trioetcd.server.config.flags import FLAGS as SERVE_FLAGS
 SHELLS = ("bash", "zsh", "fish", "powershell")
 PROGRAMS = {
     "serve": "Starts a member",
-    "ctl": "Asks a cluster, or changes it",
+    "gateway": "Forwards connections to members",
+    "ctl": "Queries a cluster, or changes it",
     "util": "Works on files, without a server",
     "version": "Shows the version",
-    "help": "Says what there is",
+    "help": "Lists the commands",
 }
 _VALUES: Mapping[str, Sequence[str]] = {
     "write-out": FORMATS,
+    "layout": LAYOUTS,
     "order": ("ASCEND", "DESCEND"),
     "sort-by": ("CREATE", "KEY", "MODIFY", "VALUE", "VERSION"),
     "consistency": ("l", "s"),
@@ -49,6 +54,8 @@ def places() -> Iterator[Place]:
     known = (flag for flag in SERVE_FLAGS if not flag.ignored)
     serve = {flag.name: Flag(False if flag.is_bool else "", flag.meaning) for flag in known}
     yield Place("serve", {}, serve)
+    yield Place("gateway", {"start": "Starts the gateway"}, GATEWAY_FLAGS)
+    yield Place("gateway start", {}, GATEWAY_FLAGS)
     yield from _ctl_places()
     yield from _util_places()
 
@@ -81,9 +88,25 @@ def _util_places() -> Iterator[Place]:
             yield Place(f"util {command.name}", words, {**UTIL_GLOBAL, **command.flags})
 
 
-def script(shell: str) -> str:
-    """The completion script for one of SHELLS."""
-    return {"bash": _bash, "zsh": _zsh, "fish": _fish, "powershell": _powershell}[shell]()
+def script(shell: str, program: str = "trioetcd ctl") -> str:
+    """The completion script for one of SHELLS, and for the name that `program` begins with."""
+    name = program.partition(" ")[0]
+    found = list(places())
+    if root := ETCD_NAMES.get(name):
+        found = [
+            replace(place, path=place.path.removeprefix(root).strip())
+            for place in found
+            if place.path.startswith(root)
+        ]
+    shells: dict[str, tuple[str, Callable[[Sequence[Place]], dict[str, str]]]] = {
+        "bash": (BASH, _bash),
+        "zsh": (ZSH, _zsh),
+        "fish": (FISH, partial(_fish, name)),
+        "powershell": (POWERSHELL, _powershell),
+    }
+    template, tables = shells[shell]
+    caller = name if root else "trioetcd ctl"
+    return template.format(name=name, program=caller, **tables(found))
 
 
 # Tables in the scripts
@@ -93,14 +116,14 @@ def _names(flags: Mapping[str, Flag]) -> list[str]:
     return [f"--{name}" for name in sorted({*flags, "help"})]
 
 
-def _takes_value() -> list[str]:
+def _takes_value(places: Sequence[Place]) -> list[str]:
     """All spellings of flags that take the next word as their value, over all commands.
 
     A spelling that is a switch for another command is left out.
     """
     found: set[str] = set()
     others: set[str] = set()
-    for place in places():
+    for place in places:
         for name, flag in place.flags.items():
             written = {f"--{name}", f"-{flag.short}"} if flag.short else {f"--{name}"}
             (found if flag.type else others).update(written)
@@ -113,19 +136,19 @@ def _values() -> dict[str, Sequence[str]]:
     return {**found, "-w": FORMATS}
 
 
-def _bash() -> str:
+def _bash(places: Sequence[Place]) -> dict[str, str]:
     def cases(rows: Iterator[tuple[str, Sequence[str]]]) -> str:
         return "\n".join(f"        '{key}') echo '{' '.join(words)}' ;;" for key, words in rows)
 
-    return BASH.format(
-        words=cases((place.path, list(place.words)) for place in places()),
-        flags=cases((place.path, _names(place.flags)) for place in places()),
-        values=cases(iter(_values().items())),
-        valued="|".join(_takes_value()),
-    )
+    return {
+        "words": cases((place.path, list(place.words)) for place in places),
+        "flags": cases((place.path, _names(place.flags)) for place in places),
+        "values": cases(iter(_values().items())),
+        "valued": "|".join(_takes_value(places)),
+    }
 
 
-def _zsh() -> str:
+def _zsh(places: Sequence[Place]) -> dict[str, str]:
     def described(pairs: Mapping[str, str]) -> str:
         return " ".join(_quoted(f"{word}:{text}") for word, text in pairs.items())
 
@@ -136,46 +159,46 @@ def _zsh() -> str:
         found = {f"--{name}": flag.help for name, flag in sorted(place.flags.items())}
         return {**found, "--help": "show help"}
 
-    return ZSH.format(
-        words=cases((place.path, described(place.words)) for place in places()),
-        flags=cases((place.path, described(flags(place))) for place in places()),
-        values=cases((key, " ".join(words)) for key, words in _values().items()),
-        valued="|".join(_takes_value()),
-    )
+    return {
+        "words": cases((place.path, described(place.words)) for place in places),
+        "flags": cases((place.path, described(flags(place))) for place in places),
+        "values": cases((key, " ".join(words)) for key, words in _values().items()),
+        "valued": "|".join(_takes_value(places)),
+    }
 
 
-def _fish() -> str:
+def _fish(program: str, places: Sequence[Place]) -> dict[str, str]:
     lines = []
-    for place in places():
-        only = f"-n '__trioetcd_at \"{place.path}\" only'"
-        where = f"-n '__trioetcd_at \"{place.path}\"'"
+    for place in places:
+        only = f"-n '__{program}_at \"{place.path}\" only'"
+        where = f"-n '__{program}_at \"{place.path}\"'"
         for word, text in place.words.items():
-            lines.append(f"complete -c trioetcd -f {only} -a {word} -d {_quoted(text)}")
+            lines.append(f"complete -c {program} -f {only} -a {word} -d {_quoted(text)}")
         for name, flag in sorted(place.flags.items()):
             short = f" -s {flag.short}" if flag.short else ""
             values = _VALUES.get(name)
             takes = f" -x -a '{' '.join(values)}'" if values else " -r" if flag.type else ""
             lines.append(
-                f"complete -c trioetcd {where} -l {name}{short}{takes} -d {_quoted(flag.help)}"
+                f"complete -c {program} {where} -l {name}{short}{takes} -d {_quoted(flag.help)}"
             )
-    known = " ".join(_quoted(place.path) for place in places())
-    return FISH.format(
-        known=known,
-        valued=" ".join(_takes_value()),
-        lines="\n".join(lines),
-    )
+    known = " ".join(_quoted(place.path) for place in places)
+    return {
+        "known": known,
+        "valued": " ".join(_takes_value(places)),
+        "lines": "\n".join(lines),
+    }
 
 
-def _powershell() -> str:
+def _powershell(places: Sequence[Place]) -> dict[str, str]:
     def table(rows: Iterator[tuple[str, Sequence[str]]]) -> str:
         return "\n".join(f"        '{key}' = @({_listed(words)})" for key, words in rows)
 
-    return POWERSHELL.format(
-        words=table((place.path, list(place.words)) for place in places()),
-        flags=table((place.path, _names(place.flags)) for place in places()),
-        values=table(iter(_values().items())),
-        valued=_listed(_takes_value()),
-    )
+    return {
+        "words": table((place.path, list(place.words)) for place in places),
+        "flags": table((place.path, _names(place.flags)) for place in places),
+        "values": table(iter(_values().items())),
+        "valued": _listed(_takes_value(places)),
+    }
 
 
 def _listed(words: Iterable[str]) -> str:

@@ -5,27 +5,27 @@ offers what may follow it.  After the first word that is no command come argumen
 `--` come the words of another program.
 """
 
-BASH = """# bash completion for trioetcd: source <(trioetcd ctl completion bash)
+BASH = """# bash completion for {name}: source <({program} completion bash)
 
-__trioetcd_words() {{
+__{name}_words() {{
     case "$1" in
 {words}
     esac
 }}
 
-__trioetcd_flags() {{
+__{name}_flags() {{
     case "$1" in
 {flags}
     esac
 }}
 
-__trioetcd_values() {{
+__{name}_values() {{
     case "$1" in
 {values}
     esac
 }}
 
-__trioetcd() {{
+__{name}() {{
     local line=${{COMP_LINE:0:COMP_POINT}} cur word path="" flag="" deepest="" offered
     local -a typed
     read -ra typed <<<"$line"
@@ -45,7 +45,7 @@ __trioetcd() {{
         {valued}) flag=$word ;;
         -*) ;;
         *)
-            if [[ -z $deepest && " $(__trioetcd_words "$path") " == *" $word "* ]]; then
+            if [[ -z $deepest && " $(__{name}_words "$path") " == *" $word "* ]]; then
                 path=${{path:+$path }}$word
             else
                 deepest=yes
@@ -54,9 +54,9 @@ __trioetcd() {{
         esac
     done
     if [[ -n $flag ]]; then
-        offered=$(__trioetcd_values "$flag")
+        offered=$(__{name}_values "$flag")
     elif [[ $cur == --*=* ]]; then
-        offered=$(__trioetcd_values "${{cur%%=*}}")
+        offered=$(__{name}_values "${{cur%%=*}}")
         # What stands before the equals sign stays, unless it is part of the word.
         if [[ $COMP_WORDBREAKS == *=* ]]; then
             cur=${{cur#*=}}
@@ -64,43 +64,43 @@ __trioetcd() {{
             offered=$(printf "${{cur%%=*}}=%s " $offered)
         fi
     elif [[ $cur == -* ]]; then
-        offered=$(__trioetcd_flags "$path")
+        offered=$(__{name}_flags "$path")
     elif [[ -n $deepest ]]; then
         return
     else
-        offered=$(__trioetcd_words "$path")
+        offered=$(__{name}_words "$path")
     fi
     COMPREPLY=($(compgen -W "$offered" -- "$cur"))
 }}
 
-complete -o default -F __trioetcd trioetcd
+complete -o default -F __{name} {name}
 """
 
-ZSH = """#compdef trioetcd
-# zsh completion for trioetcd: source <(trioetcd ctl completion zsh)
+ZSH = """#compdef {name}
+# zsh completion for {name}: source <({program} completion zsh)
 
-__trioetcd_words() {{
+__{name}_words() {{
     case "$1" in
 {words}
         (*) reply=() ;;
     esac
 }}
 
-__trioetcd_flags() {{
+__{name}_flags() {{
     case "$1" in
 {flags}
         (*) reply=() ;;
     esac
 }}
 
-__trioetcd_values() {{
+__{name}_values() {{
     case "$1" in
 {values}
         (*) reply=() ;;
     esac
 }}
 
-_trioetcd() {{
+_{name}() {{
     local word path_typed="" flag="" deepest="" current=$words[CURRENT]
     local -a reply
     for word in "${{(@)words[2,CURRENT-1]}}"; do
@@ -113,7 +113,7 @@ _trioetcd() {{
         ({valued}) flag=$word ;;
         (-*) ;;
         (*)
-            __trioetcd_words "$path_typed"
+            __{name}_words "$path_typed"
             if [[ -z $deepest && -n ${{(M)reply:#$word:*}} ]]; then
                 path_typed=${{path_typed:+$path_typed }}$word
             else
@@ -123,37 +123,37 @@ _trioetcd() {{
         esac
     done
     if [[ -n $flag ]]; then
-        __trioetcd_values "$flag"
+        __{name}_values "$flag"
         (($#reply)) && compadd -a reply || _files
     elif [[ $current == --*=* ]]; then
-        __trioetcd_values "${{current%%=*}}"
+        __{name}_values "${{current%%=*}}"
         compset -P '*='
         (($#reply)) && compadd -a reply || _files
     elif [[ $current == -* ]]; then
-        __trioetcd_flags "$path_typed"
+        __{name}_flags "$path_typed"
         _describe -o flag reply
     elif [[ -n $deepest ]]; then
         _files
     else
-        __trioetcd_words "$path_typed"
+        __{name}_words "$path_typed"
         (($#reply)) && _describe command reply || _files
     fi
 }}
 
-if [[ $funcstack[1] == _trioetcd ]]; then
-    _trioetcd "$@"
+if [[ $funcstack[1] == _{name} ]]; then
+    _{name} "$@"
 else
-    compdef _trioetcd trioetcd
+    compdef _{name} {name}
 fi
 """
 
-FISH = """# fish completion for trioetcd: trioetcd ctl completion fish | source
+FISH = """# fish completion for {name}: {program} completion fish | source
 
-set -g __trioetcd_known {known}
-set -g __trioetcd_valued {valued}
+set -g __{name}_known {known}
+set -g __{name}_valued {valued}
 
 # Whether this command is being typed; with "only", whether nothing but its words is.
-function __trioetcd_at
+function __{name}_at
     set -l typed (commandline -opc)
     set -l path
     set -l flag
@@ -163,11 +163,11 @@ function __trioetcd_at
             set flag
         else if test $word = --
             return 1
-        else if contains -- $word $__trioetcd_valued
+        else if contains -- $word $__{name}_valued
             set flag $word
         else if not string match -q -- '-*' $word
             set -l deeper (string join ' ' $path $word)
-            if test -z "$deepest"; and contains -- $deeper $__trioetcd_known
+            if test -z "$deepest"; and contains -- $deeper $__{name}_known
                 set path $path $word
             else
                 set deepest yes
@@ -180,10 +180,10 @@ end
 {lines}
 """
 
-POWERSHELL = """# PowerShell completion for trioetcd:
-# trioetcd ctl completion powershell | Out-String | Invoke-Expression
+POWERSHELL = """# PowerShell completion for {name}:
+# {program} completion powershell | Out-String | Invoke-Expression
 
-Register-ArgumentCompleter -Native -CommandName 'trioetcd' -ScriptBlock {{
+Register-ArgumentCompleter -Native -CommandName '{name}' -ScriptBlock {{
     param($current, $commandAst, $cursor)
     $words = @{{
 {words}

@@ -12,6 +12,8 @@ from trioetcd.cli.command import Catalog
 if TYPE_CHECKING:
     from trioetcd.cli.ctl.session import Session
 
+PROGRAM = "trioetcd ctl"
+
 
 @dataclass(frozen=True)
 class Invocation(command.TypedCommand):

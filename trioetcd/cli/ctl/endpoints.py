@@ -14,6 +14,7 @@ from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Parsed
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.net import dns
 from trioetcd.wire.net.network import NetworkError
 from trioetcd.wire.pb import etcdserverpb
 
@@ -39,29 +40,31 @@ async def _discovered(parsed: Parsed, domain: str, console: Console) -> tuple[st
 
     etcdctl falls back to --endpoints if none of them is secure enough; trioetcd does not.
     """
-    # Imported late, because few commands need a resolver.
-    from trioetcd.wire.net.dns import NameNotFound, SystemNameService
-
-    names = SystemNameService()
-    suffix = parsed.text("discovery-srv-name")
-    found: list[str] = []
-    failures: list[str] = []
-    for scheme, service in SERVICES:
-        service = f"{service}-{suffix}" if suffix else service
-        try:
-            targets = await names.services(f"_{service}._tcp.{domain}")
-        except (NameNotFound, NetworkError) as error:
-            failures.append(str(error))
-            continue
-        found += [f"{scheme}://{target.host}:{target.port}" for target in targets]
-    if len(failures) == len(SERVICES):
-        raise CommandFailed(f"dns lookup errors: {' and '.join(failures)}")
+    found = list(await discover(domain, parsed.text("discovery-srv-name")))
     if parsed.is_on("insecure-discovery"):
         return tuple(found)
     for endpoint in found:
         if not endpoint.startswith("https://"):
             console.complain(f'ignoring discovered insecure endpoint "{endpoint}"')
     return tuple(one for one in found if one.startswith("https://"))
+
+
+async def discover(domain: str, suffix: str) -> dict[str, dns.ServiceTarget]:
+    """The SRV records of a domain's client ports, by URL.  Raises CommandFailed without any."""
+    names = dns.SystemNameService()
+    found: dict[str, dns.ServiceTarget] = {}
+    failures: list[str] = []
+    for scheme, service in SERVICES:
+        service = f"{service}-{suffix}" if suffix else service
+        try:
+            targets = await names.services(f"_{service}._tcp.{domain}")
+        except (dns.NameNotFound, NetworkError) as error:
+            failures.append(str(error))
+            continue
+        found |= {f"{scheme}://{target.host}:{target.port}": target for target in targets}
+    if len(failures) == len(SERVICES):
+        raise CommandFailed(f"dns lookup errors: {' and '.join(failures)}")
+    return found
 
 
 # Members

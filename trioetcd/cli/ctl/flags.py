@@ -22,9 +22,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from trioetcd.actors.wal.disk import RealDisk, read_file
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.cli.pflag import Flag, Parsed, Value
+from trioetcd.cli.pflag import Flag, Flags, Parsed, Value
+from trioetcd.cli.text_lines import read_configuration
 from trioetcd.wire.go import BadValue
 
 PREFIX = "ETCDCTL_"
@@ -34,12 +34,15 @@ _NO_FLAGS = {  # read by single commands, or ignored
     "ETCDCTL_WATCH_RANGE_END",
 }
 
+LAYOUTS = ("3.5", "3.6", "3.7")
+
 GLOBAL = {
     "endpoints": Flag(("127.0.0.1:2379",), "gRPC endpoints"),
     "debug": Flag(False, "enable client-side debug logging"),
     "write-out": Flag(
         "simple", "set the output format (fields, json, protobuf, simple, table)", "w"
     ),
+    "layout": Flag("3.5", f"print what this release of etcdctl prints ({', '.join(LAYOUTS)})"),
     "hex": Flag(False, "print byte strings as hex encoded strings"),
     "dial-timeout": Flag(2.0, "dial timeout for client connections"),
     "command-timeout": Flag(5.0, "timeout for short running command (excluding dial timeout)"),
@@ -77,6 +80,13 @@ REACHING = (
     "profile",
 )
 LIMITS = ("dial-timeout", "command-timeout")
+
+
+def global_flags(program: str) -> Flags:
+    """GLOBAL with the program's defaults: `etcdctl` has the layout of the version it reports."""
+    if program != "etcdctl":
+        return GLOBAL
+    return {**GLOBAL, "layout": replace(GLOBAL["layout"], default="3.6")}
 
 
 def variable(name: str) -> str:
@@ -173,12 +183,14 @@ def _read(path: str) -> dict[str, Any]:
     import yaml  # a slow import that only profiles need
 
     try:
-        text = read_file(RealDisk(), path)
+        text = read_configuration(path)
     except OSError as error:
-        raise CommandFailed(f"profiles stand in {path}, which cannot be read: {error}") from error
+        raise CommandFailed(
+            f"profiles are in {path}, which cannot be read: {error.strerror}"
+        ) from error
     try:
         found = yaml.safe_load(text) or {}
-    except yaml.YAMLError as error:
+    except (yaml.YAMLError, RecursionError, ValueError) as error:
         raise CommandFailed(f"{path} is not YAML: {error}") from error
     if not isinstance(found, dict):
         raise CommandFailed(f"{path} is not a table of profiles by name")
@@ -186,6 +198,10 @@ def _read(path: str) -> dict[str, Any]:
 
 
 def _value(name: str, value: object, folder: str, where: str) -> Value:
+    words = value if isinstance(value, list) else [value]
+    # Before any `str`: with YAML's aliases, a small file has nested lists of gigabytes.
+    if any(isinstance(word, dict | list | tuple) for word in words):
+        raise CommandFailed(f"{where}: `{name}` has no value that the flag --{name} accepts")
     if name in SECRETS or (name == "user" and ":" in str(value)):
         raise CommandFailed(
             f"{where} has a secret in `{name}`: profiles hold none; "
@@ -195,9 +211,8 @@ def _value(name: str, value: object, folder: str, where: str) -> Value:
         near = difflib.get_close_matches(name, SETTINGS, 1)
         meant = f"; is `{near[0]}` meant?" if near else f": known are {', '.join(SETTINGS)}"
         raise CommandFailed(f"{where} has an unknown setting `{name}`{meant}")
-    if isinstance(value, dict) or value is None:
-        raise CommandFailed(f"{where}: `{name}` has no value that the flag --{name} takes")
-    words = value if isinstance(value, list) else [value]
+    if value is None:
+        raise CommandFailed(f"{where}: `{name}` has no value that the flag --{name} accepts")
     text = ",".join(str(word).lower() if isinstance(word, bool) else str(word) for word in words)
     if name in _PATHS:
         return os.path.join(folder, os.path.expanduser(text))

@@ -5,7 +5,8 @@ Source: etcd etcdctl/ctlv3/command/global.go.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
+import re
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncExitStack,
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from trioetcd.cli.console import Console
+from trioetcd.cli.ctl.flags import LAYOUTS
 from trioetcd.cli.ctl.output.answer import Answer, Style
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import FORMATS
@@ -48,6 +50,20 @@ A = TypeVar("A", bound="Message")
 T = TypeVar("T")
 
 
+def endpoint_url(endpoint: str, *, secure: bool) -> str:
+    """The URL of an endpoint, which may lack a scheme.
+
+    As in etcdctl, a path is ignored, and so are brackets around a host that is no IPv6 address.
+    """
+    url = url_of(endpoint, secure=secure)
+    if url.startswith(("unix:", "unixs:")):
+        return url
+    scheme, _, rest = url.partition("://")
+    user, at, place = rest.rpartition("@")
+    address = re.sub(r"^\[([^:\]]*)\]", r"\1", re.split(r"[/?#]", place)[0])
+    return f"{scheme}://{user}{at}{address}"
+
+
 @dataclass(frozen=True)
 class Access:
     """The user and the transport for a cluster."""
@@ -60,8 +76,7 @@ class Access:
     options: ChannelOptions | None = None
 
     def url(self, endpoint: str) -> str:
-        """The endpoint as a URL; endpoints may be given without a scheme."""
-        return url_of(endpoint, secure=self.secure)
+        return endpoint_url(endpoint, secure=self.secure)
 
     def tls_for(self, urls: Sequence[str]) -> TLSSettings | None:
         """The TLS settings for an endpoint; as in etcdctl, `http` endpoints ignore certificates."""
@@ -115,7 +130,7 @@ class Session:
         self.console = console
         self._typed: dict[str, str] = {}  # endpoints with their passwords, by those without
         self.endpoints = tuple(map(self.hide_password, endpoints))
-        self.style = Style(parsed.text("write-out"), hex=parsed.is_on("hex"))
+        self.style = Style(parsed.text("write-out"), parsed.is_on("hex"), parsed.text("layout"))
         self._clients = clients
         self.network = network
         self.silent: dict[str, None] = {}  # endpoints that did not answer in time, in order
@@ -158,6 +173,18 @@ class Session:
             if self.access.user:
                 await self._log_in(self._client)
         return self._client
+
+    async def open(self) -> Client:
+        """Like `client`, for commands that keep running while the cluster does not respond.
+
+        The client closes with the session, so it has to be opened outside of any cancel scope.
+        """
+        try:
+            return await self.client()
+        except CommandFailed as failure:
+            if failure.text != TIMED_OUT:
+                raise
+            return await self.client()  # it logs in when the cluster responds
 
     async def client_at(self, access: Access, endpoint: str) -> Client:
         """A new client, for another cluster or for one endpoint."""
@@ -247,6 +274,8 @@ def check_style(parsed: Parsed) -> None:
     """Raises CommandFailed."""
     if parsed.text("write-out") not in FORMATS:
         raise CommandFailed("unsupported output format", Exit.BAD_FEATURE)
+    if parsed.text("layout") not in LAYOUTS:
+        raise CommandFailed(f"--layout must be one of {', '.join(LAYOUTS)}", Exit.BAD_FEATURE)
 
 
 def access_of(parsed: Parsed, ask_password: Callable[[str], str]) -> Access:
@@ -300,6 +329,7 @@ def secured_access(
     )
     is_plain = parsed.is_on(f"{before}insecure-transport")
     secure = bool(certificate or authorities or server_name) or not is_plain
+    secure |= skip_verify and parsed.text("layout") != "3.5"  # etcdctl 3.6 takes it to mean TLS
     return Access(tls, secure, user, password, token, _options(parsed))
 
 
@@ -327,35 +357,6 @@ def _options(parsed: Parsed) -> ChannelOptions:
         receive_bytes=most,
         connect_seconds=limit if limit > 0 else ChannelOptions.connect_seconds,
     )
-
-
-# Parallel calls
-
-
-async def run_parallel(
-    limit: int, items: Iterable[T], work: Callable[[T], Awaitable[None]]
-) -> None:
-    """Call `work` for each item, with at most `limit` calls under way, in the order of the items.
-
-    Raises:
-        EtcdError, CommandFailed: a call was refused, or ran out of time; the others are cancelled.
-    """
-    rest = iter(items)  # shared by the tasks
-    failures: list[EtcdError | CommandFailed] = []
-    async with trio.open_nursery() as nursery:
-
-        async def work_on() -> None:
-            try:
-                for item in rest:
-                    await work(item)
-            except (EtcdError, CommandFailed) as error:
-                failures.append(error)
-                nursery.cancel_scope.cancel()
-
-        for _ in range(limit):
-            nursery.start_soon(work_on)
-    if failures:
-        raise failures[0]
 
 
 # Error texts, as etcdctl prints them

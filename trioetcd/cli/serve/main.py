@@ -29,6 +29,7 @@ from trioetcd.cli.serve.startup import (
     version_text,
 )
 from trioetcd.cli.standard_streams import say
+from trioetcd.cli.text_lines import read_configuration
 from trioetcd.server.config.flags import USAGE, full_help
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
@@ -59,7 +60,7 @@ WORDS = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}  # Go's names
 def serve(arguments: Sequence[str]) -> int:
     """Run a member until a signal; return the exit status, or die of that signal as etcd does."""
     try:
-        config = load(arguments, os.environ, lambda path: Path(path).read_bytes())
+        config = load(arguments, os.environ, read_configuration)
         log = open_log(config.log)
     except HelpAsked:
         say(full_help())

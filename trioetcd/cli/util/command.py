@@ -9,6 +9,7 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.cli import command
 from trioetcd.cli.command import Catalog
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.formatting import printable, printable_json
 from trioetcd.cli.standard_streams import say
 
 
@@ -30,7 +31,8 @@ class Invocation(command.TypedCommand):
         return self.parsed.text("write-out")
 
     def print(self, text: str) -> None:
-        say(text)
+        """Write to standard output; what files contain is escaped."""
+        say(printable_json(text) if self.format == "json" else printable(text))
 
 
 Run = Callable[[Invocation], None]
@@ -48,8 +50,9 @@ CATALOG = Catalog[Run](
         "wal": "wal",
         "certs": "certs",
         "completion": "...completion.commands:UTIL_COMMANDS",
-        "version": "version",
+        "link": "program",
+        "version": "program",
     },
-    additions=frozenset({"certs", "verify", "wal"}),
+    additions=frozenset({"certs", "link", "verify", "wal"}),
 )
 all_commands, find = CATALOG.all_commands, CATALOG.find

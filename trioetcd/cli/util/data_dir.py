@@ -1,17 +1,26 @@
-"""Opens a member's data directory, while no member runs on it."""
+"""Opens the files of a stopped member: its data directory, or a copy of its database."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+import os
+import shutil
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, UnusableDatabase, lock_of
-from trioetcd.actors.wal.disk import DataDirLocked, Disk
+from trioetcd.actors.backend.lmdb_format import MAGIC
+from trioetcd.actors.bolt.snapshot_contents import buckets_of
+from trioetcd.actors.bolt.writer import BoltWriter
+from trioetcd.actors.wal.disk import DataDirLocked, Disk, RealDisk
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.net.network import reason
+from trioetcd.wire.version import STORAGE_VERSION
+
+MAGIC_OFFSET = 16  # of the number that tells LMDB from bbolt, after the header of the first page
 
 
 @dataclass(frozen=True)
@@ -98,3 +107,64 @@ def locked(disk: Disk, file: str, shown: str) -> Iterator[None]:
         yield
     finally:
         lock.release()
+
+
+@contextmanager
+def as_snapshot(path: str) -> Iterator[str]:
+    """The path of a file in etcd's format: `path`, or a temporary conversion if it is a db.lmdb.
+
+    Like a copy of etcd's own database, the conversion has no digest.  `member/snap/db`, which
+    scripts for etcd name, stands for the db.lmdb in that directory.
+
+    Raises:
+        CommandFailed: the database is damaged, or there is no space to convert it.
+    """
+    file = Path(path)
+    if file.name == "db" and not os.path.exists(file):
+        file = file.with_name(FILE_NAME)
+    if not _is_lmdb(file):
+        yield path
+        return
+    with ExitStack() as stack:
+        try:
+            directory = Path(stack.enter_context(TemporaryDirectory(prefix="trioetcd-")))
+            # Opening a database creates a lock file next to it, and may write to it.
+            shutil.copyfile(file, directory / FILE_NAME)
+            _convert(directory, directory / "db")
+        except UnusableDatabase as error:
+            text = str(error).replace(str(directory / FILE_NAME), str(file))
+            raise CommandFailed(text) from error
+        except OSError as error:
+            raise CommandFailed(
+                f"cannot convert {file}: {reason(error)}; TMPDIR has to name a directory with "
+                "space for twice its size"
+            ) from error
+        yield str(directory / "db")
+
+
+def _is_lmdb(file: Path) -> bool:
+    """False also for a file that cannot be read, which the command reports in etcdutl's words."""
+    try:
+        with closing(RealDisk().open(str(file))) as source:
+            return source.read(MAGIC_OFFSET, 4) == MAGIC.to_bytes(4, "little")
+    except OSError:
+        return False
+
+
+def _convert(directory: Path, output: Path) -> None:
+    with (
+        closing(LMDBEngine(directory, fsync=False)) as engine,
+        closing(RealDisk().create(str(output), 0)) as file,
+        closing(bolt_pages(engine)) as pages,
+    ):
+        for page in pages:
+            file.write(page)
+
+
+def bolt_pages(engine: Engine) -> Generator[bytes, None, None]:
+    """The database as a file in etcd's format, in pieces and without a digest."""
+    with closing(engine.snapshot()) as snapshot:
+        writer = BoltWriter(lambda: buckets_of(snapshot, STORAGE_VERSION))
+        for _ in writer.layout():
+            pass
+        yield from writer.pages()

@@ -13,14 +13,13 @@ from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.output.fields import header, lines, permission_rows
+from trioetcd.cli.ctl.output.fields import header, permission_rows
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.client.transport.endpoints import Kind
 from trioetcd.client.values import ALL, prefix_end
 from trioetcd.wire.errors import EtcdError, RootRoleNotGranted
-from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import authpb, etcdserverpb
 
 if TYPE_CHECKING:
@@ -306,7 +305,7 @@ def role_answer(name: str, answer: etcdserverpb.AuthRoleGetResponse) -> Answer:
     return Answer(
         answer,
         simple.role_lines(name, answer.perm),
-        fields=lambda: lines(permission_rows(answer)),
+        fields=lambda: permission_rows(answer),
     )
 
 
@@ -317,12 +316,11 @@ async def list_roles(invocation: Invocation) -> None:
         etcdserverpb.AuthRoleListRequest(),
         etcdserverpb.AuthRoleListResponse,
     )
-    quoted = "".join(f" {go_quote(role)}" for role in answer.roles)
     invocation.session.show(
         Answer(
             answer,
             "".join(f"{role}\n" for role in answer.roles),
-            fields=lambda: lines(header(answer)) + f'"Roles" :{quoted}\n',
+            fields=lambda: [*header(answer), ("Roles", list(answer.roles))],
         )
     )
 

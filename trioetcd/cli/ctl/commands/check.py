@@ -192,6 +192,7 @@ def model_of(invocation: Invocation, models: dict[str, Model]) -> Model:
 
 
 async def perf(invocation: Invocation) -> None:
+    invocation.no_arguments("check perf command accepts no arguments")
     model = model_of(invocation, PERFORMANCE)
     await _must_be_empty(invocation, "'")
     load = LoadGenerator(_writer(invocation, KEY_BYTES, VALUE_BYTES), model.clients)
@@ -256,6 +257,7 @@ def _show_errors(invocation: Invocation, report: Report) -> bool:
 
 
 async def data_scale(invocation: Invocation) -> None:
+    invocation.no_arguments("check datascale command accepts no arguments")
     model = model_of(invocation, SCALE)
     await _must_be_empty(invocation, "")
     before = await _resident(invocation, "before")

@@ -5,16 +5,18 @@ Source: etcd etcdctl/ctlv3/command/ep_command.go, printer.go.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
+from itertools import chain, starmap
+from typing import Any, TypeVar
 
 import trio
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.endpoints import ask_each, chosen_endpoints, reason_of, status_of
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.output.fields import Bare, header, lines
+from trioetcd.cli.ctl.output.fields import Bare, Rows, header
 from trioetcd.cli.ctl.output.go_json import go_json
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit
@@ -24,10 +26,10 @@ from trioetcd.wire.errors import EtcdError, PermissionDenied
 from trioetcd.wire.go import show_duration, show_size
 from trioetcd.wire.pb import etcdserverpb
 
+_NO_ARGUMENTS = "endpoint {} command accepts no arguments; use --endpoints or --cluster"
+M = TypeVar("M", etcdserverpb.StatusResponse, etcdserverpb.HashKVResponse)
 HEALTH_KEY = b"health"
 _ALARMS = ("NONE", "NOSPACE", "CORRUPT")
-# Fields of a status in etcdctl 3.5; JSON leaves out what newer servers add.
-_NEWER = ("storageVersion", "dbSizeQuota", "downgradeInfo")
 
 
 @dataclass(frozen=True)
@@ -38,6 +40,7 @@ class Health:
 
 
 async def health(invocation: Invocation) -> None:
+    invocation.no_arguments(_NO_ARGUMENTS.format("health"))
     endpoints = await chosen_endpoints(invocation)
     found: list[Health] = []
 
@@ -95,7 +98,7 @@ def _show_health(session: Session, found: Sequence[Health]) -> None:
                 for one in found
                 if not one.error
             ),
-            fields=lambda: "".join(map(_health_fields, found)),
+            fields=lambda: chain.from_iterable(map(_health_fields, found)),
             json=lambda: [_health_json(one) for one in found],
             table=Table(
                 ("endpoint", "health", "took", "error"),
@@ -106,14 +109,14 @@ def _show_health(session: Session, found: Sequence[Health]) -> None:
     )
 
 
-def _health_fields(one: Health) -> str:
-    rows = [
+def _health_fields(one: Health) -> Rows:
+    return [
         ("Endpoint", one.endpoint),
         ("Health", not one.error),
         ("Took", Bare(one.took)),
         ("Error", Bare(one.error)),
+        None,
     ]
-    return lines(rows) + "\n"
 
 
 def _health_json(one: Health) -> dict[str, Any]:
@@ -124,63 +127,79 @@ def _health_json(one: Health) -> dict[str, Any]:
 # status
 
 
-_STATUS_COLUMNS = (
-    *("endpoint", "ID", "version", "db size", "is leader", "is learner", "raft term"),
-    *("raft index", "raft applied index", "errors"),
-)
+# Columns and fields that the layout 3.5 does not have.
+_SINCE_36 = {
+    *("storage version", "in use", "percentage not in use", "quota", "downgrade target version"),
+    *("downgrade enabled", "hash_revision", "StorageVersion", "DBSizeInUse", "DBSizeQuota"),
+    *("DowngradeTargetVersion", "DowngradeEnabled", "HashRevision"),
+}
 
 
 async def status(invocation: Invocation) -> None:
-    found, failure = await ask_each(
-        invocation, "status", lambda endpoint: status_of(invocation.session, endpoint)
-    )
-    invocation.session.show(
-        _listed(
-            Table(_STATUS_COLUMNS, [_status_row(*one) for one in found]),
-            [_status_fields(*one) for one in found],
-            [{"Endpoint": endpoint, "Status": _status_json(one)} for endpoint, one in found],
-        )
-    )
+    invocation.no_arguments(_NO_ARGUMENTS.format("status"))
+    session = invocation.session
+    found, failure = await ask_each(invocation, "status", partial(status_of, session))
+    _show(session, "Status", found, _status_cells, _status_fields, etcdserverpb.StatusResponse())
     if failure:
         raise CommandFailed("", Exit.ERROR)
 
 
-def _listed(table: Table, fields: Sequence[str], shown: Sequence[Any]) -> Answer:
-    """An answer with a line, fields and a JSON object for each endpoint."""
-    return Answer(
-        None,
-        "".join(", ".join(row) + "\n" for row in table.rows),
-        fields=lambda: "".join(fields),
-        json=lambda: shown,
-        table=table,
-        is_message=False,
+def _show(
+    session: Session,
+    name: str,
+    found: Sequence[tuple[str, M]],
+    cells: Callable[[str, M], dict[str, str]],
+    fields: Callable[[str, M], Rows],
+    empty: M,
+) -> None:
+    """Print a line, fields or a JSON object for each endpoint; `empty` supplies the titles."""
+    hidden = _SINCE_36 if session.style.layout == "3.5" else set()
+    titles = [title for title in cells("", empty) if title not in hidden]
+    rows = [[row[title] for title in titles] for row in starmap(cells, found)]
+    objects = [{"Endpoint": endpoint, name: go_json(one)} for endpoint, one in found]
+    named = chain.from_iterable(starmap(fields, found))
+    session.show(
+        Answer(
+            None,
+            "".join(", ".join(row) + "\n" for row in rows),
+            fields=lambda: (row for row in named if row is None or row[0] not in hidden),
+            json=lambda: objects if objects or hidden else None,  # Go prints a nil slice as null
+            table=Table(titles, rows),
+            is_message=False,
+        )
     )
 
 
-def _status_json(status: etcdserverpb.StatusResponse) -> dict[str, Any]:
-    return {name: value for name, value in go_json(status).items() if name not in _NEWER}
+def _status_cells(endpoint: str, status: etcdserverpb.StatusResponse) -> dict[str, str]:
+    unused = 100 - status.dbSizeInUse * 100 // status.dbSize if status.dbSize else 0
+    return {
+        "endpoint": endpoint,
+        "ID": f"{status.header.member_id:x}",
+        "version": status.version,
+        "storage version": status.storageVersion,
+        "db size": show_size(status.dbSize),
+        "in use": show_size(status.dbSizeInUse),
+        "percentage not in use": f"{unused}%",
+        "quota": show_size(status.dbSizeQuota),
+        "is leader": str(status.leader == status.header.member_id).lower(),
+        "is learner": str(status.isLearner).lower(),
+        "raft term": str(status.raftTerm),
+        "raft index": str(status.raftIndex),
+        "raft applied index": str(status.raftAppliedIndex),
+        "errors": ", ".join(status.errors),
+        "downgrade target version": status.downgradeInfo.targetVersion,
+        "downgrade enabled": str(status.downgradeInfo.enabled).lower(),
+    }
 
 
-def _status_row(endpoint: str, status: etcdserverpb.StatusResponse) -> tuple[str, ...]:
-    return (
-        endpoint,
-        f"{status.header.member_id:x}",
-        status.version,
-        show_size(status.dbSize),
-        "true" if status.leader == status.header.member_id else "false",
-        "true" if status.isLearner else "false",
-        str(status.raftTerm),
-        str(status.raftIndex),
-        str(status.raftAppliedIndex),
-        ", ".join(status.errors),
-    )
-
-
-def _status_fields(endpoint: str, status: etcdserverpb.StatusResponse) -> str:
-    rows = [
+def _status_fields(endpoint: str, status: etcdserverpb.StatusResponse) -> Rows:
+    return [
         *header(status),
         ("Version", status.version),
+        ("StorageVersion", status.storageVersion),
         ("DBSize", status.dbSize),
+        ("DBSizeInUse", status.dbSizeInUse),
+        ("DBSizeQuota", status.dbSizeQuota),
         ("Leader", status.leader),
         ("IsLearner", status.isLearner),
         ("RaftIndex", status.raftIndex),
@@ -188,40 +207,38 @@ def _status_fields(endpoint: str, status: etcdserverpb.StatusResponse) -> str:
         ("RaftAppliedIndex", status.raftAppliedIndex),
         ("Errors", Bare(f"[{' '.join(status.errors)}]")),
         ("Endpoint", endpoint),
+        ("DowngradeTargetVersion", status.downgradeInfo.targetVersion),
+        ("DowngradeEnabled", status.downgradeInfo.enabled),
+        None,
     ]
-    return lines(rows) + "\n"
 
 
 # hashkv
 
 
 async def hash_kv(invocation: Invocation) -> None:
+    invocation.no_arguments(_NO_ARGUMENTS.format("hashkv"))
+    session, kind = invocation.session, etcdserverpb.HashKVResponse
     request = etcdserverpb.HashKVRequest(revision=invocation.parsed.number("rev"))
 
     async def ask(endpoint: str) -> etcdserverpb.HashKVResponse:
-        return await invocation.session.call_at(
-            endpoint, "/etcdserverpb.Maintenance/HashKV", request, etcdserverpb.HashKVResponse
-        )
+        return await session.call_at(endpoint, "/etcdserverpb.Maintenance/HashKV", request, kind)
 
     found, failure = await ask_each(invocation, "hash", ask)
-    invocation.session.show(
-        _listed(
-            Table(("endpoint", "hash"), [(endpoint, str(one.hash)) for endpoint, one in found]),
-            [_hash_fields(*one) for one in found],
-            [{"Endpoint": endpoint, "HashKV": _without_revision(one)} for endpoint, one in found],
-        )
-    )
+    _show(session, "HashKV", found, _hash_cells, _hash_fields, kind())
     if failure:
         raise CommandFailed(failure)
 
 
-def _without_revision(answer: etcdserverpb.HashKVResponse) -> dict[str, Any]:
-    return {name: value for name, value in go_json(answer).items() if name != "hash_revision"}
+def _hash_cells(endpoint: str, answer: etcdserverpb.HashKVResponse) -> dict[str, str]:
+    revision = str(answer.hash_revision)
+    return {"endpoint": endpoint, "hash": str(answer.hash), "hash_revision": revision}
 
 
-def _hash_fields(endpoint: str, answer: etcdserverpb.HashKVResponse) -> str:
-    rows = [*header(answer), ("Endpoint", endpoint), ("Hash", answer.hash)]
-    return lines(rows) + "\n"
+def _hash_fields(endpoint: str, answer: etcdserverpb.HashKVResponse) -> Rows:
+    yield from header(answer)
+    yield from (("Endpoint", endpoint), ("Hash", answer.hash))
+    yield from (("HashRevision", answer.hash_revision), None)
 
 
 _CLUSTER = {"cluster": Flag(False, "use all endpoints from the cluster member list")}
@@ -245,7 +262,8 @@ COMMANDS = [
         "Prints out the status of endpoints specified in `--endpoints` flag",
         status,
         long="An endpoint's line has its ID, version, database size, whether it leads, whether it\n"
-        "is a learner, raft's term, index and applied index, and errors.",
+        "is a learner, raft's term, index and applied index, and errors.  From --layout=3.6 on it\n"
+        "also has the storage version, the space in use, the quota and the state of a downgrade.",
         inherited=_CLUSTER,
     ),
 ]

@@ -10,11 +10,14 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
+
+from trioetcd.cli.formatting import printable_json
 
 FORMAT = "trioetcd-export"
 VERSION = 1
+MAX_NUMBER = (1 << 63) - 1
 
 
 class InvalidLine(Exception):
@@ -45,6 +48,7 @@ class Item:
     key_version: int = 0
     lease_id: int = 0
     ttl: int = 0  # seconds that were left of the lease
+    line_number: int = field(default=0, compare=False)  # in the file that it was read from
 
     def line(self) -> str:
         shown: dict[str, Any] = {**_data("key", self.key), "mod_revision": self.mod_revision}
@@ -105,13 +109,17 @@ def _head(row: dict[str, Any], number: int) -> FileHeader:
 
 def _item(row: dict[str, Any], number: int) -> Item:
     key, mod = _bytes(row, "key", number), _number(row, "mod_revision", number)
+    if not key:
+        raise InvalidLine(f"line {number}: the key is empty")
     if row.get("deleted") is True:
-        return Item(key, None, mod)
+        return Item(key, None, mod, line_number=number)
     lease = row.get("lease", "0")
     try:
         lease_id = int(lease, 16)
     except (ValueError, TypeError) as error:
         raise InvalidLine(f"line {number}: no lease: {lease!r}") from error
+    if not -MAX_NUMBER - 1 <= lease_id <= MAX_NUMBER:
+        raise InvalidLine(f"line {number}: the lease is out of range: {lease!r}")
     return Item(
         key,
         _bytes(row, "value", number),
@@ -120,12 +128,13 @@ def _item(row: dict[str, Any], number: int) -> Item:
         _number(row, "version", number),
         lease_id,
         _number(row, "ttl", number) if lease_id else 0,
+        number,
     )
 
 
 def _number(row: dict[str, Any], name: str, number: int) -> int:
     found = row.get(name)
-    if isinstance(found, bool) or not isinstance(found, int) or found < 0:
+    if isinstance(found, bool) or not isinstance(found, int) or not 0 <= found <= MAX_NUMBER:
         raise InvalidLine(f"line {number}: {name} is no number: {found!r}")
     return found
 
@@ -150,4 +159,4 @@ def _bytes(row: dict[str, Any], name: str, number: int) -> bytes:
 
 
 def _line(row: dict[str, Any]) -> str:
-    return json.dumps(row, separators=(",", ":"), ensure_ascii=False) + "\n"
+    return printable_json(json.dumps(row, separators=(",", ":"), ensure_ascii=False)) + "\n"

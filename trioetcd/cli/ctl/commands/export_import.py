@@ -9,23 +9,33 @@ says so.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Iterator
-from contextlib import AsyncExitStack, suppress
-from io import BytesIO
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from contextlib import AsyncExitStack, closing, suppress
+from functools import partial
+from tempfile import SpooledTemporaryFile
+from typing import IO
 
 from trioetcd.cli.console import Console, ProgressBar
+from trioetcd.cli.ctl.batches import batches, describe_key, exceeds_limit, run_parallel, send_batch
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.export_format import FileHeader, InvalidLine, Item, read, tail
 from trioetcd.cli.ctl.commands.keys import encoded
-from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.session import Session, run_parallel
+from trioetcd.cli.ctl.output.answer import own_answer
+from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.text_lines import TextLines
-from trioetcd.client import Client, KeyValue, Listing, WatchCompacted, delete, get, put
-from trioetcd.client.values import prefix_range, to_bytes
-from trioetcd.wire.errors import LeaseExists, PermissionDenied
+from trioetcd.client import Client, KeyValue, WatchCompacted
+from trioetcd.client.values import prefix_range
+from trioetcd.wire.errors import (
+    DuplicateKey,
+    EtcdError,
+    LeaseExists,
+    LeaseTTLTooLarge,
+    PermissionDenied,
+)
 from trioetcd.wire.net.network import reason
+from trioetcd.wire.pb import etcdserverpb
 
 # export
 
@@ -153,16 +163,24 @@ _EXPORT = [
 
 MARK = b"\0trioetcd/import/"  # followed by the prefix; the value is the revision, in decimal
 UNFINISHED = 0  # noted while a file is imported, in place of its revision
-PARALLEL_TRANSACTIONS = 8  # parallel transactions; a file has each key once, so their order is free
-TXN_ITEMS, TXN_BYTES = 100, 512 * 1024  # limits of a transaction; servers accept 128 and 1.5 MiB
+PARALLEL_TRANSACTIONS = 8  # a file has each key once, so their order is free
+PROBE_BYTES = 1024  # no server's limit is lower, so files of smaller keys are not probed
+SPOOL_BYTES = 16 << 20  # of standard input stay in memory; more goes to a temporary file
+_KV = "/etcdserverpb.KV"
+# Errors for which a batch is split, to find the key that causes them.
+_ABOUT_ONE_KEY = (PermissionDenied, DuplicateKey, LeaseTTLTooLarge)
 Tally = Counter[str]  # numbers of keys, by what was done with them
 
 
 async def import_file(invocation: Invocation) -> None:
-    """Import a file; it is read twice, so that nothing is written if any line is wrong."""
+    """Import a file; it is validated first, so that nothing is written if any line is wrong."""
     path = invocation.only_argument("import needs one argument, a file")
-    lines = _Lines(path, invocation.session.console)
-    head, count = _checked(path, lines)
+    with closing(_Lines(path, invocation.session.console)) as lines:
+        await _import(invocation, path, lines)
+
+
+async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
+    head, count, largest = _validate(path, lines)
     if head.since and invocation.parsed.is_on("prune"):
         raise Misused("--prune needs a file of all keys; this one has changes")
     session = invocation.session
@@ -172,16 +190,18 @@ async def import_file(invocation: Invocation) -> None:
     is_forced, is_dry = invocation.parsed.is_on("force"), invocation.parsed.is_on("dry-run")
     if not is_forced:
         _check_order(path, head, here)
+    if largest is not None:
+        await _check_size(session, largest)
 
-    async def take(*, is_dry: bool) -> Tally:
+    async def write_all(*, is_dry: bool) -> Tally:
         with ProgressBar(session.console, count) as bar:
-            return await _take(session, _items(lines), bar, is_dry=is_dry)
+            return await _write_all(session, _items(lines), bar, is_dry=is_dry)
 
     if here is None and not is_forced and not is_dry and await _count(session, head.prefix):
-        _check_owner(await take(is_dry=True), count)
+        _check_owner(await write_all(is_dry=True), count)
     if not is_dry and not head.since:
         await _note(session, head.prefix, UNFINISHED)
-    tally = await take(is_dry=is_dry)
+    tally = await write_all(is_dry=is_dry)
     if not is_dry:
         if invocation.parsed.is_on("prune"):
             tally["deleted"] = await _prune(session, head.prefix, lines)
@@ -192,15 +212,52 @@ async def import_file(invocation: Invocation) -> None:
     _show(invocation, path, head, count, tally)
 
 
-def _checked(path: str, lines: _Lines) -> tuple[FileHeader, int]:
-    """The head of the file and its number of keys.  Raises CommandFailed."""
+def _validate(path: str, lines: _Lines) -> tuple[FileHeader, int, Item | None]:
+    """The file's header, its number of keys and its largest item.  Raises CommandFailed."""
+    count, largest = 0, None
     try:
         found = read(iter(lines))
         head = next(found)
         assert isinstance(head, FileHeader)
-        return head, sum(1 for _ in found)
+        for item in found:
+            assert isinstance(item, Item)
+            count += 1
+            if largest is None or _size(item) > _size(largest):
+                largest = item
     except InvalidLine as error:
         raise CommandFailed(f"{path}: {error}") from error
+    return head, count, largest
+
+
+async def _check_size(session: Session, item: Item) -> None:
+    """Raise CommandFailed if the server's size limit excludes an item; change no key.
+
+    Servers apply the limit to writes only.  So the probe is a transaction of the item's size that
+    would delete a key, under a condition that never holds.
+    """
+    size = _request([item]).ByteSize()
+    if size < PROBE_BYTES:
+        return
+    compare = etcdserverpb.Compare
+    probe = etcdserverpb.TxnRequest(
+        compare=[
+            compare(key=MARK, target=compare.VERSION, result=compare.LESS, version=0),
+            compare(key=MARK, target=compare.VALUE, value=bytes(size)),
+        ],
+        success=[_operation(Item(MARK, None, 0))],
+    )
+    probe.compare[1].value = bytes(2 * size - probe.ByteSize())
+    try:
+        await session.call(f"{_KV}/Txn", probe, etcdserverpb.TxnResponse)
+    except PermissionDenied:  # for MARK; the size is validated first
+        pass
+    except EtcdError as error:
+        if not exceeds_limit(error):
+            raise
+        raise CommandFailed(
+            f"{_describe(item)} needs a request of {size} bytes: {error_text(error)}; "
+            "raise --max-request-bytes"
+        ) from error
 
 
 async def _revision_here(client: Client, prefix: bytes) -> int | None:
@@ -228,7 +285,7 @@ def _check_order(path: str, head: FileHeader, here: int | None) -> None:
     if head.since and (here or UNFINISHED) < head.since:
         raise CommandFailed(
             f"{path} has what changed after revision {head.since}, and here is revision "
-            f"{here or UNFINISHED}: import the files in their order (--force takes it all the same)"
+            f"{here or UNFINISHED}: import the files in their order (--force imports it anyway)"
         )
     if here is not None and here > head.revision:
         raise CommandFailed(
@@ -249,72 +306,84 @@ def _check_owner(tally: Tally, count: int) -> None:
 # Writing
 
 
-async def _take(
+async def _write_all(
     session: Session, items: Iterable[Item], bar: ProgressBar, *, is_dry: bool = False
 ) -> Tally:
     """Write keys; those that have the same value and lease already are left alone."""
-    client = await session.client()
     tally = Tally()
 
-    async def take(batch: list[Item]) -> None:
-        with session.limit():
-            due = await _due(client, batch, tally)
+    async def write_batch(batch: list[Item]) -> None:
+        due: list[Item] = []
+
+        async def compare(items: Sequence[Item]) -> None:
+            due.extend(await _due(session, items, tally))
+
+        await send_batch(batch, compare, _describe, _ABOUT_ONE_KEY)
         if due and not is_dry:
-            with session.limit():
-                await _write(client, due)
+            await send_batch(due, partial(_write, session), _describe, _ABOUT_ONE_KEY)
         for _ in batch:
             bar.advance()
 
-    await run_parallel(PARALLEL_TRANSACTIONS, _batches(items), take)
+    await run_parallel(PARALLEL_TRANSACTIONS, batches(items, _size), write_batch)
     return tally
 
 
-def _batches(items: Iterable[Item]) -> Iterator[list[Item]]:
-    batch: list[Item] = []
-    size = 0
+def _size(item: Item) -> int:
+    return len(item.key) + len(item.value or b"")
+
+
+def _describe(item: Item) -> str:
+    key = describe_key(item.key)
+    return f"line {item.line_number}, {key}" if item.line_number else key
+
+
+async def _due(session: Session, items: Sequence[Item], tally: Tally) -> list[Item]:
+    """The items whose present value or lease differs."""
+    request = etcdserverpb.TxnRequest()
     for item in items:
-        batch.append(item)
-        size += len(item.key) + len(item.value or b"")
-        if len(batch) >= TXN_ITEMS or size >= TXN_BYTES:
-            yield batch
-            batch, size = [], 0
-    if batch:
-        yield batch
-
-
-async def _due(client: Client, batch: list[Item], tally: Tally) -> list[Item]:
-    """The keys whose present value or lease differs."""
-    present = await client.txn(then=[get(item.key) for item in batch])
+        request.success.add().request_range.key = item.key
+    present = await session.call(f"{_KV}/Txn", request, etcdserverpb.TxnResponse)
     due = []
-    for item, found in zip(batch, present.results, strict=True):
-        assert isinstance(found, Listing)
-        kv = found.items[0] if found.items else None
+    for item, found in zip(items, present.responses, strict=True):
+        kv = next(iter(found.response_range.kvs), None)
         if item.value is None:
             what = "same" if kv is None else "deleted"
         elif kv is None:
             what = "new"
         else:
-            is_same = kv.value == item.value and kv.lease_id == item.lease_id
-            what = "same" if is_same else "changed"
+            what = "same" if (kv.value, kv.lease) == (item.value, item.lease_id) else "changed"
         tally[what] += 1
         if what != "same":
             due.append(item)
     return due
 
 
-async def _write(client: Client, due: list[Item]) -> None:
-    for item in due:
-        if item.lease_id:
-            with suppress(LeaseExists):
-                await client.grant_lease(item.ttl, item.lease_id)
-    await client.txn(
-        then=[
-            delete(item.key)
-            if item.value is None
-            else put(item.key, to_bytes(item.value), lease_id=item.lease_id)
-            for item in due
-        ]
-    )
+async def _write(session: Session, items: Sequence[Item]) -> None:
+    client = await session.client()
+    for lease_id, ttl in {item.lease_id: item.ttl for item in items if item.lease_id}.items():
+        with suppress(LeaseExists), session.limit():
+            await client.grant_lease(ttl, lease_id)
+    request = _request(items)
+    if isinstance(request, etcdserverpb.PutRequest):
+        await session.call(f"{_KV}/Put", request, etcdserverpb.PutResponse, is_write=True)
+    else:
+        await session.call(f"{_KV}/Txn", request, etcdserverpb.TxnResponse, is_write=True)
+
+
+def _request(items: Sequence[Item]) -> etcdserverpb.PutRequest | etcdserverpb.TxnRequest:
+    """One request for the items.  A lone put stays a put, so any exported value fits again."""
+    operations = [_operation(item) for item in items]
+    if len(items) == 1 and items[0].value is not None:
+        return operations[0].request_put
+    return etcdserverpb.TxnRequest(success=operations)
+
+
+def _operation(item: Item) -> etcdserverpb.RequestOp:
+    if item.value is None:
+        deletion = etcdserverpb.DeleteRangeRequest(key=item.key)
+        return etcdserverpb.RequestOp(request_delete_range=deletion)
+    put = etcdserverpb.PutRequest(key=item.key, value=item.value, lease=item.lease_id)
+    return etcdserverpb.RequestOp(request_put=put)
 
 
 # Keys that are not in the file
@@ -327,9 +396,8 @@ async def _prune(session: Session, prefix: bytes, lines: _Lines) -> int:
     count = 0
     async for page in session.each(client.pages(prefix)):
         keys = [kv.key for kv in page.items if kv.key not in kept and not kv.key.startswith(MARK)]
-        for first in range(0, len(keys), TXN_ITEMS):
-            with session.limit():
-                await client.txn(then=[delete(key) for key in keys[first : first + TXN_ITEMS]])
+        for batch in batches((Item(key, None, 0) for key in keys), _size):
+            await send_batch(batch, partial(_write, session), _describe, _ABOUT_ONE_KEY)
         count += len(keys)
     return count
 
@@ -354,31 +422,44 @@ def _show(invocation: Invocation, path: str, head: FileHeader, count: int, tally
         text += f"keys here that are not in it: {tally['others']} (--prune deletes them)\n"
     numbers = {what: tally[what] for what in ("new", "changed", "deleted", "same", "others")}
     found = {"keys": count, "revision": head.revision, **numbers}
-    invocation.session.show(
-        Answer(None, text, has_fields=False, json=lambda: found, is_message=False)
-    )
+    invocation.session.show(own_answer(text, lambda: found))
 
 
 # The file
 
 
 class _Lines:
-    """The lines of a file, which is read again, or of standard input, which is kept in memory."""
+    """The lines of a file, as often as they are needed; those of a pipe are kept meanwhile."""
 
     def __init__(self, path: str, console: Console) -> None:
         self._path = path
-        self._kept = list(TextLines(BytesIO(console.read()))) if path == "-" else None
+        self._console = console
+        self._kept: IO[bytes] | None = None
 
     def __iter__(self) -> Iterator[bytes]:
         """Raises CommandFailed."""
-        if self._kept is not None:
-            yield from self._kept
-            return
         try:
-            with open(self._path, "rb") as file:
-                yield from TextLines(file)
+            if self._kept is not None:
+                self._kept.seek(0)
+                yield from self._kept
+            elif self._path == "-":
+                self._console.text.read_ahead()
+                yield from self._keep(self._console.text)
+            else:
+                with open(self._path, "rb") as file:
+                    yield from TextLines(file) if file.seekable() else self._keep(TextLines(file))
         except OSError as error:
             raise CommandFailed(f"open {self._path}: {reason(error)}") from error
+
+    def _keep(self, lines: TextLines) -> Iterator[bytes]:
+        self._kept = SpooledTemporaryFile(SPOOL_BYTES)  # noqa: SIM115 (see `close`)
+        for line in lines:
+            self._kept.write(line)
+            yield line
+
+    def close(self) -> None:
+        if self._kept is not None:
+            self._kept.close()
 
 
 def _items(lines: _Lines) -> Iterator[Item]:

@@ -9,43 +9,40 @@ import textwrap
 from collections.abc import Mapping, Sequence
 
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.flags import GLOBAL
+from trioetcd.cli.ctl.flags import global_flags
 from trioetcd.cli.pflag import Flag, label
 from trioetcd.wire.version import ETCD_VERSION
 
-PROGRAM = "trioetcd ctl"
 ABOUT = "A command line client for etcd, and for trioetcd."
 API_VERSION = "3.6"
-# As in etcdctl 3.7.
-_ELSEWHERE = f"\n`{PROGRAM} options` lists the options that every command takes.\n"
 
 
-def root_help(commands: Sequence[Command], version: str) -> str:
+def root_help(commands: Sequence[Command], program: str) -> str:
     listed = sorted((command.name, command.short) for command in commands)
     return (
-        _section("NAME", f"{PROGRAM} - {ABOUT}")
-        + _section("USAGE", f"{PROGRAM} [flags]")
-        + _section("VERSION", version)
+        _section("NAME", f"{program} - {ABOUT}")
+        + _section("USAGE", f"{program} [flags]")
+        + _section("VERSION", ETCD_VERSION)
         + _section("API VERSION", API_VERSION)
         + f"\nCOMMANDS:\n{_columns(listed)}"
-        + f"\nOPTIONS:\n{options({**GLOBAL, **_help(PROGRAM)})}\n"
+        + f"\nOPTIONS:\n{options({**global_flags(program), **_help(program)})}\n"
     )
 
 
-def group_help(group: Command, commands: Sequence[Command]) -> str:
+def group_help(group: Command, commands: Sequence[Command], program: str) -> str:
     listed = [(command.path[-1], command.short) for command in commands]
     return (
         _section("NAME", f"{group.name} - {group.short}")
-        + _section("USAGE", f"{PROGRAM} {group.name} {group.usage or '<subcommand>'} [flags]")
+        + _section("USAGE", f"{program} {group.name} {group.usage or '<subcommand>'} [flags]")
         + _section("API VERSION", API_VERSION)
         + f"\nCOMMANDS:\n{_columns(listed)}"
         + f"\nOPTIONS:\n{options({**group.inherited, **_help(group.name)})}"
-        + _ELSEWHERE
+        + _global_options_hint(program)
     )
 
 
-def command_help(command: Command) -> str:
-    usage = f"{PROGRAM} {command.name} {command.usage}".rstrip()
+def command_help(command: Command, program: str) -> str:
+    usage = f"{program} {command.name} {command.usage}".rstrip()
     long = _section("DESCRIPTION", command.long.strip("\n")) if command.long else ""
     own = {**command.inherited, **command.flags, **_help(command.path[-1])}
     return (
@@ -53,8 +50,12 @@ def command_help(command: Command) -> str:
         + _section("USAGE", f"{usage} [flags]")
         + long
         + f"OPTIONS:\n{options(own)}"
-        + _ELSEWHERE
+        + _global_options_hint(program)
     )
+
+
+def _global_options_hint(program: str) -> str:
+    return f"\n`{program} options` lists the options that every command takes.\n"
 
 
 def _help(name: str) -> dict[str, Flag]:
@@ -92,13 +93,15 @@ def _tabbed(rows: Sequence[tuple[str, str]]) -> str:
 
 async def show_version(invocation: Invocation) -> None:
     """Print the version in etcdctl's form, which scripts parse."""
+    invocation.no_arguments("version command accepts no arguments")
     invocation.session.console.print(
         f"etcdctl version: {ETCD_VERSION}\nAPI version: {API_VERSION}\n"
     )
 
 
 async def show_options(invocation: Invocation) -> None:
-    text = options(GLOBAL)
+    invocation.no_arguments("options command accepts no arguments")
+    text = options(global_flags(invocation.program))
     invocation.session.console.print(
         f"The following options can be passed to any command:\n\n{text}"
     )
@@ -113,7 +116,7 @@ COMMANDS = [
     ),
     Command(
         ("version",),
-        "Prints the version of etcdctl that this one is like",
+        "Prints the version of etcdctl that this program is compatible with",
         show_version,
         is_offline=True,
     ),

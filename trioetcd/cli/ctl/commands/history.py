@@ -8,11 +8,12 @@ from typing import Any
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
-from trioetcd.cli.ctl.output.answer import Answer, json_line
-from trioetcd.cli.ctl.output.go_json import kv_json, printable
+from trioetcd.cli.ctl.output.answer import own_answer, safe_json_line
+from trioetcd.cli.ctl.output.go_json import kv_json
 from trioetcd.cli.ctl.revisions import Version, revision_at, versions
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
+from trioetcd.cli.formatting import one_line, printable
 from trioetcd.cli.pflag import Flag
 from trioetcd.client import KeyValue
 from trioetcd.client.values import prefix_range
@@ -39,12 +40,8 @@ async def history(invocation: Invocation) -> None:
     if limit:
         found = found[-limit:]
     invocation.session.show(
-        Answer(
-            None,
-            "".join(_line(one) for one in found),
-            has_fields=False,
-            json=lambda: [_version_json(one) for one in found],
-            is_message=False,
+        own_answer(
+            "".join(_line(one) for one in found), lambda: [_version_json(one) for one in found]
         )
     )
 
@@ -139,10 +136,10 @@ class _Keys:
 def _pair(old: KeyValue | None, new: KeyValue | None) -> str:
     if old is None:
         assert new is not None
-        return f"+ {printable(new.key)}\n" + _prefixed("  + ", new.value)
+        return f"+ {one_line(new.key)}\n" + _prefixed("  + ", new.value)
     if new is None:
-        return f"- {printable(old.key)}\n" + _prefixed("  - ", old.value)
-    return f"~ {printable(new.key)}\n{_changed(old.value, new.value)}"
+        return f"- {one_line(old.key)}\n" + _prefixed("  - ", old.value)
+    return f"~ {one_line(new.key)}\n{_changed(old.value, new.value)}"
 
 
 def _changed(old: bytes, new: bytes) -> str:
@@ -165,7 +162,7 @@ def _prefixed(mark: str, value: bytes) -> str:
 def _pair_json(old: KeyValue | None, new: KeyValue | None) -> str:
     kind = "added" if old is None else "removed" if new is None else "changed"
     sides = {"before": old, "after": new}
-    return json_line(
+    return safe_json_line(
         {"type": kind, **{n: kv_json(kv) for n, kv in sides.items() if kv is not None}}
     )
 

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from trio import sleep
+
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.arguments import BadNumber, parse_hex, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.output.fields import delete_rows, lines, put_rows, range_rows
+from trioetcd.cli.ctl.output.fields import delete_rows, put_rows, range_rows
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import Flag, Parsed
@@ -22,6 +24,7 @@ from trioetcd.wire.pb import etcdserverpb
 
 _KV = "/etcdserverpb.KV"
 _Range = etcdserverpb.RangeRequest
+RANGE_DELAY = 2  # seconds to interrupt `del a b`, which may have been meant as two keys
 ORDERS = {"": 0, "ASCEND": 1, "DESCEND": 2}
 TARGETS = {"": 0, "KEY": 0, "VERSION": 1, "CREATE": 2, "MODIFY": 3, "VALUE": 4}
 _ONE_OF_TWO = "`--prefix` and `--from-key` cannot be set at the same time, choose one"
@@ -82,7 +85,7 @@ async def put(invocation: Invocation) -> None:
         Answer(
             answer,
             simple.put_lines(answer, as_hex=session.style.hex),
-            fields=lambda: lines(put_rows(answer)),
+            fields=lambda: put_rows(answer),
         )
     )
 
@@ -124,6 +127,11 @@ def range_request(parsed: Parsed, arguments: Sequence[str], console: Console) ->
         raise CommandFailed(f"bad sort order {parsed.text('order')}", Exit.BAD_FEATURE)
     if target not in TARGETS:
         raise CommandFailed(f"bad sort target {parsed.text('sort-by')}", Exit.BAD_FEATURE)
+    for name in ("Create", "Mod"):
+        least, most = (parsed.number(f"{end}-{name.lower()}-rev") for end in ("min", "max"))
+        if least > most > 0:
+            text = f"getMin{name}Rev(={least}) > getMax{name}Rev(={most})"
+            raise CommandFailed(text, Exit.BAD_FEATURE)
     request = _Range(
         key=key,
         range_end=end,
@@ -185,7 +193,7 @@ def range_answer(
     return Answer(
         answer,
         simple.range_lines(answer.kvs, as_hex=as_hex, value_only=value_only),
-        fields=lambda: lines(range_rows(answer)),
+        fields=lambda: range_rows(answer),
     )
 
 
@@ -205,6 +213,15 @@ def delete_request(parsed: Parsed, arguments: Sequence[str]) -> etcdserverpb.Del
 async def delete(invocation: Invocation) -> None:
     session = invocation.session
     request = delete_request(invocation.parsed, invocation.arguments)
+    is_range = len(invocation.arguments) == 2 and not invocation.parsed.is_on("range")
+    if is_range and session.style.layout != "3.5":
+        first, end = map(go_quote, invocation.arguments)
+        session.console.complain(
+            f"Warning: Keys between {first} and {end} will be deleted. Please interrupt the "
+            f"command within next {RANGE_DELAY} seconds to cancel. You can provide `--range` flag "
+            "to avoid the delay."
+        )
+        await sleep(RANGE_DELAY)
     answer = await session.call(
         f"{_KV}/DeleteRange", request, etcdserverpb.DeleteRangeResponse, is_write=True
     )
@@ -212,7 +229,7 @@ async def delete(invocation: Invocation) -> None:
         Answer(
             answer,
             simple.delete_lines(answer, as_hex=session.style.hex),
-            fields=lambda: lines(delete_rows(answer)),
+            fields=lambda: delete_rows(answer),
         )
     )
 

@@ -14,7 +14,7 @@ from trioetcd.cli.ctl.arguments import BadNumber, lease_id, parse_signed
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.output.fields import header, lines
+from trioetcd.cli.ctl.output.fields import header, lease
 from trioetcd.cli.ctl.output.go_json import flat_header
 from trioetcd.cli.ctl.session import TIMED_OUT, error_text
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
@@ -47,7 +47,7 @@ async def grant(invocation: Invocation) -> None:
         Answer(
             answer,
             f"lease {answer.ID:016x} granted with TTL({answer.TTL}s)\n",
-            fields=lambda: lines([*header(answer), ("ID", answer.ID), ("TTL", answer.TTL)]),
+            fields=lambda: [*header(answer), ("ID", lease(answer.ID)), ("TTL", answer.TTL)],
             json=lambda: {
                 **flat_header(answer),
                 "ID": answer.ID,
@@ -88,15 +88,13 @@ async def time_to_live(invocation: Invocation) -> None:
         Answer(
             answer,
             _time_to_live_line(answer, with_keys=request.keys),
-            fields=lambda: lines(
-                [
-                    *header(answer),
-                    ("ID", answer.ID),
-                    ("TTL", answer.TTL),
-                    ("GrantedTTL", answer.grantedTTL),
-                    *(("Key", key) for key in answer.keys),
-                ]
-            ),
+            fields=lambda: [
+                *header(answer),
+                ("ID", lease(answer.ID)),
+                ("TTL", answer.TTL),
+                ("GrantedTTL", answer.grantedTTL),
+                *(("Key", key) for key in answer.keys),
+            ],
             json=lambda: {
                 **flat_header(answer),
                 "id": answer.ID,
@@ -122,17 +120,18 @@ def _time_to_live_line(answer: etcdserverpb.LeaseTimeToLiveResponse, *, with_key
 
 
 async def leases(invocation: Invocation) -> None:
+    invocation.no_arguments("lease list command accepts no arguments")
     answer = await invocation.session.call(
         f"{_LEASE}/LeaseLeases",
         etcdserverpb.LeaseLeasesRequest(),
         etcdserverpb.LeaseLeasesResponse,
     )
-    ids = [lease.ID for lease in answer.leases]
+    ids = [one.ID for one in answer.leases]
     invocation.session.show(
         Answer(
             answer,
             f"found {len(ids)} leases\n" + "".join(f"{one:016x}\n" for one in ids),
-            fields=lambda: lines([*header(answer), *(("ID", one) for one in ids)]),
+            fields=lambda: [*header(answer), *(("ID", lease(one)) for one in ids)],
             json=lambda: {**flat_header(answer), "leases": [{"id": one} for one in ids]},
             marshalled=_marshalled(answer),
         )
@@ -169,7 +168,7 @@ def _kept_alive(answer: etcdserverpb.LeaseKeepAliveResponse) -> Answer:
     return Answer(
         answer,
         f"lease {answer.ID:016x} keepalived with TTL({answer.TTL})\n",
-        fields=lambda: lines([*header(answer), ("ID", answer.ID), ("TTL", answer.TTL)]),
+        fields=lambda: [*header(answer), ("ID", lease(answer.ID)), ("TTL", answer.TTL)],
         json=lambda: {**flat_header(answer), "ID": answer.ID, "TTL": answer.TTL},
         marshalled=_marshalled(answer),
     )

@@ -5,14 +5,17 @@ Source: etcd etcdctl/ctlv3/command/{alarm,defrag,move_leader,downgrade}_command.
 
 from __future__ import annotations
 
+import trio
+
 from trioetcd.cli.ctl.arguments import BadNumber, parse_unsigned_hex
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.endpoints import chosen_endpoints, reason_of, status_of
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.output.fields import Bare, header, lines
+from trioetcd.cli.ctl.output.fields import Bare, Id, Rows, header
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.pflag import Flag
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.go import show_duration
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
 
@@ -48,33 +51,18 @@ async def _alarm(
     )
 
 
-def _alarm_word(alarm: etcdserverpb.AlarmMember) -> Bare:
-    return Bare(word_of(_ALARMS, alarm.alarm))
-
-
 def _show_alarms(invocation: Invocation, answer: etcdserverpb.AlarmResponse) -> None:
-    invocation.session.show(
-        Answer(
-            answer,
-            "".join(
-                f"memberID:{alarm.memberID} alarm:{word_of(_ALARMS, alarm.alarm)} \n"
-                for alarm in answer.alarms
-            ),
-            fields=lambda: (
-                lines(header(answer))
-                + "".join(
-                    lines(
-                        [
-                            ("MemberID", alarm.memberID),
-                            ("AlarmType", Bare(word_of(_ALARMS, alarm.alarm))),
-                        ]
-                    )
-                    + "\n"
-                    for alarm in answer.alarms
-                )
-            ),
-        )
-    )
+    alarms = [(alarm.memberID, word_of(_ALARMS, alarm.alarm)) for alarm in answer.alarms]
+
+    def rows() -> Rows:
+        yield from header(answer)
+        for member, kind in alarms:
+            yield from (("MemberID", Id(member)), ("AlarmType", Bare(kind)), None)
+
+    is_37 = invocation.session.style.layout == "3.7"
+    line = "memberID:{}  alarm:{}\n" if is_37 else "memberID:{} alarm:{} \n"
+    text = "".join(line.format(*alarm) for alarm in alarms)
+    invocation.session.show(Answer(answer, text, fields=rows))
 
 
 # defrag
@@ -82,6 +70,7 @@ def _show_alarms(invocation: Invocation, answer: etcdserverpb.AlarmResponse) -> 
 
 async def defrag(invocation: Invocation) -> None:
     """Defragment a data directory, or running members."""
+    invocation.no_arguments("defrag command accepts no arguments; use --endpoints or --data-dir")
     has_failed = False
     console = invocation.session.console
     if directory := invocation.parsed.text("data-dir"):
@@ -89,6 +78,7 @@ async def defrag(invocation: Invocation) -> None:
         _defragment_directory(directory)
         return
     for endpoint in await chosen_endpoints(invocation):
+        began, failure = trio.current_time(), ""
         try:
             await invocation.session.call_at(
                 endpoint,
@@ -96,10 +86,16 @@ async def defrag(invocation: Invocation) -> None:
                 etcdserverpb.DefragmentRequest(),
                 etcdserverpb.DefragmentResponse,
             )
-            console.print(f"Finished defragmenting etcd member[{endpoint}]\n")
         except (EtcdError, CommandFailed) as error:
-            has_failed = True
-            console.complain(f"Failed to defragment etcd member[{endpoint}] ({reason_of(error)})")
+            has_failed, failure = True, reason_of(error)
+        took = ""
+        if invocation.session.style.layout != "3.5":
+            took = f". took {show_duration(round(trio.current_time() - began, 9))}"
+        if failure:
+            member = f"member[{endpoint}]{took}{'.' if took else ''}"
+            console.complain(f"Failed to defragment etcd {member} ({failure})")
+        else:
+            console.print(f"Finished defragmenting etcd member[{endpoint}]{took}\n")
     if has_failed:
         raise CommandFailed("", Exit.ERROR)
 
@@ -160,6 +156,7 @@ async def enable(invocation: Invocation) -> None:
 
 
 async def cancel(invocation: Invocation) -> None:
+    invocation.no_arguments("downgrade cancel command accepts no arguments")
     _show_downgrade(invocation, "cancel", await _downgrade(invocation, _DOWNGRADE.CANCEL, ""))
 
 

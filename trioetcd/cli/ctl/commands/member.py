@@ -12,8 +12,10 @@ from trioetcd.actors.cluster.urls import BadURL, check_urls
 from trioetcd.cli.ctl.arguments import member_id
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.doctor.mixed_cluster import remark
-from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.output.fields import header, lines
+from trioetcd.cli.ctl.output.answer import Answer, Style
+from trioetcd.cli.ctl.output.fields import Id, Rows, header
+from trioetcd.cli.ctl.output.go_json import go_json
+from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.pflag import Flag
@@ -35,6 +37,7 @@ _NO_ID = "member ID is not provided"
 
 
 async def list_members(invocation: Invocation) -> None:
+    invocation.no_arguments("member list command accepts no arguments")
     consistency = invocation.parsed.text("consistency")
     if consistency not in ("l", "s"):
         raise CommandFailed(f'unknown consistency flag "{consistency}"', Exit.BAD_FEATURE)
@@ -48,31 +51,42 @@ async def list_members(invocation: Invocation) -> None:
         Answer(
             answer,
             "".join(", ".join(row) + "\n" for row in rows),
-            fields=lambda: lines(header(answer)) + "".join(map(_fields, answer.members)),
+            fields=lambda: _rows(answer),
             table=Table(_COLUMNS, rows),
-            json=(lambda: _hex_json(answer)) if invocation.session.style.hex else None,
+            json=lambda: _list_json(answer, invocation.session.style),
         )
     )
     await remark(invocation.session, answer.members)
 
 
-def _hex_json(answer: etcdserverpb.MemberListResponse) -> dict[str, Any]:
-    """The JSON of etcdctl 3.5 with --hex, which omits some fields and spells `clientURLS` so.
-
-    etcdctl writes raft terms from 10 on as hex without quotes, which is invalid JSON.
-    """
+def _list_json(answer: etcdserverpb.MemberListResponse, style: Style) -> dict[str, Any]:
+    """The member list as JSON.  With --hex, etcdctl 3.5 and 3.6 print a fixed set of fields."""
+    if not style.hex or style.layout == "3.7":
+        return _json(answer, style)
+    # 3.5 misspells the name, and scripts may rely on either spelling.
+    client_urls = ("clientURLS", "clientURLs") if style.layout == "3.5" else ("clientURLs",)
     members = [
         {
             "ID": f"{member.ID:x}",
             "name": member.name,
             "peerURLs": list(member.peerURLs) or None,
-            "clientURLS": list(member.clientURLs) or None,
+            **dict.fromkeys(client_urls, list(member.clientURLs) or None),
         }
         for member in answer.members
     ]
     header = answer.header
     ids = {"cluster_id": f"{header.cluster_id:x}", "member_id": f"{header.member_id:x}"}
     return {"header": {**ids, "raft_term": header.raft_term}, "members": members}
+
+
+def _json(answer: Message, style: Style) -> dict[str, Any]:
+    """A response about members as JSON; from etcdctl 3.7 on, --hex applies to all of its ids."""
+    shown = go_json(answer)
+    if style.hex and style.layout == "3.7":
+        for part in (shown["header"], shown.get("member", {}), *shown.get("members", ())):
+            for name in part.keys() & {"cluster_id", "member_id", "ID"}:
+                part[name] = f"{part[name]:x}"
+    return shown
 
 
 def _row(member: etcdserverpb.Member) -> Sequence[str]:
@@ -86,15 +100,17 @@ def _row(member: etcdserverpb.Member) -> Sequence[str]:
     )
 
 
-def _fields(member: etcdserverpb.Member) -> str:
-    rows = [
-        ("ID", member.ID),
-        ("Name", member.name),
-        *(("PeerURL", url) for url in member.peerURLs),
-        *(("ClientURL", url) for url in member.clientURLs),
-        ("IsLearner", member.isLearner),
-    ]
-    return lines(rows) + "\n"
+def _rows(answer: etcdserverpb.MemberListResponse) -> Rows:
+    yield from header(answer)
+    for member in answer.members:
+        yield from (("ID", Id(member.ID)), ("Name", member.name))
+        yield from (("PeerURL", url) for url in member.peerURLs)
+        yield from (("ClientURL", url) for url in member.clientURLs)
+        yield from (("IsLearner", member.isLearner), None)
+
+
+def _show(session: Session, answer: Message, text: str) -> None:
+    session.show(Answer(answer, text, has_fields=False, json=lambda: _json(answer, session.style)))
 
 
 async def add(invocation: Invocation) -> None:
@@ -116,8 +132,10 @@ async def add(invocation: Invocation) -> None:
         etcdserverpb.MemberAddResponse,
         is_write=True,
     )
-    text = f"Member {answer.member.ID:16x} added to cluster {answer.header.cluster_id:16x}\n"
-    invocation.session.show(Answer(answer, text + _environment(answer, name), has_fields=False))
+    is_named = answer.member.isLearner and invocation.session.style.layout != "3.5"
+    added = "added as learner" if is_named else "added"
+    text = f"Member {answer.member.ID:16x} {added} to cluster {answer.header.cluster_id:16x}\n"
+    _show(invocation.session, answer, text + _environment(answer, name))
 
 
 def _check(urls: Sequence[str]) -> None:
@@ -172,7 +190,7 @@ async def _change(
 ) -> None:
     answer = await invocation.session.call(f"{_CLUSTER}/{method}", request, kind, is_write=True)
     text = f"{done} cluster {answer.header.cluster_id:16x}\n"
-    invocation.session.show(Answer(answer, text, has_fields=False))
+    _show(invocation.session, answer, text)
 
 
 COMMANDS = [

@@ -15,10 +15,11 @@ from functools import partial
 
 import trio
 
+from trioetcd.cli.ctl.batches import describe_key, run_parallel, send_batch
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.member_http import unreachable_reason
-from trioetcd.cli.ctl.session import Access, run_parallel, secured_access, user_of
+from trioetcd.cli.ctl.session import Access, secured_access, user_of
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.client import Client
@@ -44,14 +45,13 @@ class Plan:
     def renamed(self, key: bytes) -> bytes:
         return self.destination_prefix + key[len(self.prefix) :]
 
-    def operations(self, events: Sequence[Event]) -> Iterator[list[Operation]]:
-        """The operations of one revision, in transactions that are small enough."""
-        found = [self._operation(event) for event in events]
-        step = self.most_operations or len(found)
-        for start in range(0, len(found), step):
-            yield found[start : start + step]
+    def transactions(self, events: Sequence[Event]) -> Iterator[Sequence[Event]]:
+        """The events of one revision, in groups of at most `most_operations`."""
+        step = self.most_operations or len(events)
+        for start in range(0, len(events), step):
+            yield events[start : start + step]
 
-    def _operation(self, event: Event) -> Operation:
+    def operation(self, event: Event) -> Operation:
         key = self.renamed(event.key)
         return delete(key) if event.is_delete else put(key, event.value)
 
@@ -68,28 +68,44 @@ class Mirror:
 
         Raises:
             WatchCompacted: the source has compacted changes before they were mirrored.
-            EtcdError: one of the clusters has refused a call.
+            EtcdError, CommandFailed: the source or the destination has rejected a call.
         """
         plan = self._plan
         start = plan.revision if plan.revision > 1 else await self._copy() + 1
-        async with self._source.watch(prefix=plan.prefix, start_revision=start) as batches:
-            async for batch in batches:
-                for operations in plan.operations(batch.events):
-                    await _until_known(partial(self._destination.txn, then=operations))
-                    self.total += len(operations)
+        async with self._source.watch(prefix=plan.prefix, start_revision=start) as revisions:
+            async for revision in revisions:
+                for events in plan.transactions(revision.events):
+                    await send_batch(events, self._apply, _describe)
+
+    async def _apply(self, events: Sequence[Event]) -> None:
+        first = events[0]
+        if len(events) == 1 and not first.is_delete:
+            await self._put(first.kv)  # a transaction around it might exceed the limit
+            return
+        operations = [self._plan.operation(event) for event in events]
+        await _until_known(partial(self._destination.txn, then=operations))
+        self.total += len(events)
 
     async def _copy(self) -> int:
         """Copy the present keys, and return the revision at which they were read."""
+
+        async def copy(kv: KeyValue) -> None:
+            await send_batch([kv], lambda _: self._put(kv), _describe)
+
         revision = 0
         async for page in self._source.pages(self._plan.prefix):
             revision = revision or page.revision
-            await run_parallel(PARALLEL_PUTS, page.items, self._put)
+            await run_parallel(PARALLEL_PUTS, page.items, copy)
         return revision
 
     async def _put(self, kv: KeyValue) -> None:
         key = self._plan.renamed(kv.key)
         await _until_known(partial(self._destination.put, key, kv.value))
         self.total += 1
+
+
+def _describe(item: Event | KeyValue) -> str:
+    return describe_key(item.key)
 
 
 async def _until_known(write: Callable[[], Awaitable[object]]) -> None:

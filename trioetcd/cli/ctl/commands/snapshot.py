@@ -5,6 +5,8 @@ Source: etcd etcdctl/ctlv3/command/snapshot_command.go, client/v3/snapshot/v3_sn
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import trio
 
 from trioetcd.actors.bolt.reader import BoltCorrupt
@@ -13,12 +15,12 @@ from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.console import ProgressBar
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.output.fields import lines
 from trioetcd.cli.ctl.session import TIMED_OUT, check_style, error_text
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.util.command import Invocation as OfflineInvocation
 from trioetcd.cli.util.commands.snapshot import RESTORE, restore_snapshot
+from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
@@ -31,8 +33,9 @@ _COLUMNS = ("hash", "revision", "total keys", "total size")  # as in etcdctl up 
 
 async def save(invocation: Invocation) -> None:
     """Save a snapshot; there is no time limit unless --command-timeout is given."""
-    path = invocation.only_argument("snapshot save expects one argument")
     session = invocation.session
+    named = "" if session.style.layout == "3.5" else " <filename>"
+    path = invocation.only_argument(f"snapshot save expects one argument{named}")
     if len(session.endpoints) != 1:
         raise CommandFailed(
             "snapshot must be requested to one selected node, not multiple "
@@ -70,11 +73,8 @@ async def status(invocation: Invocation) -> None:
     path = invocation.only_argument("snapshot status requires exactly one argument")
     check_style(invocation.parsed)
     try:
-        source = RealDisk().open(path)
-        try:
+        with as_snapshot(path) as file, closing(RealDisk().open(file)) as source:
             found = status_of(source)
-        finally:
-            source.close()
     except (BoltCorrupt, SnapshotRefused) as error:
         raise CommandFailed(str(error)) from error
     except OSError as error:
@@ -95,7 +95,7 @@ def _shown(status: Status) -> Answer:
     return Answer(
         None,
         ", ".join(row) + "\n",
-        fields=lambda: lines(rows),
+        fields=lambda: rows,
         json=lambda: {
             "hash": status.hash,
             "revision": status.revision,
@@ -112,7 +112,7 @@ def _shown(status: Status) -> Answer:
 
 async def restore(invocation: Invocation) -> None:
     _deprecated(invocation, "restore")
-    restore_snapshot(OfflineInvocation(invocation.parsed, RealDisk()))
+    restore_snapshot(OfflineInvocation(invocation.parsed, invocation.program, RealDisk()))
 
 
 def _deprecated(invocation: Invocation, command: str) -> None:

@@ -6,7 +6,7 @@ Source: etcd etcdctl/ctlv3/command/txn_command.go, util.go (Argify).
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from io import BytesIO
 from typing import BinaryIO, TypeVar
@@ -24,18 +24,19 @@ from trioetcd.cli.ctl.commands.keys import (
 )
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.output.fields import lines, txn_rows
+from trioetcd.cli.ctl.output.fields import txn_rows
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import BadFlags, Flag, HelpAsked, parse_flags
-from trioetcd.cli.text_lines import invisible_characters
+from trioetcd.cli.text_lines import INPUT_BYTES, invisible_characters
 from trioetcd.wire.go import go_quote, go_unquote
 from trioetcd.wire.pb import etcdserverpb
 
-_WORDS = re.compile(r'"(?:[^"\\]|\\.)*"|\'[^\']*\'|[^\'"\s]\S*[^\'"\s]?')
-_QUOTED = r'("(?:[^"\\]|\\.)*"|`[^`]*`)'
+_WORDS = re.compile(r'"(?:[^"\\]++|\\.)*+"|\'[^\']*\'|[^\'"\s]\S*[^\'"\s]?')
+_QUOTED = r'("(?:[^"\\]++|\\.)*+"|`[^`]*`)'
 _COMPARE = re.compile(rf"\s*{_QUOTED}(?:\)(?:\s+(\S+)(?:\s+{_QUOTED})?)?)?")  # Go's "%q) %s %q"
 _Compare = etcdserverpb.Compare
 RESULTS = {"=": 0, ">": 1, "<": 2, "!=": 3}
+MAX_LINES = 100_000  # servers accept 128 in each part by default
 UNENDED = "the input must have three parts, and an empty line after each of them"
 T = TypeVar("T")
 
@@ -138,11 +139,23 @@ def parse_operation(line: str, stderr: BinaryIO) -> etcdserverpb.RequestOp:
     raise CommandFailed(f"invalid txn request: {line}", Exit.INVALID_INPUT)
 
 
-def _section(console: Console, parse: Callable[[str], T]) -> list[T]:
+def _lines(console: Console) -> Iterator[str]:
+    """The lines of standard input.  Raises CommandFailed past the limits of a transaction."""
+    console.text.read_ahead()
+    size = 0
+    for count, line in enumerate(console.text, 1):
+        size += len(line)
+        if count > MAX_LINES or size > INPUT_BYTES:
+            text = f"the transaction exceeds the limit of {MAX_LINES} lines or {INPUT_BYTES} bytes"
+            raise CommandFailed(text, Exit.INVALID_INPUT)
+        yield line.decode(errors="surrogateescape")
+
+
+def _section(lines: Iterator[str], parse: Callable[[str], T]) -> list[T]:
     """The lines up to an empty one.  Raises CommandFailed, also if the input ends before it."""
     found: list[T] = []
     while True:
-        line = console.text.readline().decode(errors="surrogateescape")
+        line = next(lines, "")
         if not line.endswith("\n"):
             raise CommandFailed(f"EOF\n{UNENDED}", Exit.INVALID_INPUT)
         if not line.strip():
@@ -160,11 +173,12 @@ async def txn(invocation: Invocation) -> None:
     invocation.no_arguments("txn command does not accept argument")
     session, console = invocation.session, invocation.session.console
     await session.client()  # report a wrong certificate before the user types the transaction
+    lines = _lines(console)
 
     def section(title: str, parse: Callable[[str], T]) -> Sequence[T]:
         if invocation.parsed.is_on("interactive"):
             console.print(f"{title}\n")
-        return _section(console, parse)
+        return _section(lines, parse)
 
     operation = partial(parse_operation, stderr=console.stderr)
     request = etcdserverpb.TxnRequest(
@@ -179,7 +193,7 @@ async def txn(invocation: Invocation) -> None:
         Answer(
             answer,
             simple.txn_lines(answer, as_hex=session.style.hex),
-            fields=lambda: lines(txn_rows(answer)),
+            fields=lambda: txn_rows(answer),
         )
     )
 

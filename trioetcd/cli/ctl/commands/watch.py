@@ -15,7 +15,7 @@ from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.commands.txn import split_words
 from trioetcd.cli.ctl.output import simple
 from trioetcd.cli.ctl.output.answer import Answer
-from trioetcd.cli.ctl.output.fields import lines, watch_rows
+from trioetcd.cli.ctl.output.fields import watch_rows
 from trioetcd.cli.ctl.output.go_json import go_json
 from trioetcd.cli.ctl.session import Session, error_text, grpc_error_text
 from trioetcd.cli.ctl.subprocess_run import ChildFailed, run_child
@@ -140,23 +140,32 @@ def _reason(error: EtcdError) -> str:
 
 
 def show(session: Session, response: etcdserverpb.WatchResponse) -> None:
-    is_whole = response.header.cluster_id != 0  # from a server
     if not (response.events or response.canceled):
         session.console.print(f"progress notify: {response.header.revision}\n")
     session.show(
         Answer(
             response,
             simple.watch_lines(response, as_hex=session.style.hex),
-            fields=lambda: lines(watch_rows(response)),
-            json=lambda: {
-                "Header": go_json(response.header),
-                "Events": [go_json(event) for event in response.events] if is_whole else None,
-                "CompactRevision": response.compact_revision,
-                "Canceled": response.canceled,
-                "Created": response.created,
-            },
+            fields=lambda: watch_rows(response),
+            json=lambda: _json(response, session.style.layout),
         )
     )
+
+
+def _json(response: etcdserverpb.WatchResponse, layout: str) -> dict[str, object]:
+    """The response in the shape that Go's client gives it."""
+    events = [go_json(event) for event in response.events]
+    is_from_server = response.header.cluster_id != 0
+    shown: dict[str, object] = {
+        "Header": go_json(response.header),
+        "Events": events if is_from_server else None,
+        "CompactRevision": response.compact_revision,
+        "Canceled": response.canceled,
+        "Created": response.created,
+    }
+    if layout == "3.7":
+        shown |= {"Events": events or None, "CancelReason": response.cancel_reason}
+    return shown
 
 
 async def run_for_each(
@@ -190,6 +199,7 @@ class Prompt:
     async def run(self) -> None:
         """Raises CommandFailed or OutputLost."""
         await self._session.client()
+        self._session.console.text.read_ahead()
         failures: list[Exception] = []
         async with trio.open_nursery() as nursery:
             try:

@@ -99,6 +99,8 @@ def program_name() -> str:
     started = Path(sys.argv[0])
     if started.name == "__main__.py":
         return shlex.join([sys.executable, "-m", NAME])
+    if started.name != NAME:  # a link such as `etcdctl`, which has no `ctl` and `util`
+        started = started.resolve()
     found = shutil.which(NAME)
     if started.name != NAME or (found and Path(found).resolve() == started.resolve()):
         return NAME

@@ -15,7 +15,7 @@ from trioetcd.cli.ctl.doctor.diagnosis import Certificate, diagnose
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, finding_json, name_of
 from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
-from trioetcd.cli.ctl.output.answer import Answer
+from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
@@ -117,12 +117,9 @@ async def doctor(invocation: Invocation) -> None:
     found, shell = await examine(invocation, facts)
     colours = Colours(session.console)
     session.show(
-        Answer(
-            None,
+        own_answer(
             _in_words(facts, found, shell, colours),
-            has_fields=False,
-            json=lambda: [finding_json(finding) for finding in found],
-            is_message=False,
+            lambda: [finding_json(finding) for finding in found],
         )
     )
     worst = max((finding.severity for finding in found), default=Severity.ADVICE)
@@ -137,8 +134,7 @@ def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: 
         lines.append(f"{shell.hint}\n")
     for finding in found:
         word = colours.paint(finding.severity.name.lower(), _COLOUR[finding.severity])
-        lines.append(f"{word}: {finding.what} ({finding.evidence})\n")
-        lines += [f"    {step}\n" for step in finding.mend]
+        lines.append(finding.in_words(word))
     if not found:
         lines.append(colours.paint("nothing is wrong", "green") + "\n")
     return "".join(lines)

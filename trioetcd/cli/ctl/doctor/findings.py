@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.formatting import one_line
 from trioetcd.wire.pb import etcdserverpb
 
 
@@ -30,6 +31,11 @@ class Finding:
     evidence: str
     mend: tuple[str, ...] = ()
 
+    def in_words(self, severity: str) -> str:
+        """The finding as lines for a terminal; `severity` is the word that they begin with."""
+        lines = (f"{self.what} ({self.evidence})", *(f"    {step}" for step in self.mend))
+        return f"{severity}: " + "".join(f"{one_line(line)}\n" for line in lines)
+
 
 def answering_members(facts: ClusterFacts) -> list[tuple[MemberFacts, etcdserverpb.StatusResponse]]:
     """Members that answer, with their status."""
@@ -37,7 +43,7 @@ def answering_members(facts: ClusterFacts) -> list[tuple[MemberFacts, etcdserver
 
 
 def name_of(one: MemberFacts) -> str:
-    return one.name or one.endpoint
+    return one_line(one.name or one.endpoint)
 
 
 def format_mib(size: float) -> str:

@@ -29,7 +29,7 @@ from trioetcd.cli.ctl.doctor.findings import (
 from trioetcd.cli.ctl.doctor.mixed_cluster import is_go
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
-from trioetcd.cli.ctl.output.answer import Answer
+from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
@@ -211,12 +211,9 @@ async def check(invocation: Invocation) -> None:
     else:
         outcome = _NEXT.format(", ".join(order(facts)))
     session.show(
-        Answer(
-            None,
+        own_answer(
             "".join(map(_in_words, found)) + outcome,
-            has_fields=False,
-            json=lambda: [finding_json(finding) for finding in found],
-            is_message=False,
+            lambda: [finding_json(finding) for finding in found],
         )
     )
     if worst > Severity.ADVICE:

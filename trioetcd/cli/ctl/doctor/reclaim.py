@@ -16,9 +16,10 @@ from trioetcd.cli.ctl.doctor.disk_space import FULL_SHARE, is_loose, is_tight, q
 from trioetcd.cli.ctl.doctor.findings import format_mib, name_of
 from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts, gather_facts
-from trioetcd.cli.ctl.output.answer import Answer
+from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.formatting import one_line
 from trioetcd.cli.pflag import Flag
 from trioetcd.client.values import ALL, prefix_end
 from trioetcd.wire.errors import Compacted, EtcdError
@@ -48,7 +49,7 @@ class Report:
 
     def say(self, line: str) -> None:
         if self.session.style.format == "simple":
-            self.session.console.print(f"{line}\n")
+            self.session.console.print(f"{one_line(line)}\n")
 
     def show(self) -> None:
         """Print the result.  Raises CommandFailed if it has no form in the output format."""
@@ -61,7 +62,7 @@ class Report:
         ]
         told = {"compacted": self.compacted, "members": sizes, "disarmed": self.disarmed}
         self.session.show(
-            Answer(None, has_fields=False, json=lambda: told, is_message=False),
+            own_answer("", lambda: told),
         )
 
 

@@ -6,10 +6,12 @@ import json
 
 import trio
 
+from trioetcd.cli.console import until_quit
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.member_http import Page, fetch_page
-from trioetcd.cli.ctl.output.answer import Answer
+from trioetcd.cli.ctl.output.answer import Answer, own_answer
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.formatting import printable
 from trioetcd.cli.pflag import Flag
 
 WATCH_SECONDS = 1.0
@@ -17,12 +19,21 @@ WATCH_SECONDS = 1.0
 
 async def actors(invocation: Invocation) -> None:
     invocation.no_arguments("actors takes no arguments")
+    if not invocation.parsed.is_on("watch"):
+        await _refresh(invocation)
+        return
+    invocation.session.check_access()  # may ask for a password, which needs the terminal as it is
+    async with until_quit(invocation.session.console):
+        await _refresh(invocation)
+
+
+async def _refresh(invocation: Invocation) -> None:
     console = invocation.session.console
     endpoints, is_watching = invocation.session.endpoints, invocation.parsed.is_on("watch")
     while True:
         found = {endpoint: await _tree(invocation, endpoint) for endpoint in endpoints}
         trees = {at: tree for at, tree in found.items() if isinstance(tree, Page)}
-        text = _text(trees, is_one=len(endpoints) == 1)
+        text = printable(_text(trees, is_one=len(endpoints) == 1))
         if is_watching and invocation.session.style.format == "simple":
             console.redraw(text)
         else:
@@ -44,14 +55,9 @@ def _text(trees: dict[str, Page], *, is_one: bool) -> str:
 
 def _answer(trees: dict[str, Page], text: str) -> Answer:
     """The trees by endpoint, in the JSON form of `endpoint status`."""
-    return Answer(
-        None,
+    return own_answer(
         text,
-        has_fields=False,
-        json=lambda: [
-            {"Endpoint": at, "Actors": json.loads(tree.body)} for at, tree in trees.items()
-        ],
-        is_message=False,
+        lambda: [{"Endpoint": at, "Actors": json.loads(tree.body)} for at, tree in trees.items()],
     )
 
 
@@ -75,6 +81,6 @@ COMMANDS = [
         ("actors",),
         "Shows the live tree of a member's actors",
         actors,
-        flags={"watch": Flag(False, "show it again every second")},
+        flags={"watch": Flag(False, "show it again every second, until q is pressed")},
     )
 ]

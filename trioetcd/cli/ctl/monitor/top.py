@@ -7,14 +7,14 @@ from typing import Any
 
 import trio
 
-from trioetcd.cli.console import Colours
+from trioetcd.cli.console import Colours, until_quit
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
 from trioetcd.cli.ctl.monitor.member_stats import MemberStats, stats_of
 from trioetcd.cli.ctl.monitor.prometheus import Samples
-from trioetcd.cli.ctl.output.answer import json_line
+from trioetcd.cli.ctl.output.answer import safe_json_line
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
-from trioetcd.cli.formatting import Table
+from trioetcd.cli.formatting import Table, one_line
 from trioetcd.cli.pflag import Flag
 from trioetcd.wire.go import show_size
 
@@ -39,6 +39,16 @@ async def top(invocation: Invocation) -> None:
     interval = invocation.parsed.seconds("interval")
     if interval <= 0:
         raise Misused("--interval must be more than 0")
+    if invocation.parsed.is_on("once"):
+        await _refresh(invocation, interval)
+        return
+    await session.open()
+    async with until_quit(console):
+        await _refresh(invocation, interval)
+
+
+async def _refresh(invocation: Invocation, interval: float) -> None:
+    session, console = invocation.session, invocation.session.console
     before: dict[str, Samples] = {}
     looked = trio.current_time()
     while True:
@@ -49,7 +59,7 @@ async def top(invocation: Invocation) -> None:
         looked = now
         if session.style.format == "json":
             told = {"members": [_json(row) for row in rows], "alarms": _alarms(facts)}
-            console.print(json_line(told))
+            console.print(safe_json_line(told))
         else:
             shown = _screen(facts, rows, Colours(console), console.width)
             draw = console.print if invocation.parsed.is_on("once") else console.redraw
@@ -66,8 +76,10 @@ def _screen(facts: ClusterFacts, rows: list[MemberStats], colours: Colours, widt
     lines = [f"{living} of {len(rows)} members answer"]
     for alarm in _alarms(facts):
         lines.append(colours.paint(f"alarm {alarm['alarm']} of {alarm['member']}", "red"))
-    table = fitting([dict(zip(COLUMNS, _cells(row), strict=True)) for row in rows], width)
-    lines += [f"{row.name}: {row.error}" for row in rows if row.error]
+    table = fitting(
+        [dict(zip(COLUMNS, map(one_line, _cells(row)), strict=True)) for row in rows], width
+    )
+    lines += [one_line(f"{row.name}: {row.error}") for row in rows if row.error]
     return table + "\n".join(lines) + "\n"
 
 
@@ -114,11 +126,11 @@ def _json(row: MemberStats) -> dict[str, Any]:
 COMMANDS = [
     Command(
         ("top",),
-        "Shows the members of the cluster, how far they are and how fast",
+        "Shows the members of the cluster, their progress and latencies; q quits",
         top,
         flags={
-            "interval": Flag(2.0, "time between two looks"),
-            "once": Flag(False, "look once, and end"),
+            "interval": Flag(2.0, "time between two refreshes"),
+            "once": Flag(False, "print once, and exit"),
         },
     )
 ]

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
-from trioetcd.cli.ctl.output.fields import header_fields
+from trioetcd.cli.ctl.output.fields import Rows, header, lines
 from trioetcd.cli.ctl.output.go_json import go_json
 from trioetcd.cli.errors import CommandFailed, Exit
-from trioetcd.cli.formatting import Table
+from trioetcd.cli.formatting import Table, printable_json
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 class Style:
     format: str
     hex: bool = False  # keys and values in hex, in formats for people
+    layout: str = "3.5"  # the release of etcdctl whose output is printed
 
 
 @dataclass(frozen=True)
@@ -28,12 +29,13 @@ class Answer:
 
     message: Message | None
     simple: str | bytes = ""
-    fields: Callable[[], str] | None = None  # None: the fields of the header
+    fields: Callable[[], Rows] | None = None  # None: the fields of the header
     has_fields: bool = True
     json: Callable[[], Any] | None = None
     table: Table | None = None
     marshalled: Callable[[], bytes] | None = None
     is_message: bool = True  # False: there is no message for the format protobuf
+    is_escaped: bool = False  # JSON has more escapes than Go writes
 
     def show(self, style: Style) -> str | bytes:
         """The answer in one format.  Raises CommandFailed if it has no form in this format."""
@@ -42,15 +44,17 @@ class Answer:
                 return self.simple
             case "json":
                 shown = self.json() if self.json is not None else go_json(self.message)
-                return json_line(shown)
+                return safe_json_line(shown) if self.is_escaped else json_line(shown)
             case "fields" if self.has_fields:
-                return self.fields() if self.fields is not None else header_fields(self.message)
+                rows = self.fields() if self.fields is not None else header(self.message)
+                is_35 = style.layout == "3.5"
+                return lines(rows, hex_ids=style.hex and not is_35, zero_revision=is_35)
             case "protobuf" if self.is_message:
                 if self.marshalled is not None:
                     return self.marshalled()
                 return self.message.SerializeToString() if self.message is not None else b""
             case "table" if self.table is not None:
-                return self.table.draw()
+                return self.table.draw(boxed=style.layout == "3.7")
         raise CommandFailed(f"{style.format} not supported as output format", Exit.BAD_FEATURE)
 
 
@@ -63,3 +67,13 @@ def json_line(shown: Any) -> str:
     for character, escaped in _ESCAPED.items():
         text = text.replace(character, escaped)
     return text + "\n"
+
+
+def safe_json_line(shown: Any) -> str:
+    """Like `json_line`, for commands that etcdctl does not have: safe to print on a terminal."""
+    return printable_json(json_line(shown))
+
+
+def own_answer(text: str, shown: Callable[[], Any]) -> Answer:
+    """The result of a command that etcdctl lacks: JSON, or text that the caller has escaped."""
+    return Answer(None, text, has_fields=False, json=shown, is_message=False, is_escaped=True)

@@ -6,41 +6,69 @@ Source: etcd etcdctl/ctlv3/command/printer_fields.go.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Any
 
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import authpb, etcdserverpb, mvccpb
 from trioetcd.wire.pb.pool import word_of
 
-Rows = Iterable[tuple[str, object]]
+Rows = Iterable[tuple[str, object] | None]  # names and values; None is an empty line
 _PERMISSIONS = authpb.Permission.Type.DESCRIPTOR
 
 
-def lines(rows: Rows) -> str:
-    return "".join(f'"{name}" : {_shown(value)}\n' for name, value in rows)
+@dataclass(frozen=True)
+class Bare:
+    """A word that is printed without quotes."""
+
+    text: str
 
 
-def _shown(value: object) -> str:
+@dataclass(frozen=True)
+class Id:
+    """The id of a cluster, member or lease, which --hex prints in hexadecimal from 3.6 on."""
+
+    number: int
+    digits: int = 0  # padded with zeros to this length
+
+
+def lease(number: int) -> Id:
+    return Id(number, 16)
+
+
+def lines(rows: Rows, *, hex_ids: bool, zero_revision: bool) -> str:
+    """The rows as text; `zero_revision` keeps the revision of a header that has none."""
+    return "".join(
+        "\n" if row is None else f'"{row[0]}" :{_shown(row[1], hex_ids)}\n'
+        for row in rows
+        if zero_revision or row != ("Revision", 0)
+    )
+
+
+def _shown(value: object, hex_ids: bool) -> str:
+    """A value with the space before it."""
     match value:
         case bool():
-            return "true" if value else "false"
+            return " true" if value else " false"
         case bytes() | str():
-            return go_quote(value)
-    return str(value)
+            return f" {go_quote(value)}"
+        case list():
+            return "".join(_shown(one, hex_ids) for one in value)
+        case Bare(text):
+            return f" {text}"
+        case Id(number, digits):
+            return f" {number:0{digits}x}" if hex_ids else f" {number}"
+    return f" {value}"
 
 
 def header(message: Any) -> Rows:
     found = message.header
     return (
-        ("ClusterID", found.cluster_id),
-        ("MemberID", found.member_id),
+        ("ClusterID", Id(found.cluster_id)),
+        ("MemberID", Id(found.member_id)),
         ("Revision", found.revision),
         ("RaftTerm", found.raft_term),
     )
-
-
-def header_fields(message: Any) -> str:
-    return lines(header(message))
 
 
 def kv_rows(kv: mvccpb.KeyValue, before: str = "") -> Rows:
@@ -50,7 +78,7 @@ def kv_rows(kv: mvccpb.KeyValue, before: str = "") -> Rows:
         (f"{before}ModRevision", kv.mod_revision),
         (f"{before}Version", kv.version),
         (f"{before}Value", kv.value),
-        (f"{before}Lease", kv.lease),
+        (f"{before}Lease", lease(kv.lease)),
     )
 
 
@@ -105,13 +133,3 @@ def permission_rows(answer: etcdserverpb.AuthRoleGetResponse) -> Rows:
         yield "PermType", Bare(" " + word_of(_PERMISSIONS, permission.permType))
         yield "Key", permission.key
         yield "RangeEnd", permission.range_end
-
-
-class Bare:
-    """A word that is printed without quotes."""
-
-    def __init__(self, text: str) -> None:
-        self._text = text
-
-    def __str__(self) -> str:
-        return self._text

@@ -7,10 +7,10 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
 
 from trioetcd.cli.console import Console
-from trioetcd.cli.ctl.command import Invocation
+from trioetcd.cli.ctl.command import PROGRAM, Invocation
 from trioetcd.cli.ctl.endpoints import endpoints_of
 from trioetcd.cli.ctl.flags import GLOBAL, REACHING, with_environment, with_profile
-from trioetcd.cli.ctl.session import TIMED_OUT, Session
+from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.ctl.ui.overview import Monitor
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.pflag import Parsed
@@ -46,13 +46,8 @@ async def open_cluster(
     """
     session = Session(parsed, console, await endpoints_of(parsed, console), clients, network)
     session.check_access()
-    try:
-        client = await session.client()
-    except CommandFailed as failure:
-        if failure.text != TIMED_OUT:
-            raise
-        client = await session.client()  # it logs in when the cluster answers
-    invocation = Invocation(parsed, session)
+    client = await session.open()
+    invocation = Invocation(parsed, PROGRAM, session)
     return Cluster(name, invocation, client, Monitor(invocation))
 
 

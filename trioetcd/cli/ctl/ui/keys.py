@@ -12,12 +12,12 @@ from http import HTTPStatus
 
 import trio
 
-from trioetcd.cli.ctl.output.go_json import printable
 from trioetcd.cli.ctl.revisions import versions
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.kubernetes import kind_of
 from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, Tell, key_of, text_of
 from trioetcd.cli.ctl.ui.value_views import compare, piece, readable, views_of
+from trioetcd.cli.formatting import printable
 from trioetcd.client import Client, KeyValue, Listing
 from trioetcd.client import key as condition_on
 from trioetcd.client.errors import MaybeApplied

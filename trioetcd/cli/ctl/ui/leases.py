@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from trioetcd.cli.ctl.session import run_parallel
+from trioetcd.cli.ctl.batches import run_parallel
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.keys import excerpt
 from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, text_of

@@ -9,8 +9,8 @@ from __future__ import annotations
 import json
 from http import HTTPStatus
 
+from trioetcd.cli.ctl.batches import run_parallel
 from trioetcd.cli.ctl.member_http import fetch_page
-from trioetcd.cli.ctl.session import run_parallel
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, number_of, text_of
 from trioetcd.client import Auth, EtcdError

@@ -11,8 +11,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from trioetcd.cli.ctl.output.go_json import printable
 from trioetcd.cli.ctl.ui.kubernetes import Undecodable, is_kubernetes, to_yaml
+from trioetcd.cli.formatting import printable
 
 TEXT_BYTES = 64 << 10  # bytes of text in one piece
 HEX_BYTES = 16 << 10

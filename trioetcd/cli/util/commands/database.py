@@ -23,7 +23,7 @@ from trioetcd.cli.formatting import Table
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
-from trioetcd.cli.util.data_dir import opened
+from trioetcd.cli.util.data_dir import as_snapshot, opened
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import show_size
@@ -62,6 +62,12 @@ def hashkv(invocation: Invocation) -> None:
             _show(invocation, _hash(found.engine, invocation.parsed.number("rev")))
         return
     path = invocation.only_argument("hashkv requires exactly one argument")
+    with as_snapshot(path) as file:
+        _show(invocation, _hash(_load(invocation, file), invocation.parsed.number("rev")))
+
+
+def _load(invocation: Invocation, path: str) -> Engine:
+    """The rows of a snapshot file, in memory.  Raises CommandFailed."""
     try:
         source = with_read_progress(invocation.disk).open(path)
     except OSError as error:
@@ -78,7 +84,7 @@ def hashkv(invocation: Invocation) -> None:
         raise CommandFailed(f"read {path}: {reason(error)}") from error
     finally:
         source.close()
-    _show(invocation, _hash(engine, invocation.parsed.number("rev")))
+    return engine
 
 
 def _hash(engine: Engine, revision: int) -> KVHash:

@@ -10,14 +10,13 @@ from __future__ import annotations
 import shutil
 import sys
 from collections.abc import Iterable, Iterator
+from contextlib import closing
 from hashlib import sha256
 
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine, NewDatabase
 from trioetcd.actors.bolt.reader import BoltCorrupt
-from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, open_database
-from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.wal.disk import write_file
@@ -28,7 +27,7 @@ from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.snapshot import RESTORE
 from trioetcd.cli.util.commands.wal import commit_index
-from trioetcd.cli.util.data_dir import DataDir, is_go, locked, opened, places
+from trioetcd.cli.util.data_dir import DataDir, bolt_pages, is_go, locked, opened, places
 from trioetcd.cli.util.in_place_move import Move, move
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
@@ -139,16 +138,11 @@ def _check_whole(invocation: Invocation, wal: str, applied: int) -> None:
 
 def _to_go(invocation: Invocation, found: DataDir, output: str) -> None:
     """Write a snapshot file, which etcdutl can restore."""
-    snapshot = found.engine.snapshot()
     try:
-        writer = BoltWriter(lambda: buckets_of(snapshot, STORAGE_VERSION))
-        for _ in writer.layout():
-            pass
-        write_file(invocation.disk, output, f"{output}.part", _with_digest(writer.pages()))
+        with closing(bolt_pages(found.engine)) as pages:
+            write_file(invocation.disk, output, f"{output}.part", _with_digest(pages))
     except OSError as error:
         raise CommandFailed(f"open {error.filename or output}: {reason(error)}") from error
-    finally:
-        snapshot.close()
     invocation.print(f"{output} is ready for `etcdutl snapshot restore {output}`\n")
 
 

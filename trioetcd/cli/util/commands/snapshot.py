@@ -1,8 +1,6 @@
 """snapshot status, snapshot restore.
 
-Source: etcd etcdutl/etcdutl/snapshot_command.go.
-
-Source: etcd etcdutl/etcdutl/printer.go.
+Source: etcd etcdutl/etcdutl/snapshot_command.go, printer.go.
 """
 
 from __future__ import annotations
@@ -10,6 +8,8 @@ from __future__ import annotations
 import json
 import shutil
 import sys
+from contextlib import closing
+from dataclasses import replace
 
 from trioetcd.actors.backend.lmdb_engine import NewDatabase
 from trioetcd.actors.bolt.reader import BoltCorrupt
@@ -21,6 +21,7 @@ from trioetcd.cli.formatting import Table
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
+from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
 from trioetcd.server.node.storage.restore import Restoration, restore
@@ -57,11 +58,8 @@ RESTORE = {
 def status(invocation: Invocation) -> None:
     path = invocation.only_argument("snapshot status requires exactly one argument")
     try:
-        source = invocation.disk.open(path)
-        try:
+        with as_snapshot(path) as file, closing(invocation.disk.open(file)) as source:
             found = status_of(source)
-        finally:
-            source.close()
         invocation.print(show_status(found, invocation.format))
     except UnsupportedFormat as error:
         raise CommandFailed(str(error), Exit.BAD_FEATURE) from error
@@ -104,7 +102,8 @@ def restore_snapshot(invocation: Invocation) -> None:
     try:
         disk = with_read_progress(invocation.disk)
         log = LineLog([sys.stderr], as_json=False)
-        restore(task, disk, NewDatabase, shutil.rmtree, log, begun)
+        with as_snapshot(path) as file:
+            restore(replace(task, snapshot=file), disk, NewDatabase, shutil.rmtree, log, begun)
     except (BadURL, BadInitialCluster, BoltCorrupt, SnapshotRefused) as error:
         raise CommandFailed(str(error)) from error
     except OSError as error:

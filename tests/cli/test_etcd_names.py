@@ -1,0 +1,64 @@
+"""`util link` creates etcd's three names, and the program acts by its name."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tests.architecture.source import ROOT
+from trioetcd.cli.main import main
+
+SCRIPT = Path(sys.executable).with_name("trioetcd").resolve()
+
+
+def test_each_link_acts_like_the_program_of_its_name(tmp_path):
+    assert main(["util", "link", str(tmp_path / "bin")]) == 0
+    for name, word, begin in (
+        ("etcd", "--version", "etcd Version: 3.6"),
+        ("etcdctl", "version", "etcdctl version: 3.6"),
+        ("etcdutl", "version", "etcdutl version: 3.6"),
+    ):
+        out = subprocess.check_output([tmp_path / "bin" / name, word], text=True)
+        assert out.startswith(begin)
+
+
+def test_a_real_etcd_is_replaced_only_by_force(tmp_path, capsys):
+    (tmp_path / "etcdctl").write_text("real")
+    assert main(["util", "link", str(tmp_path)]) == 1
+    assert "etcdctl without --force" in capsys.readouterr().err
+    assert [(path.name, path.read_text()) for path in tmp_path.iterdir()] == [("etcdctl", "real")]
+    assert main(["util", "link", str(tmp_path), "--force"]) == 0
+    assert main(["util", "link", str(tmp_path)]) == 0  # its own links are no obstacle
+    assert [path.resolve() for path in tmp_path.iterdir()] == [SCRIPT] * 3
+
+
+def test_pip_installs_none_of_the_names():
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    assert list(project["scripts"]) == ["trioetcd"]
+
+
+@pytest.mark.parametrize(
+    ("name", "line", "usage"),
+    [
+        ("etcdctl", "get -h", "\tetcdctl get "),
+        ("etcdctl-3.6.0", "options", '--layout="3.6"'),
+        ("etcdutl", "defrag -h", "  etcdutl defrag "),
+        ("etcd", "gateway start -h", "  etcd gateway start "),
+    ],
+)
+def test_help_uses_the_name(name: str, line: str, usage: str, capsys):
+    assert main(line.split(), name) == 0
+    assert usage in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("name", "word"), [("etcdctl", "member"), ("etcdutl", "migrate")])
+def test_completion_is_for_the_name(name: str, word: str, capsys):
+    assert main(["completion", "bash"], name) == 0
+    ask = f"COMP_LINE='{name} {word[:3]}' COMP_POINT=99; __{name}; echo $COMPREPLY; complete -p"
+    script = f"{capsys.readouterr().out}\n{ask}"
+    out = subprocess.check_output(["bash"], input=script, text=True)
+    assert out == f"{word}\ncomplete -o default -F __{name} {name}\n"

@@ -1,0 +1,1 @@
+"""`trioetcd gateway`: a TCP proxy that gives clients one stable address for a cluster."""
