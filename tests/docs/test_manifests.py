@@ -1,0 +1,140 @@
+"""The Kubernetes manifests: their commands run as processes, and their probes respond.
+
+Every host and port of a pod becomes a free port of this machine, and every mount a directory.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import subprocess
+from collections import defaultdict
+from contextlib import ExitStack
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.architecture.source import ROOT
+from tests.free_port import free_port
+from tests.interop.etcd_process import READY
+from tests.interop.processes import clean_environment
+from tests.wire.ca_files import Authority
+from trioetcd.cli.main import main
+
+OPERATE = ROOT / "docs" / "operate"
+PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
+
+
+def manifest(name: str, kind: str) -> dict:
+    documents = yaml.safe_load_all((OPERATE / "kubernetes" / name).read_text())
+    return next(one for one in documents if one["kind"] == kind)
+
+
+class Kubelet:
+    """Runs the container of a manifest, once for each pod."""
+
+    def __init__(self, home: Path, stack: ExitStack) -> None:
+        self.home = home
+        self.ports: dict[tuple[str, int], int] = defaultdict(free_port)
+        self._stack = stack
+        # The image's own command creates the links.
+        [line] = re.findall(r"trioetcd (util link \S+)", (OPERATE / "Containerfile").read_text())
+        assert main(shlex.split(line.replace(" /", f" {home}/"))) == 0
+        self.bin = home / "usr/local/bin"
+
+    def start(self, container: dict, pod: str, hosts: dict[str, str]) -> subprocess.Popen[str]:
+        """`hosts` has the pod of each host name; all other addresses are this pod's."""
+
+        def local(found: re.Match[str]) -> str:
+            host, port = found[1], int(found[2])
+            # kubeadm listens on the same port twice: on loopback, and on the node's address.
+            owner = f"{pod} loopback" if found[0] == "127.0.0.1:2379" else hosts.get(host, pod)
+            return f"127.0.0.1:{self.ports[owner, port]}"
+
+        text = "\n".join(container["command"][1:])
+        for variable in container.get("env", ()):
+            assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
+            text = text.replace(f"$({variable['name']})", pod)
+        text = re.sub(r"(?<=//)([\w.-]+):(\d+)", local, text)
+        for mount in container["volumeMounts"]:
+            text = text.replace(f"={mount['mountPath']}", f"={self.home / pod / mount['name']}")
+        assert text.count("=/") == text.count(f"={self.home}"), "a path is on no volume"
+        command = [self.bin / container["command"][0], *text.split("\n")]
+        process = subprocess.Popen(
+            command, stderr=subprocess.PIPE, text=True, env=clean_environment()
+        )
+        self._stack.enter_context(process)
+        self._stack.callback(process.kill)
+        return process
+
+    def probe(self, container: dict, pod: str, name: str) -> int:
+        get = container[name]["httpGet"]
+        named = {port["name"]: port["containerPort"] for port in container.get("ports", ())}
+        port = self.ports[pod, named.get(get["port"], get["port"])]
+        connection = HTTPConnection("127.0.0.1", port, timeout=30)
+        self._stack.callback(connection.close)
+        connection.request("GET", get["path"])
+        return connection.getresponse().status
+
+    def etcdctl(self, pod: str, *words: str) -> str:
+        endpoint = f"--endpoints=127.0.0.1:{self.ports[pod, 2379]}"
+        command = [self.bin / "etcdctl", endpoint, "--command-timeout=30s", *words]
+        return subprocess.check_output(command, text=True, env=clean_environment())
+
+
+def wait_for(process: subprocess.Popen[str], *messages: str) -> None:
+    """Read the log until it has had all messages."""
+    log = ""
+    while not all(message in log for message in messages):
+        line = process.stderr.readline()
+        assert line, f"the member has exited:\n{log}"
+        log += line
+
+
+@pytest.fixture
+def kubelet(tmp_path):
+    with ExitStack() as stack:
+        yield Kubelet(tmp_path, stack)
+
+
+def test_kubeadms_static_pod_serves_and_passes_its_probes(kubelet):
+    [container] = manifest("kubeadm-etcd.yaml", "Pod")["spec"]["containers"]
+    certs = kubelet.home / "control-1/etcd-certs"
+    certs.mkdir(parents=True)
+    authority = Authority(certs)
+    authority.write(str(certs / "ca.crt"))
+    for name in ("server", "peer", "healthcheck-client"):
+        pair = authority.issue(name, common_name=name)
+        Path(pair.cert_file).rename(certs / f"{name}.crt")
+        Path(pair.key_file).rename(certs / f"{name}.key")
+    wait_for(kubelet.start(container, "control-1", {}), READY, "serving metrics")
+    assert [kubelet.probe(container, "control-1", name) for name in PROBES] == [200] * 3
+    client = certs / "healthcheck-client"
+    tls = (f"--cacert={certs}/ca.crt", f"--cert={client}.crt", f"--key={client}.key")
+    assert "is healthy" in kubelet.etcdctl("control-1", *tls, "endpoint", "--cluster", "health")
+
+
+def test_the_statefulset_is_live_without_a_quorum_and_ready_with_one(kubelet):
+    found = manifest("statefulset.yaml", "StatefulSet")
+    spec = found["spec"]
+    [container] = spec["template"]["spec"]["containers"]
+    pods = [f"{found['metadata']['name']}-{number}" for number in range(spec["replicas"])]
+    hosts = {f"{pod}.{spec['serviceName']}": pod for pod in pods}
+    first = kubelet.start(container, pods[0], hosts)
+    wait_for(first, "serving metrics")
+    assert [kubelet.probe(container, pods[0], name) for name in PROBES] == [200, 200, 503]
+    for process in [first, *[kubelet.start(container, pod, hosts) for pod in pods[1:]]]:
+        wait_for(process, READY)
+    assert kubelet.etcdctl(pods[0], "endpoint", "--cluster", "health").count("is healthy") == 3
+    assert {kubelet.probe(container, pod, name) for pod in pods for name in PROBES} == {200}
+
+
+@pytest.mark.parametrize("arguments", ["--version", "etcd --version"])
+def test_the_image_accepts_flags_and_commands(arguments: str, kubelet):
+    [line] = re.findall(r"^ENTRYPOINT (.*)", (OPERATE / "Containerfile").read_text(), re.MULTILINE)
+    environment = clean_environment(PATH=f"{kubelet.bin}:/usr/bin:/bin")
+    out = subprocess.check_output([*json.loads(line), *arguments.split()], env=environment)
+    assert out.startswith(b"etcd Version: 3.6")
