@@ -138,12 +138,12 @@ async def test_a_message_has_a_limit():
 async def test_the_last_message_arrives():
     async def talk(socket: WebSocket) -> None:
         await socket.receive()
-        await socket.send("send_goaway")
+        await socket.send("goodbye")
 
     async with talking(talk) as client:
         await client.say("one", "two")
 
-        assert await client.hear() == ("text", "send_goaway")
+        assert await client.hear() == ("text", "goodbye")
         assert await client.hear() == ENDED
 
 

@@ -187,5 +187,5 @@ async def test_an_endless_response_can_end_properly_when_the_server_stops(autoju
         lifecycle.drain()
 
         response = await peer.response(1)
-        assert (response.body, response.ended) == (b"one send_goaway", True)
+        assert (response.body, response.ended) == (b"one goodbye", True)
         assert (await peer.goaway()).error_code == E.NO_ERROR
