@@ -45,16 +45,23 @@ class Membership:
     Invariant: no id is in both `members` and `removed`; the backend's rows are the same.
     """
 
-    def __init__(self, sink: BucketWriter, cluster_id: int) -> None:
+    def __init__(
+        self,
+        sink: BucketWriter,
+        cluster_id: int,
+        *,
+        own_release: str = ETCD_VERSION,
+        on_change: Callable[[], None] | None = None,
+    ) -> None:
+        """`on_change` is called when an entry has changed members, version or downgrade."""
         self._rows = sink
         self.cluster_id = cluster_id
         self.members: dict[int, Member] = {}
         self.removed: set[int] = set()
         self.version = ""  # the cluster version, "3.6.0"; empty before the first decision
         self.downgrade_target = ""  # "3.5.0" while a downgrade is enabled
-        self.on_change: Callable[[], None] = _nothing  # called after each change
-        # The version that this member reports; a setting, not replicated.
-        self.own_release = ETCD_VERSION
+        self.own_release = own_release  # reported by this member; a setting, not replicated
+        self._on_change = on_change
 
     def restore(
         self,
@@ -68,7 +75,6 @@ class Membership:
         self.removed = {int(key, 16) for key in removed}
         self.version = (version or b"").decode()
         self.downgrade_target = downgrade_target(downgrade)
-        self.on_change()
 
     def is_removed(self, member_id: int) -> bool:
         return member_id in self.removed
@@ -131,7 +137,7 @@ class Membership:
             self.removed.add(change.node_id)
             self._rows.delete(MEMBERS, _key(change.node_id))
             self._rows.put(REMOVED, _key(change.node_id), b"removed")
-            self.on_change()
+            self._notify()
             return
         named = Member.from_json(change.context)
         known = self.members.get(change.node_id)
@@ -143,7 +149,7 @@ class Membership:
         else:
             learner = change.type is ConfChangeType.ADD_LEARNER
             self._store(replace(named, is_learner=learner))
-        self.on_change()
+        self._notify()
 
     def update_attributes(self, member_id: int, name: str, client_urls: Iterable[str]) -> None:
         """Set the name and client URLs that a member has published at startup."""
@@ -154,7 +160,7 @@ class Membership:
     def set_version(self, version: str) -> None:
         self.version = version
         self._rows.put(CLUSTER, VERSION_KEY, version.encode())
-        self.on_change()
+        self._notify()
 
     def set_downgrade(self, target: str) -> None:
         """Set the version to which members will be downgraded; empty ends the downgrade."""
@@ -162,6 +168,11 @@ class Membership:
         fields = {"target-version": target, "enabled": bool(target)}
         value = json.dumps(fields, separators=(",", ":")).encode()
         self._rows.put(CLUSTER, DOWNGRADE_KEY, value)
+        self._notify()
+
+    def _notify(self) -> None:
+        if self._on_change is not None:
+            self._on_change()
 
     def _store(self, member: Member) -> None:
         self.members[member.id] = member
@@ -172,10 +183,6 @@ def downgrade_target(row: bytes | None) -> str:
     """The target version in a stored row; empty if no downgrade is enabled."""
     fields = json.loads(row or b"{}")
     return str(fields.get("target-version", "")) if fields.get("enabled") else ""
-
-
-def _nothing() -> None:
-    """Default of the hook."""
 
 
 def _key(member_id: int) -> bytes:

@@ -18,6 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
+from urllib.request import urlopen
 
 import trioetcd.blocking
 from tests.free_port import free_port
@@ -153,6 +154,16 @@ class MovingCluster:
                 self.etcdctl("move-leader", wanted, server=self.members[old])
 
         self._until(move)
+
+    def wait_for_version(self) -> None:
+        """Wait until every member knows the cluster's version, on which some entries depend."""
+
+        def check() -> None:
+            for server in self.members.values():
+                with urlopen(f"http://{server.address}/version") as response:
+                    assert json.load(response)["etcdcluster"][:3] == self.release[:3]
+
+        self._until(check)
 
     def replace(self, name: str, kind: str) -> str:
         """Add a member of `kind`, and remove this one; the new name."""

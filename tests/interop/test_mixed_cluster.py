@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -15,15 +16,15 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import Terminal
+from tests.free_port import free_port
 from tests.interop.etcd_process import EtcdFailed
 from tests.interop.moving_cluster import LOOK_SECONDS, MovingCluster, moving_cluster
 from tests.interop.peer_cut import PeerCut
-from tests.interop.processes import READY_SECONDS, Server
+from tests.interop.processes import GO, READY_SECONDS, Server
 from trioetcd.blocking import open_client
 from trioetcd.cli.ctl.doctor import mixed_cluster
 from trioetcd.errors import EtcdError
 
-GO = ["etcd-3.4.23", "etcd-3.5.1"]
 INITIAL_CHECK = "--experimental-initial-corrupt-check"
 SNAPSHOT_COUNT = 10  # entries
 TRANSFERS = 5  # of the lead
@@ -192,6 +193,42 @@ def test_etcd_joins_again_after_a_downgrade(tmp_path: Path):
         ours.start()
         wait_for(lambda: version(ours) == "3.5.0")
         cluster.add(kind)
+        cluster.check_hashes()
+
+
+@pytest.mark.parametrize("kind", GO)
+def test_a_new_cluster_forms_before_its_last_member_starts(kind: str, tmp_path: Path):
+    """Until then the cluster has no version that says which entries its members can read."""
+    cluster = MovingCluster(tmp_path)
+    cluster.release = kind.removeprefix("etcd-")
+    cluster.urls = {name: f"http://127.0.0.1:{free_port()}" for name in ("m1", "m2", "m3")}
+    *first, last = map(cluster._server, cluster.urls, (kind, "trioetcd", kind))
+    try:
+        with ThreadPoolExecutor(2) as pool:
+            list(pool.map(Server.start, first))
+        last.start()
+        cluster.check_hashes()
+    finally:
+        for server in cluster.members.values():
+            server.kill()
+
+
+@pytest.mark.parametrize(
+    ("old", "new"), [pair for pair in pairwise(sorted(GO)) if pair[0] != "etcd-3.4.23"]
+)
+def test_etcd_is_downgraded_in_place_under_a_trioetcd_leader(old: str, new: str, tmp_path: Path):
+    target = old.removeprefix("etcd-").rpartition(".")[0]
+    with moving_cluster([new] * 2 + ["trioetcd"], tmp_path) as (cluster, load):
+        load.stop()
+        theirs, _, ours = cluster.members.values()
+        cluster.wait_for_version()
+        cluster.lead("m3")
+        downgrade = ("--endpoints", ours.address, "downgrade", "enable", target)
+        assert trio.run(Terminal(None).run, *downgrade).status == 0
+        wait_for(lambda: any("ready to downgrade" in line for line in list(theirs.log)))
+        theirs.stop()
+        theirs.kind = old
+        theirs.start()
         cluster.check_hashes()
 
 

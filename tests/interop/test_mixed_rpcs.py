@@ -238,6 +238,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory) -> Iterator[Moving
     kinds, flags = [request.param] * 2 + ["trioetcd"], ["--bcrypt-cost=4"]
     with moving_cluster(kinds, tmp_path_factory.mktemp("mixed"), flags) as (cluster, load):
         load.stop()
+        cluster.wait_for_version()
         cluster.etcdctl("user", "add", "{user}:{password}".format(**ROOT))
         cluster.etcdctl("role", "add", "root")
         cluster.etcdctl("user", "grant-role", "root", "root")

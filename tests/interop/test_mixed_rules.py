@@ -10,8 +10,11 @@ import pytest
 import trio
 from google.protobuf.message import Message
 
+from tests.free_port import free_port
 from tests.interop.moving_cluster import PREFIX, MovingCluster, moving_cluster
 from tests.interop.processes import GO, Server
+from trioetcd.actors.cluster.versions import is_below
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.net.network import Address, RealNetwork
 from trioetcd.wire.pb import authpb
@@ -24,6 +27,7 @@ NOT_RANGES = [(b"z", b"a"), (b"", b""), (b"", b"b"), (b"q", b"q")]
 def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[MovingCluster]:
     with moving_cluster([request.param] * 2 + ["trioetcd"], tmp_path) as (cluster, load):
         load.stop()
+        cluster.wait_for_version()
         cluster.etcdctl("del", "--prefix", PREFIX)  # the load may have written before it stopped
         yield cluster
 
@@ -40,6 +44,19 @@ def ask(server: Server, method: str, request: Message, token: str = "") -> bytes
     return trio.run(call)
 
 
+def is_accepted(server: Server, method: str, request: Message, token: str = "") -> bool:
+    try:
+        ask(server, method, request, token)
+    except EtcdError:
+        return False
+    return True
+
+
+def is_lenient(cluster: MovingCluster) -> bool:
+    """Whether the cluster's release accepts the requests below, which 3.6 and later refuse."""
+    return is_below(cluster.release, "3.6.0")
+
+
 def test_a_nested_put_without_space(cluster: MovingCluster):
     alarm = pb.AlarmRequest(action=pb.AlarmRequest.ACTIVATE, alarm=pb.NOSPACE)
     ask(cluster.any, "Maintenance/Alarm", alarm)
@@ -47,9 +64,10 @@ def test_a_nested_put_without_space(cluster: MovingCluster):
         request = pb.TxnRequest()
         put = request.success.add().request_txn.success.add().request_put
         put.key = name.encode()
-        ask(server, "KV/Txn", request)
+        assert is_accepted(server, "KV/Txn", request) == is_lenient(cluster)
     cluster.check_hashes()
-    assert cluster.etcdctl("get", "", "--prefix", "--keys-only").split() == list(cluster.members)
+    keys = cluster.etcdctl("get", "", "--prefix", "--keys-only").split()
+    assert keys == (list(cluster.members) if is_lenient(cluster) else [])
 
 
 def test_a_permission_on_no_range(cluster: MovingCluster):
@@ -58,12 +76,13 @@ def test_a_permission_on_no_range(cluster: MovingCluster):
         for key, end in NOT_RANGES:
             given = authpb.Permission(key=key, range_end=end)
             request = pb.AuthRoleGrantPermissionRequest(name=name, perm=given)
-            ask(server, "Auth/RoleGrantPermission", request)
+            assert is_accepted(server, "Auth/RoleGrantPermission", request) == is_lenient(cluster)
     for role in cluster.members:
         for server in cluster.members.values():
             answer = ask(server, "Auth/RoleGet", pb.AuthRoleGetRequest(role=role))
             found = pb.AuthRoleGetResponse.FromString(answer).perm
-            assert [(each.key, each.range_end) for each in found] == sorted(NOT_RANGES)
+            expected = sorted(NOT_RANGES) if is_lenient(cluster) else []
+            assert [(each.key, each.range_end) for each in found] == expected
 
 
 def test_a_lease_of_others_in_a_transaction(cluster: MovingCluster):
@@ -85,14 +104,15 @@ def test_a_lease_of_others_in_a_transaction(cluster: MovingCluster):
         request = pb.TxnRequest()
         put = request.success.add().request_put
         put.key, put.lease = b"own", lease
-        ask(server, "KV/Txn", request, pb.AuthenticateResponse.FromString(login).token)
+        token = pb.AuthenticateResponse.FromString(login).token
+        assert is_accepted(server, "KV/Txn", request, token) == is_lenient(cluster)
     cluster.check_hashes()
 
 
 def test_new_urls_of_a_learner(cluster: MovingCluster):
     url = "--peer-urls=http://127.0.0.1"
-    cluster.etcdctl("member", "add", "learner", f"{url}:1", "--learner")
-    cluster.etcdctl("member", "update", cluster.ids()[""], f"{url}:2")
+    cluster.etcdctl("member", "add", "learner", f"{url}:{free_port()}", "--learner")
+    cluster.etcdctl("member", "update", cluster.ids()[""], f"{url}:{free_port()}")
     cluster.check_hashes()  # all have applied it
     lists = {
         tuple(sorted(server.etcdctl("member", "list").stdout.splitlines()))

@@ -39,8 +39,10 @@ def test_a_member_whose_log_is_gone_gets_a_snapshot_from_either_kind(kind: str, 
         assert any("received and saved database snapshot" in line for line in ours.log)
         cluster.check_hashes()
         cluster.remove("m1")
-        cluster.add(kind)
+        theirs = cluster.members[cluster.add(kind)]
         assert any("sent database snapshot" in line for line in ours.log)
+        cluster.check_hashes()
+        theirs.restart()
         cluster.check_hashes()
 
 

@@ -33,9 +33,9 @@ def change(kind: ConfChangeType, member: Member, *, is_promote: bool | None = No
 
 
 def test_every_change_of_members_is_one_line():
-    membership, log = Membership(NoRows(), 1), LinesLog()
+    membership = Membership(NoRows(), 1, on_change=lambda: news.members_changed())
+    log = LinesLog()
     news = ClusterLog(membership, RaftStatus(1), log)
-    membership.on_change = news.members_changed
     learner = Member(2, ("http://b:2380",), is_learner=True)
     steps = {
         "added member": change(ConfChangeType.ADD_LEARNER, learner),

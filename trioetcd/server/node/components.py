@@ -1,6 +1,6 @@
 """Builds the parts of a member and connects them; `tree.py` runs them.
 
-Together with `services.py`, this is the only module in which the parts of a member meet.
+This is the only module in which the parts of a member meet.
 """
 
 from __future__ import annotations
@@ -31,17 +31,26 @@ from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
-from trioetcd.server.api.pipeline.admission import CallFilter, CommitTimes, Quota
+from trioetcd.server.api.pipeline.admission import CallFilter, CommitTimes, FilteredRegistry, Quota
 from trioetcd.server.api.pipeline.header import HeaderWriter
+from trioetcd.server.api.pipeline.local_calls import Caller
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
-from trioetcd.server.api.services.lease import PrimaryLessor
+from trioetcd.server.api.services.auth import AuthService, Passwords
+from trioetcd.server.api.services.cluster import ClusterService
+from trioetcd.server.api.services.concurrency import ElectionService, LockService
+from trioetcd.server.api.services.health import HealthService
+from trioetcd.server.api.services.kv import KVService
+from trioetcd.server.api.services.lease import LeaseService, PrimaryLessor
+from trioetcd.server.api.services.maintenance import DowngradeService, MaintenanceService
 from trioetcd.server.api.services.peer_rpcs import PeerRPCs
+from trioetcd.server.api.services.reflection import ReflectionService
+from trioetcd.server.api.services.snapshot import SnapshotService
+from trioetcd.server.api.services.watch import WatchService
 from trioetcd.server.audit import Audit, AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node import services
-from trioetcd.server.node.duties.cluster_version import VersionDuty
+from trioetcd.server.node.duties.cluster_version import VersionDuty, may_hold_3_4
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
 from trioetcd.server.node.duties.corruption import CorruptionChecks
 from trioetcd.server.node.duties.monitor import Monitor
@@ -53,13 +62,14 @@ from trioetcd.server.node.storage.state import ReplicatedState
 from trioetcd.server.peer.link import LinkSettings
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.server import PeerService
-from trioetcd.wire.grpc.server.service import Registry
+from trioetcd.wire.grpc.server.service import Context, Registry
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
 
 if TYPE_CHECKING:
     from trioetcd.actors.auth.jwt_tokens import JWTTokens
+
 
 CHECKPOINT_SECONDS = 300.0  # between lease checkpoints; etcd's value
 COMMIT_DELAY = 0.001  # seconds; a client that writes one key at a time sends its next earlier
@@ -143,9 +153,10 @@ class Components:
                 election_timeout=settings.election_timeout,
                 heartbeat_interval=settings.heartbeat_interval,
                 log=self.log_to,
+                release=settings.release,
+                on_membership_change=self._follow_members,
             )
         self.leases, self.alarms, self.membership = state.leases, state.alarms, state.membership
-        self.membership.own_release = settings.release
         self.store, self.auth, self.applier = state.store, state.auth, state.applier
         self.state = state
 
@@ -241,11 +252,11 @@ class Components:
 
     def _build_services(self, settings: NodeSettings, seams: Seams) -> None:
         """Build the services that other parts use directly."""
-        self.kv = services.make_kv(self)
-        self.cluster = services.make_cluster(self)
-        self.maintenance = services.make_maintenance(self)
-        self.auth_service = services.make_auth(self, seams)
-        self.registry = services.register_all(self)
+        self.kv = _make_kv(self)
+        self.cluster = _make_cluster(self)
+        self.maintenance = _make_maintenance(self)
+        self.auth_service = _make_auth(self, seams)
+        self.registry = _register_all(self)
         self._observe_calls(settings, seams)
 
     def _observe_calls(self, settings: NodeSettings, seams: Seams) -> None:
@@ -264,7 +275,9 @@ class Components:
     def _build_links(self, seams: Seams, log: Log) -> None:
         """Build the links to the other members."""
         self.removed = trio.Event()  # set when this member was removed
-        self._cluster_version = self.membership.version  # at the last change of the membership
+        # At the last change of the membership:
+        self._cluster_version = self.membership.version
+        self._downgrade_target = self.membership.downgrade_target
         self.formats = Formats()
         self.links = Links(
             LinkSettings(
@@ -286,7 +299,6 @@ class Components:
         )
         interval = self.settings.heartbeat_interval
         self.cluster_log = ClusterLog(self.membership, self.raft.status, log, interval)
-        self.membership.on_change = self._follow_members
         self._follow_members()
 
     def _serve_members(self, log: Log) -> None:
@@ -352,7 +364,10 @@ class Components:
         self.cluster_log.members_changed()
         before, self._cluster_version = self._cluster_version, membership.version
         if membership.version and before and is_below(membership.version, before):
-            self.snapshotter.drop_log()  # older releases stop at an entry with a later version
+            self.snapshotter.drop_log()  # older releases exit at an entry with a later version
+        target, self._downgrade_target = self._downgrade_target, membership.downgrade_target
+        if target == membership.version == "3.4.0" and not membership.downgrade_target:
+            self.snapshotter.drop_log()  # etcd 3.4 panics on the entry that ends the downgrade
         is_alone = self.rows.applied_index < self._alone_until
         others = [] if is_alone else membership.all
         self.links.follow({member.id: member.peer_urls for member in others})
@@ -371,3 +386,121 @@ class Components:
             await trio.sleep_forever()
         finally:
             self.lessor.follow()
+
+
+# -- Services for clients, built once proposals, reads and permissions exist
+
+
+def _register_all(parts: Components) -> FilteredRegistry:
+    """A registry with all services: those that `parts` already has, and the others."""
+
+    def in_the_name_of(context: Context) -> Caller:
+        return Caller(registry, context)
+
+    async def permissions_applied() -> None:
+        if parts.auth.enabled:
+            await parts.reads.leader_applied()
+
+    services = (
+        parts.kv,
+        WatchService(
+            parts.hub, parts.permissions.require_read, permissions_applied, parts.settings.release
+        ),
+        LeaseService(
+            parts.lessors,
+            parts.proposals,
+            parts.quota,
+            parts.ids,
+            parts.headers.write,
+            lambda: parts.store.revision,
+            parts.permissions,
+        ),
+        parts.auth_service,
+        parts.cluster,
+        parts.maintenance,
+        SnapshotService(parts.backend, parts.log_to),
+        DowngradeService(
+            parts.membership, parts.links, parts.proposals, parts.reads, parts.headers
+        ),
+        HealthService(),
+        ReflectionService(lambda: registry.services),
+        LockService(in_the_name_of, parts.proposals),
+        ElectionService(in_the_name_of, parts.proposals),
+    )
+    registry = FilteredRegistry(parts.gate, parts.permissions)
+    for service in services:
+        service.register(registry)
+    parts.slow.watch(registry)
+    return registry
+
+
+def _make_kv(parts: Components) -> KVService:
+    settings = parts.settings
+    parts.store.keys_only_has_lease = is_below(settings.release, "3.7.0")
+    return KVService(
+        parts.store,
+        parts.proposals,
+        parts.reads,
+        parts.headers,
+        parts.raft.status,
+        parts.quota,
+        parts.gate,
+        parts.permissions,
+        parts.slow,
+        parts.applier.checked_txns,
+        max_txn_ops=settings.max_txn_ops,
+        chunk_bytes=settings.max_request_bytes,
+    )
+
+
+def _make_cluster(parts: Components) -> ClusterService:
+    settings = parts.settings
+    return ClusterService(
+        parts.membership,
+        parts.raft,
+        parts.links,
+        parts.reads,
+        parts.headers,
+        parts.core.status,
+        parts.permissions,
+        parts.log_to,
+        next_id=parts.ids.next,
+        unix_seconds=parts.unix_seconds,
+        timeout=settings.request_timeout,
+        strict=settings.strict_reconfig_check,
+        max_learners=settings.max_learners,
+    )
+
+
+def _make_maintenance(parts: Components) -> MaintenanceService:
+    return MaintenanceService(
+        parts.store,
+        parts.apply_actor,
+        parts.backend,
+        parts.raft,
+        parts.membership,
+        parts.alarms,
+        parts.proposals,
+        parts.reads,
+        parts.headers,
+        parts.quota,
+        parts.permissions,
+        parts.log_to,
+        timeout=parts.settings.request_timeout,
+    )
+
+
+def _make_auth(parts: Components, seams: Seams) -> AuthService:
+    return AuthService(
+        parts.auth,
+        parts.tokens,
+        Passwords(seams.password_worker, seams.secrets, parts.settings.bcrypt_cost),
+        parts.proposals,
+        parts.reads,
+        parts.headers.write,
+        parts.log_to,
+        lambda: parts.membership.members.keys() - {parts.member_id},
+        parts.formats,
+        lambda: may_hold_3_4(parts.membership, parts.links),
+        lambda: parts.links.etcd_members.values(),
+    )

@@ -2,7 +2,7 @@
 
 Inbox     none: it reads the store's revision at intervals.
 Waits on  raft, to propose a compaction.
-Restarts  yes: it records revisions anew, so the next compaction is at most a period late.
+Restarts  yes: it starts recording revisions again, so the next compaction is at most a period late.
 
 Only the leader proposes compactions, but every member records revisions, so that a new leader need
 not wait a whole period.
@@ -25,8 +25,8 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
 REVISION_SECONDS = 300.0  # between compactions by count
-LONGEST_SECONDS = 3600.0  # between compactions by age
-PARTS = 10  # parts of that time; the revision is recorded after each
+MAX_PERIOD_SECONDS = 3600.0  # between compactions by age
+SAMPLES = 10  # of the revision, in each period
 
 
 class Policy(Protocol):
@@ -54,7 +54,7 @@ class ByAge:
 
     def __init__(self, period: float, now: float) -> None:
         """`period` in seconds."""
-        self.interval = min(period, LONGEST_SECONDS) / PARTS
+        self.interval = min(period, MAX_PERIOD_SECONDS) / SAMPLES
         self.fields: dict[str, object] = {"compact_period": f"{period:g}s"}
         self._period = period
         self._wait = period  # before the first compaction; at most an hour between later ones
@@ -70,7 +70,7 @@ class ByAge:
         # The sum of floats may be a little short of the period, so half an interval is added.
         if now - self._success < self._wait - self.interval / 2 or oldest == self._last:
             return 0
-        self._wait = min(self._period, LONGEST_SECONDS)
+        self._wait = min(self._period, MAX_PERIOD_SECONDS)
         return oldest
 
     def done(self, revision: int, now: float) -> None:

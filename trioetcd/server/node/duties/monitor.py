@@ -34,7 +34,7 @@ class SpaceExceeded(Call[None]):
 
 
 class Monitor:
-    """The handle."""
+    """The handle through which the quota reaches the monitor."""
 
     def __init__(self, member_id: int) -> None:
         self.inbox = Inbox("monitor", calls=INBOX_CALLS)

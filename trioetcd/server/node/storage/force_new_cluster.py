@@ -102,7 +102,7 @@ class _Future:
         """Apply a change of the configuration as the state machine does.
 
         Raises:
-            ConfChangeRefused, ValueError: applying it would stop the member; nothing has changed.
+            ConfChangeRefused, ValueError: applying it would crash the member; nothing has changed.
         """
         membership = self.membership
         members, removed = dict(membership.members), set(membership.removed)
@@ -127,7 +127,7 @@ class _Unstored:
 
 
 def _applicable(entry: Entry, future: _Future, applied: int) -> Entry:
-    """The entry, or an empty one in place of a change that would stop the member.
+    """The entry, or an empty one in place of a change that would crash the member.
 
     Releases that added a learner again instead of promoting it have left such changes in logs.
     """

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from trioetcd.actors.apply.alarms import BUCKET as ALARM
 from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.apply.applier import Applier
@@ -15,6 +17,7 @@ from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Store, StoredState, read_state
 from trioetcd.server.node.log_messages import AuthLog
 from trioetcd.wire.support.log import Log, NullLog
+from trioetcd.wire.version import ETCD_VERSION
 
 
 class ReplicatedState:
@@ -29,19 +32,27 @@ class ReplicatedState:
         election_timeout: float = 1.0,
         heartbeat_interval: float = 0.1,
         log: Log | None = None,
+        release: str = ETCD_VERSION,
+        on_membership_change: Callable[[], None] | None = None,
     ) -> None:
-        """Times in seconds, with etcd's defaults; the shortest TTL of leases depends on them."""
+        """Times in seconds, with etcd's defaults; the shortest TTL of leases depends on them.
+
+        `on_membership_change` is called after entries and snapshots, not for the initial state.
+        """
         ticks = round(election_timeout / heartbeat_interval)
         shortest = min_ttl(ticks, round(heartbeat_interval * 1000))
         self._log = log = log or NullLog()
         self.rows = rows
         self.leases = LeaseTable(rows, min_ttl=shortest)
         self.alarms = Alarms(rows, log)
-        self.membership = Membership(rows, cluster_id)
+        self.membership = Membership(
+            rows, cluster_id, own_release=release, on_change=on_membership_change
+        )
+        self._on_membership_change = on_membership_change
         self.store = Store(rows, self.leases)
         self.auth = AuthStore(rows, tokens)
         self._prepared: StoredState | None = None
-        self.restore()
+        self._load()
         self.applier = Applier(
             self.store,
             self.leases,
@@ -52,12 +63,17 @@ class ReplicatedState:
         )
 
     def prepare(self, rows: Backend) -> Slices[None]:
-        """Read the keys of a received database, which the next `restore` takes over."""
+        """Read the keys of a received database, for the next `restore`."""
         self._log.info("applySnapshot: opened snapshot backend")
         self._prepared = yield from read_state(rows)
 
     def restore(self) -> None:
         """Replace the state by that in the backend, in one step."""
+        self._load()
+        if self._on_membership_change is not None:
+            self._on_membership_change()
+
+    def _load(self) -> None:
         rows = self.rows
         self.leases.restore(value for _, value in rows.scan(LEASE))
         self.alarms.restore(key for key, _ in rows.scan(ALARM))
