@@ -21,7 +21,7 @@ from tests.sim.checks.liveness import check_liveness
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
 from tests.sim.simulation import Outcome
 from tests.sim.workloads.rpc import ROOT, enable_auth
-from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import AuthOldRevision, EtcdError
@@ -51,6 +51,8 @@ def simulate_slowness(seed: int, slowness: Slowness, trace: Trace | None = None)
                 heartbeat_interval=timeout / 10,
                 corrupt_check_interval=5 * timeout,
                 bcrypt_cost=4,
+                # A token expires at each member that has not seen it for its TTL, as in etcd.
+                tokens=SimpleTokenSettings(ttl=300 * timeout),
                 inline_steps=seed % 2 == 0
                 if slowness.inline_steps is None
                 else slowness.inline_steps,
