@@ -66,7 +66,6 @@ def test_no_folder_has_too_many_entries():
             for entry in (path, *path.parents[:-1]):
                 entries[entry.parent].add(entry.name)
     sizes = {str(folder): len(names) for folder, names in entries.items()}
-    del sizes["trioetcd/server/node"]
     assert {folder: size for folder, size in sizes.items() if size > MAX_ENTRIES} == {}
 
 

@@ -34,7 +34,6 @@ ALLOWED: dict[str, dict[str, str]] = {
         "actors/backend/lmdb_environment.py": "the backend's disk seam: opening a database",
         "trioetcd/server/metrics/process.py": "/proc, which is no disk",
         "trioetcd/server/node/seams.py": "/proc, which is no disk",
-        "trioetcd/client/maintenance.py": "a snapshot that the program wants in a file",
         "trioetcd/cli/log_output.py": "log files",
         "trioetcd/server/config/tokens.py": "keys of tokens",
         "trioetcd/cli/util/commands/certs.py": "certificates",

@@ -72,8 +72,7 @@ class Node:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Run until cancelled, until a vital part fails, or until the member is removed from its
         cluster."""
-        root = build_tree(self.parts, self.tree, self._log_failure)
-        root.start_child(self.transport.child)
+        root = build_tree(self.parts, self.tree, self.transport.child, self._log_failure)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._leave_when_removed, nursery.cancel_scope)
             try:

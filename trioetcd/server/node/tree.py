@@ -7,8 +7,10 @@
     │  ├─ lessor  watch-hub  reads  long-reads  compactor  monitor
     ├─ peers                  one_for_one, 10 in 60 s: links to other members
     │  └─ links  link-ID …
-    └─ edge                   one_for_one, no restarts: services for clients
-       └─ proposals  gate  audit
+    ├─ edge                   one_for_one, no restarts: services for clients
+    │  └─ proposals  gate  audit
+    └─ transport              one_for_one, no restarts: gRPC and HTTP ports (`ports.py`)
+       └─ peer-port  metrics-port  client-port
 
 Children start top to bottom and stop bottom to top.
 """
@@ -16,29 +18,35 @@ Children start top to bottom and stop bottom to top.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
 from functools import partial
 
 import trio
 
-from trioetcd.actors.apply.actor import run_apply
+from trioetcd.actors.apply.actor import AppliedProgress, run_apply
 from trioetcd.actors.apply.operation import request_id
 from trioetcd.actors.backend.actor import CommitSchedule, run_backend
 from trioetcd.actors.kernel import Child, Strategy, Supervisor, TreeNode
-from trioetcd.actors.lease.actor import run_lessor
-from trioetcd.actors.raft.actor import run_raft
+from trioetcd.actors.lease.actor import Lessor, run_lessor
+from trioetcd.actors.lease.table import LeaseChanges
+from trioetcd.actors.mvcc.revision_times import RevisionTimes
+from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.raft.actor import RaftActor, run_raft
 from trioetcd.actors.raft.driver import Driver
+from trioetcd.actors.raft.types import Entry, Results, SnapshotMetadata
 from trioetcd.actors.snapshot import files
-from trioetcd.actors.snapshot.actor import run_snapshotter
+from trioetcd.actors.snapshot.actor import Snapshotter, run_snapshotter
 from trioetcd.actors.wal.actor import run_wal
 from trioetcd.actors.watch.actor import WatchHub, run_watch_hub
 from trioetcd.actors.watch.watcher import ProgressSchedule
+from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.reads import run_long_reads, run_reads
 from trioetcd.server.audit import run_audit
-from trioetcd.server.node.applied_listeners import AppliedListeners
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.compactor import run_compactor
 from trioetcd.server.node.duties.monitor import run_monitor
 from trioetcd.server.peer.links import run_links
+from trioetcd.wire.support.log import Log
 
 DERIVED_BURST, PEERS_BURST, PERIOD = 5, 10, 60.0  # restarts within PERIOD seconds
 # Etcd splits responses that exceed the request limit by this much.
@@ -47,7 +55,10 @@ COMMIT_GRACE = 30.0  # seconds for the backend's last commit
 
 
 def build_tree(
-    parts: Components, root: TreeNode, on_failure: Callable[[str, BaseException], None]
+    parts: Components,
+    root: TreeNode,
+    transport: Child,
+    on_failure: Callable[[str, BaseException], None],
 ) -> Supervisor:
     """The member's root supervisor; `root` shows the running tree."""
 
@@ -76,6 +87,7 @@ def build_tree(
             supervisor("derived", derived(parts), DERIVED_BURST, Strategy.ONE_FOR_ONE),
             supervisor("peers", peers(parts, begin_link), PEERS_BURST, Strategy.ONE_FOR_ONE),
             supervisor("edge", edge(parts), 0, Strategy.ONE_FOR_ONE),
+            transport,
         ],
         strategy=Strategy.ONE_FOR_ALL,
         burst=0,
@@ -203,3 +215,52 @@ def edge(parts: Components) -> list[Child]:
         )
         children.append(Child("audit", audit))
     return children
+
+
+@dataclass(eq=False)
+class AppliedListeners:
+    """The apply actor's `ApplyListener`: sends each of these actors at most one notice a slice."""
+
+    raft: RaftActor
+    snapshotter: Snapshotter
+    lessor: Lessor
+    hub: WatchHub
+    store: Store
+    revision_times: RevisionTimes
+    unix_seconds: Callable[[], float]
+    slow: SlowRequestLog
+    log: Log
+    _revision: int = 0
+
+    def applied(self, progress: AppliedProgress) -> None:
+        index, term, revision, changes, conf_state, entries, results = progress
+        self.snapshotter.applied(index, term, conf_state)
+        if revision != self._revision:
+            self._revision = revision
+            self.revision_times.note(self.unix_seconds(), revision)
+            if self.store.feed.is_active:  # else there are no watchers
+                self.hub.revision_exists()
+        # Last, so that raft's inline step runs first: it responds to the writers.
+        self.raft.applied(index, changes, entries, results)
+
+    def applied_slowly(self, entries: list[Entry], results: Results, seconds: float) -> None:
+        self.slow.applied(entries, results, seconds)
+
+    def leases_changed(self, changes: LeaseChanges) -> None:
+        self.lessor.changed(changes)
+
+    def installing(self, snapshot: SnapshotMetadata) -> None:
+        self.log.info("applying snapshot", **self._fields(snapshot))
+
+    def installed(self, snapshot: SnapshotMetadata) -> None:
+        self.snapshotter.snapshot_saved(snapshot.index)
+        self.hub.store_replaced(self.store)
+        self.log.info("applied snapshot", **self._fields(snapshot))
+
+    def _fields(self, snapshot: SnapshotMetadata) -> dict[str, object]:
+        return {
+            "current_snapshot_index": self.snapshotter.last_index,
+            "current_applied_index": self.store.backend.applied_index,
+            "incoming_leader_snapshot_index": snapshot.index,
+            "incoming_leader_snapshot_term": snapshot.term,
+        }
