@@ -32,7 +32,7 @@ from trioetcd.actors.backend.buckets import CONF_STATE, META
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, Reply
 from trioetcd.actors.lease.table import LeaseChanges
-from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes, is_due
+from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, NeedsIncrementalRun
@@ -414,14 +414,14 @@ class _Apply:
 
         While a long reader has pinned an older revision, every step finds nothing to do yet.
         """
-        if is_due(self._store) and (began := self._now()) >= self._compact_at:
+        if self._store.is_compaction_due and (began := self._now()) >= self._compact_at:
             if self._compaction.step(self._handle.compacted_keys):
                 self._backend.changed()
                 self._long_steps.ended("compaction", began)
             self._compact_at = self._now() + self._handle.compaction_pause
         if self._compaction_waiters and not self._compaction.is_running:
             self._answer_compaction_waiters()
-        return self._compact_at if is_due(self._store) else math.inf
+        return self._compact_at if self._store.is_compaction_due else math.inf
 
     def _answer_compaction_waiters(self) -> None:
         calls, self._compaction_waiters = self._compaction_waiters, []

@@ -321,7 +321,7 @@ class _Committer:
 
     async def _defragment(self, call: Defragment) -> None:
         handle, engine, began = self._handle, self._engine, trio.current_time()
-        before = tell_defragmenting(engine, self._directory, self._log)
+        before = log_defragmenting(engine, self._directory, self._log)
         handle.is_defragmenting = True
         try:
             with handle.large_writes():
@@ -336,7 +336,7 @@ class _Committer:
         await self._worker.run(engine.sync_swap)
         seconds = trio.current_time() - began
         handle.defragmentations.note(seconds)
-        tell_defragmented(engine, self._directory, before, seconds, self._log)
+        log_defragmented(engine, self._directory, before, seconds, self._log)
         call.reply.answer(None)
 
     async def _install(self, call: Install) -> None:
@@ -414,13 +414,13 @@ class CommitSchedule:
 # Log lines, with the messages of etcd server/storage/backend/backend.go
 
 
-def tell_defragmenting(engine: Engine, path: str, log: Log) -> tuple[int, int]:
-    """Returns the size and the bytes in use, for `tell_defragmented`."""
+def log_defragmenting(engine: Engine, path: str, log: Log) -> tuple[int, int]:
+    """Returns the size and the bytes in use, for `log_defragmented`."""
     log.info("defragmenting", path=path, **size_fields(engine))
     return engine.size(), engine.size_in_use()
 
 
-def tell_defragmented(
+def log_defragmented(
     engine: Engine, path: str, before: tuple[int, int], seconds: float, log: Log
 ) -> None:
     log.info(

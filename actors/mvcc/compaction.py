@@ -54,11 +54,6 @@ class Compaction:
         return False
 
 
-def is_due(store: Store) -> bool:
-    """Return whether rows below the compact revision may still exist."""
-    return store.finished_compaction < store.compact_revision
-
-
 class BackgroundCompaction:
     """Starts a compaction when it is due, runs it between other work, and measures it."""
 
@@ -80,7 +75,9 @@ class BackgroundCompaction:
 
     @property
     def is_due(self) -> bool:
-        return is_due(self._store) and not self._store.pins.below(self._store.compact_revision)
+        return self._store.is_compaction_due and not self._store.pins.below(
+            self._store.compact_revision
+        )
 
     def step(self, work: int) -> bool:
         """Continue the compaction, or start one that is due.

@@ -160,6 +160,11 @@ class Store:
         self.backend.put(META, SCHEDULED_COMPACTION, row_key(request.revision, 0))
         return self.revision, b""
 
+    @property
+    def is_compaction_due(self) -> bool:
+        """Whether rows below the compact revision may still exist."""
+        return self.finished_compaction < self.compact_revision
+
     def delete_keys(self, keys: Iterable[bytes]) -> None:
         """Delete those of `keys` that are alive, in key order, as one transaction."""
         for key in sorted(keys):

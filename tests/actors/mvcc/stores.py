@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.mvcc.compaction import Compaction, is_due
+from trioetcd.actors.mvcc.compaction import Compaction
 from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.wire.pb import etcdserverpb
@@ -82,7 +82,7 @@ def compact(store: Store, revision: int) -> None:
 
 
 def clean(store: Store, keys: int = 1000) -> None:
-    while is_due(store):
+    while store.is_compaction_due:
         run = Compaction(store)
         while run.step(keys):
             pass

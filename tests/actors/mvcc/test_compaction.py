@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.actors.mvcc.stores import clean, compact, delete, new_store, put, reopened
-from trioetcd.actors.mvcc.compaction import Compaction, is_due
+from trioetcd.actors.mvcc.compaction import Compaction
 from trioetcd.actors.mvcc.rows import row_key
 from trioetcd.wire.pb import mvccpb
 
@@ -18,7 +18,7 @@ def test_a_compaction_survives_a_crash_half_way():
     compact(store, store.revision)
     Compaction(store).step(1)
     again = reopened(store)
-    assert is_due(again)
+    assert again.is_compaction_due
     assert again.compact_revision == store.revision
     clean(again)
     rows = again.backend.scan("key")

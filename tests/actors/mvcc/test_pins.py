@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 
 from tests.actors.mvcc.stores import commit, delete, new_store, put
-from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes, is_due
+from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes
 from trioetcd.actors.mvcc.incremental_txn import Cursor, TxnCursor, apply_txn
 from trioetcd.actors.mvcc.pins import Pins
 from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor
@@ -47,7 +47,7 @@ def clean(store: Store) -> bool:
     cleaning = BackgroundCompaction(store, CompactionTimes(), lambda: 0.0, NullLog())
     while cleaning.step(3):
         pass
-    return not is_due(store)
+    return not store.is_compaction_due
 
 
 def read(cursor: Cursor) -> bytes:
@@ -208,4 +208,4 @@ def test_every_response_has_the_state_of_its_first_step(seed: int, monkeypatch: 
     while cleaning.step(5):
         pass
     assert len(store.pins) == 0
-    assert not is_due(store)
+    assert not store.is_compaction_due

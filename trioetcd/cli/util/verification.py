@@ -44,7 +44,7 @@ from trioetcd.actors.backend.buckets import (
 )
 from trioetcd.actors.backend.engine import Engine, MemoryEngine, Row
 from trioetcd.actors.cluster.member import conf_state_json
-from trioetcd.actors.mvcc.compaction import Compaction, is_due
+from trioetcd.actors.mvcc.compaction import Compaction
 from trioetcd.actors.mvcc.rows import FIRST_REVISION, is_tombstone, parse_row_key
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import ConfState, Entry, EntryType, Snapshot, conf_change_of
@@ -292,7 +292,7 @@ class Replay:
             state.applier.leases.take_changes()
             if number % STEP_ENTRIES == 0:
                 _commit(rows)
-        while is_due(state.store):
+        while state.store.is_compaction_due:
             compaction = Compaction(state.store)
             while compaction.step(PAGE_ROWS):
                 pass

@@ -9,7 +9,7 @@ import json
 import sys
 import time
 
-from trioetcd.actors.backend.actor import tell_defragmented, tell_defragmenting
+from trioetcd.actors.backend.actor import log_defragmented, log_defragmenting
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.bolt.reader import BoltCorrupt
@@ -37,7 +37,7 @@ def defrag(invocation: Invocation) -> None:
     invocation.no_arguments("defrag command takes no arguments")
     with opened(invocation.disk, invocation.required("data-dir")) as found:
         log, began = LineLog([sys.stderr], as_json=False), time.monotonic()
-        sizes = tell_defragmenting(found.engine, found.path, log)
+        sizes = log_defragmenting(found.engine, found.path, log)
         try:
             found.engine.defragment()
             found.engine.swap()
@@ -46,7 +46,7 @@ def defrag(invocation: Invocation) -> None:
             raise CommandFailed(
                 f"Failed to defragment etcd data[{found.path}] ({error})"
             ) from error
-        tell_defragmented(found.engine, found.path, sizes, time.monotonic() - began, log)
+        log_defragmented(found.engine, found.path, sizes, time.monotonic() - began, log)
         after = found.engine.size()
     invocation.print(
         f"Finished defragmenting etcd data[{invocation.parsed.text('data-dir')}]: "

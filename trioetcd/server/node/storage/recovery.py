@@ -17,7 +17,6 @@ from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import UnusableDatabase
 from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_from_json, member_id
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
-from trioetcd.actors.mvcc.compaction import is_due
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.types import (
     NO_SNAPSHOT,
@@ -312,7 +311,7 @@ def log_recovered(storage: Storage, store: Store, log: Log) -> None:
             restored_compact_revision=store.finished_compaction,
         )
     log.info("kvstore restored", current_rev=store.revision)
-    if is_due(store):
+    if store.is_compaction_due:
         log.info("resume scheduled compaction", scheduled_compact_revision=store.compact_revision)
     message = "forcing restart member" if storage.alone_until else "restarting local member"
     log.info(message, cluster_id=cluster_id, commit_index=storage.hard_state.commit)
