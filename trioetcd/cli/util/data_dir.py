@@ -143,22 +143,25 @@ def as_snapshot(path: str) -> Iterator[str]:
 
 
 def _is_lmdb(file: Path) -> bool:
-    """False also for a file that cannot be read, which the command reports in etcdutl's words."""
+    """False also for a path that is missing or forbidden, which the command reports itself."""
     try:
         with closing(RealDisk().open(str(file))) as source:
             return source.read(MAGIC_OFFSET, 4) == MAGIC.to_bytes(4, "little")
-    except OSError:
+    except (FileNotFoundError, NotADirectoryError, IsADirectoryError, PermissionError):
         return False
 
 
 def _convert(directory: Path, output: Path) -> None:
+    """Syncs both temporary files, since only a sync reports that their writes have failed."""
     with (
         closing(LMDBEngine(directory, fsync=False)) as engine,
         closing(RealDisk().create(str(output), 0)) as file,
         closing(bolt_pages(engine)) as pages,
     ):
+        engine.sync()
         for page in pages:
             file.write(page)
+        file.datasync()
 
 
 def bolt_pages(engine: Engine) -> Generator[bytes, None, None]:
