@@ -117,6 +117,6 @@ def test_wrong_names_would_be_found():
     assert not is_path("actors/raft/no_such_file.py")
     assert not is_path("no_such_file.py")
     assert _CLASS.findall("(UnaryCall) -> bytes, Inbox.a") == [("UnaryCall", ""), ("Inbox", "a")]
-    assert is_class("Inbox", "begin_inline_step")
+    assert is_class("Inbox", "serve")
     assert not is_class("Inbox", "no_such_method")
     assert not is_class("NoSuchClass")
