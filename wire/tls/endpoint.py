@@ -110,7 +110,7 @@ class Endpoint:
         try:
             self._make_context(key_pair, None)
         except crypto.Error as error:
-            raise TLSError(f"x509: malformed certificate in {cert_file.name}") from error
+            raise TLSError(f"x509: malformed certificate in {cert_file.name}: {error}") from error
         except SSL.Error as error:
             if "mismatch" in str(error) or "no certificate assigned" in str(error):
                 raise TLSError("tls: private key does not match public key") from error

@@ -18,7 +18,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from trioetcd.wire.support.durable_files import PRIVATE, write_files
 
-CURVE = ec.SECP256R1()  # etcd takes P-521, whose handshakes cost several times as much
+CURVE = ec.SECP256R1()  # etcd uses P-521, whose handshakes cost several times as much
 DAYS_IN_YEAR = 365
 _PEM = serialization.Encoding.PEM
 

@@ -1,7 +1,7 @@
 """A TLS connection as a Trio stream, with fewer task switches than Trio's `SSLStream`.
 
 It decrypts as soon as bytes are read, and encrypts and sends without a checkpoint while the socket
-takes everything.  One task may send while another receives.
+accepts everything.  One task may send while another receives.
 Source: RFC 8446 §4.6.3 (key updates), §6.1 (closing alerts).
 """
 
@@ -25,16 +25,16 @@ from trioetcd.wire.tls.settings import RECORD_BYTES
 if TYPE_CHECKING:  # pyOpenSSL is slow to import, and most programs use no TLS
     from trioetcd.wire.tls.engine import TLSEngine
 
-RECEIVE_BYTES = 65536  # unless the caller says how many
+RECEIVE_BYTES = 65536  # the default of `receive_some`
 OVERHEAD_BYTES = 512  # of several records; added to the plaintext's limit when reading
-PIECE_BYTES = 4 * RECORD_BYTES  # encrypted at once, at most, before the socket is asked
+PIECE_BYTES = 4 * RECORD_BYTES  # most plaintext that is encrypted before each send
 
 
 class TLSStream(trio.abc.HalfCloseableStream):
     """One side of a TLS connection.  Call `do_handshake` before anything else.
 
-    The engine may produce output while it reads, such as the answer to a key update.  The reading
-    task sends it if the transport takes it at once; else it leaves with the next data that is sent.
+    The engine may produce output while it reads, such as the response to a key update.  The reading
+    task sends it if the transport accepts it at once; else it is sent with the next data.
     So reading never waits for the peer to read.
     """
 
@@ -43,12 +43,12 @@ class TLSStream(trio.abc.HalfCloseableStream):
         self.engine = engine
         self._send_now = transport_sender(transport)
         self._receive = socket_receiver(transport)
-        self._unsent = b""  # ciphertext that the transport has not taken
-        self._early = 0  # bytes of the next plaintext that are encrypted already, see `send_now`
+        self._unsent = b""  # ciphertext that the transport has not accepted
+        self._pre_encrypted = 0  # bytes of the next plaintext, see `send_now`
         self._is_sending = False
         self._is_receiving = False
         self._is_ready = False  # the handshake is done
-        self._has_ended = False  # our closing alert is made
+        self._sent_eof = False  # our closing alert has been produced
         self._is_torn = False  # sending was cancelled in the middle of a record
         self._is_closed = False
 
@@ -58,8 +58,8 @@ class TLSStream(trio.abc.HalfCloseableStream):
         """Do the TLS handshake.  After a cancellation it may be called again.
 
         Raises:
-            trio.BrokenResourceError: it has failed; `handshake_words` tells why.  The peer has been
-                sent an alert.
+            trio.BrokenResourceError: it has failed; `handshake_words` gives the reason.  The peer
+                has been sent an alert.
         """
         with self._one_sender(), self._one_receiver():
             self._check_open()
@@ -74,7 +74,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
                 if not self._is_ready:
                     received = await self._receive(RECEIVE_BYTES)
                     if not received:
-                        raise _ended("EOF")
+                        raise _eof_error("EOF")
                     self.engine.feed(bytes(received))
             await trio.lowlevel.checkpoint_if_cancelled()
 
@@ -84,7 +84,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
         """Return decrypted bytes; b"" after the peer's closing alert.
 
         Raises:
-            trio.BrokenResourceError: the connection has ended without a closing alert, so data may
+            trio.BrokenResourceError: the connection was closed without a closing alert, so data may
                 be missing.
         """
         if max_bytes is not None and max_bytes < 1:
@@ -95,7 +95,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
             return await self.receive(max_bytes or RECEIVE_BYTES)
 
     async def receive(self, limit: int) -> bytes:
-        """Do as `receive_some`, without checks, and without a checkpoint if bytes have come."""
+        """Like `receive_some`, but without checks, and without a checkpoint if data is waiting."""
         data = self._read_ahead(limit)
         while data is None:
             data = self._decrypt(bytes(await self._receive(limit + OVERHEAD_BYTES)), limit)
@@ -115,26 +115,26 @@ class TLSStream(trio.abc.HalfCloseableStream):
         return SocketInput(source.descriptor, read, self._read_ahead)
 
     def _read_ahead(self, limit: int = RECEIVE_BYTES) -> bytes | None:
-        """Decrypt what has come before; None if that has no complete data."""
+        """Decrypt buffered input; None if it has no complete record."""
         return None if self.engine.is_drained else self._decrypt(None, limit)
 
     def _decrypt(self, received: bytes | None, limit: int) -> bytes | None:
-        """Decrypt what has come, and `received`; None if that has no complete data."""
+        """Decrypt buffered input and `received`; None if they have no complete record."""
         if received:
             self.engine.feed(received)
         elif received is not None:
-            raise _ended("unexpected EOF")
+            raise _eof_error("unexpected EOF")
         try:
             data = self.engine.read(limit)
         except TLSFailure as failure:
             self._push_if_idle()
             raise trio.BrokenResourceError(str(failure)) from failure
         if data is None:
-            self._push_if_idle()  # it may need an answer
+            self._push_if_idle()  # a key update needs a response
         return data
 
     def _push_if_idle(self) -> None:
-        """Send what reading has produced, unless another task is sending: that sends it, too."""
+        """Send the output of a read, unless another task is sending and will include it."""
         if not self._is_sending and not self._is_torn:
             self._push()
 
@@ -143,11 +143,17 @@ class TLSStream(trio.abc.HalfCloseableStream):
     def send_now(self, data: bytes) -> int:
         """Encrypt and send without waiting; see `SendNow`.
 
-        If the transport takes only a part of a record, all its data is encrypted already.  The
+        If the transport accepts only a part of a record, all its data is encrypted already.  The
         caller has to call `send_all` for the rest of the record, so the last byte is reported as
         not sent; `send_all` then skips it.
         """
-        if self._unsent or self._early or self._is_torn or self._has_ended or self._is_closed:
+        if (
+            self._unsent
+            or self._pre_encrypted
+            or self._is_torn
+            or self._sent_eof
+            or self._is_closed
+        ):
             return 0
         size = len(data)
         if not 0 < size <= RECORD_BYTES:
@@ -160,12 +166,12 @@ class TLSStream(trio.abc.HalfCloseableStream):
         sent = self._send_now(record)
         if sent == len(record):
             return size
-        self._unsent, self._early = record[sent:], 1
+        self._unsent, self._pre_encrypted = record[sent:], 1
         return size - 1
 
     def _send_records(self, data: bytes) -> int:
-        """Do as `send_now` with data of any length."""
-        size, view = len(data), memoryview(data)  # whose slices are no copies
+        """Like `send_now`, for data of any length."""
+        size, view = len(data), memoryview(data)  # slicing it copies nothing
         for start in range(0, size, PIECE_BYTES):
             end = min(start + PIECE_BYTES, size)
             try:
@@ -173,7 +179,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
             except TLSFailure:
                 return start  # `send_all` raises the failure
             if not self._push():
-                self._early = 1
+                self._pre_encrypted = 1
                 return end - 1
         return size
 
@@ -181,10 +187,10 @@ class TLSStream(trio.abc.HalfCloseableStream):
         with self._one_sender():
             await trio.lowlevel.checkpoint_if_cancelled()
             self._check_ready()
-            if self._has_ended:
+            if self._sent_eof:
                 raise trio.ClosedResourceError("send_eof was called")
-            rest = memoryview(data)[self._early :]
-            self._early = 0
+            rest = memoryview(data)[self._pre_encrypted :]
+            self._pre_encrypted = 0
             await self._flush()
             for start in range(0, len(rest), PIECE_BYTES):
                 try:
@@ -215,7 +221,7 @@ class TLSStream(trio.abc.HalfCloseableStream):
         self._unsent = b"".join(records)
 
     def _push(self) -> bool:
-        """Send encrypted data as far as the transport takes it now; return whether that was all."""
+        """Send encrypted data without waiting; return whether the transport accepted all of it."""
         data = self._unsent + self.engine.drain() if self._unsent else self.engine.drain()
         self._unsent = data[self._send_now(data) :] if data else b""
         return not self._unsent
@@ -230,30 +236,30 @@ class TLSStream(trio.abc.HalfCloseableStream):
             await self.transport.send_all(data)
             self._is_torn = False
 
-    # -- The end
+    # -- Closing
 
     async def send_eof(self) -> None:
-        """Send the closing alert, and end the transport's half, too; receiving goes on."""
+        """Send the closing alert and half-close the transport; receiving continues."""
         with self._one_sender():
             await trio.lowlevel.checkpoint_if_cancelled()
             self._check_ready()
-            self._end()
+            self._close_engine()
             await self._flush()
             if isinstance(self.transport, trio.abc.HalfCloseableStream):
                 await self.transport.send_eof()
 
     async def aclose(self) -> None:
-        """Close at once.  The closing alert is sent if the transport takes it without waiting."""
+        """Close at once.  The closing alert is sent if that needs no waiting."""
         if not self._is_closed:
             if self._is_ready and not self._is_sending and not self._is_torn:
-                self._end()
+                self._close_engine()
                 self._push()
             self._is_closed = True
         await self.transport.aclose()
 
-    def _end(self) -> None:
-        if not self._has_ended:
-            self._has_ended = True
+    def _close_engine(self) -> None:
+        if not self._sent_eof:
+            self._sent_eof = True
             self.engine.close()
 
     # -- Checks
@@ -288,8 +294,8 @@ class TLSStream(trio.abc.HalfCloseableStream):
             self._is_receiving = False
 
 
-def _ended(words: str) -> trio.BrokenResourceError:
-    """Return the error for a transport that has ended without a closing alert."""
-    error = trio.BrokenResourceError(words)
-    error.__cause__ = TLSFailure(words)
+def _eof_error(message: str) -> trio.BrokenResourceError:
+    """Return the error for a transport that was closed without a closing alert."""
+    error = trio.BrokenResourceError(message)
+    error.__cause__ = TLSFailure(message)
     return error

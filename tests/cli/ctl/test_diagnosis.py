@@ -10,6 +10,7 @@ import pytest
 
 from tests.architecture.source import ROOT, sources
 from tests.cli.ctl.terminal import Terminal
+from tests.wire.certificates import forge
 from trioetcd import TLSSettings, open_node
 from trioetcd.cli.ctl.doctor.diagnosis import KINDS, Certificate, diagnose
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
@@ -278,6 +279,23 @@ async def test_certificates_are_read_off_the_wire_and_from_files(tmp_path):
     assert "start it again" not in refused.out
     why = f"{node.client_urls[0]}: remote error: tls: certificate required; no --cert was given"
     assert at_a_prompt.err == f"Error: context deadline exceeded\n{why}\n"
+
+
+async def test_certificates_that_etcd_36_rejects_are_warnings(tmp_path):
+    ca = forge.authority("small", key="RSA-768")
+    middle = forge.authority("middle", ca, digest="SHA1")
+    odd_name = forge.distinguished_name(forge.attribute(forge.CN, "*", forge.PRINTABLE))
+    own = forge.make(odd_name, middle, forge.names()).with_others(middle)
+    cert_file, key_file = own.write(tmp_path, "own")
+    ca_file = forge.write_certificates(tmp_path / "ca.pem", [ca])
+    tls = TLSSettings(cert_file=cert_file, key_file=key_file)
+    async with open_node(listen=["https://127.0.0.1:0"], tls=tls) as node:
+        flags = "--endpoints", node.client_urls[0], "--cacert", ca_file
+        done = await Terminal(None).run(*flags, "doctor")
+    assert done.status == 1, done
+    assert "the certificate of default is deprecated" in done.out
+    assert "middle: the signature is made with SHA-1, which etcd 3.6 rejects" in done.out
+    assert "small: the RSA key has 768 bits, which etcd 3.6 rejects" in done.out
 
 
 # -- Prometheus

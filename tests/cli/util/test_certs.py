@@ -1,4 +1,4 @@
-"""`trioetcd util certs`: what it makes is taken by trioetcd, by Go's etcd and by openssl."""
+"""`trioetcd util certs`: its certificates are accepted by trioetcd, by Go's etcd and by openssl."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import pytest
 
 from tests.free_port import free_port
 from tests.interop.processes import GO, running
+from tests.wire.certificates import forge
 from trioetcd import TLSSettings, open_client
 
 
@@ -34,7 +35,7 @@ def openssl(*words: object) -> str:
     return done.stdout
 
 
-def test_openssl_finds_them_good(certs):
+def test_openssl_verifies_the_certificates(certs):
     folder = certs.folder
     for name in ("infra0", "root"):
         assert "OK" in openssl("verify", "-CAfile", folder / "ca.pem", folder / f"{name}.pem")
@@ -58,7 +59,19 @@ def test_keys_are_for_their_owner_alone_and_nothing_is_overwritten(certs):
     assert certs("check").status == 1  # the others are of the old CA
 
 
-def test_they_are_shown_checked_and_renewed(certs):
+def test_check_warns_of_a_certificate_that_etcd_36_rejects(run, tmp_path):
+    """The files have empty lines, as if pasted, and a name that `cryptography` cannot parse."""
+    ca = forge.authority(forge.distinguished_name(forge.attribute(forge.CN, "*", forge.PRINTABLE)))
+    for name, one in (("ca", ca), ("old", forge.make("old", ca, forge.names(), digest="SHA1"))):
+        (tmp_path / f"{name}.pem").write_bytes(one.pem.replace(b"\n", b"\n\n"))
+    for arguments in (["--dir", tmp_path], [tmp_path / "ca.pem", tmp_path / "old.pem"]):
+        done = run("certs", "check", *arguments)
+        assert done.status == 0
+        [warning] = [line for line in done.out.splitlines() if line.startswith("warning: ")]
+        assert warning.endswith("old: the signature is made with SHA-1, which etcd 3.6 rejects")
+
+
+def test_certificates_are_shown_checked_and_renewed(certs):
     rows = {row["name"]: row for row in certs("show", "-w", "json").json}
     assert rows["ca"]["ca"] is True
     assert rows["infra0"]["hosts"] == ["localhost", "127.0.0.1"]
@@ -104,7 +117,7 @@ def test_they_are_shown_checked_and_renewed(certs):
         (["renew", "ca"], "a CA is not renewed"),
     ],
 )
-def test_mistakes_are_said(certs, words, said):
+def test_mistakes_get_a_message(certs, words, said):
     done = certs(*words)
     assert done.status != 0
     assert said in done.err
@@ -145,7 +158,7 @@ def test_several_are_renewed_at_once_or_none_of_them(certs):
 
 
 @pytest.mark.parametrize("kind", ["trioetcd", *GO])
-async def test_servers_and_clients_know_each_other_by_them(certs, kind, tmp_path):
+async def test_servers_and_clients_authenticate_with_the_certificates(certs, kind, tmp_path):
     folder = certs.folder
     url = f"https://127.0.0.1:{free_port()}"
     flags = [

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+import socket
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
@@ -14,12 +15,17 @@ import trio
 from tests.cli.serve.test_main import DEADLINE, command, flags, refused, serving
 from tests.free_port import free_port
 from tests.interop.processes import clean_environment
+from tests.server.config.test_certificates import configured
+from tests.wire.certificates import forge
+from tests.wire.certificates.verdicts import is_accepted
+from trioetcd.server.discovery.discover import discover
 from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.discovery.service import Candidate, Unreachable, find_by_service, open_registry
 from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.net.network import RealNetwork, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.tls.factory import ServerTLS, TLSSettings
 
 
 class Table:
@@ -162,3 +168,42 @@ async def test_an_invalid_endpoint_is_rejected():
             request_timeout=1.0,
         ):
             pass
+
+
+@pytest.mark.parametrize(
+    ("flag", "is_used"),
+    [
+        ("--peer-cert-allowed-cn=service", True),
+        ("--peer-cert-allowed-cn=member", False),
+        ("--peer-cert-allowed-hostname=member", False),
+        ("--peer-crl-file={folder}/crl", False),
+        ("--tls-min-version=TLS1.3", False),
+        ("--cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", False),
+    ],
+)
+async def test_tls_restrictions_apply_to_the_service(tmp_path: Path, flag: str, is_used: bool):
+    ca = forge.authority("CA")
+    service = forge.make("service", ca, forge.names())
+    (tmp_path / "crl").write_bytes(forge.revocation_list(ca, service))
+    cert_file, key_file = service.write(tmp_path, "service")
+    suites = ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",)
+    tls = TLSSettings(
+        cert_file=cert_file, key_file=key_file, max_version="TLS1.2", cipher_suites=suites
+    )
+
+    def handshake() -> bool:
+        with listener.accept()[0] as connection:
+            return is_accepted(connection, ServerTLS(tls, NullLog()).engine())
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(DEADLINE)
+        config = configured(
+            "--discovery-token=t",
+            f"--discovery-endpoints=https://127.0.0.1:{listener.getsockname()[1]}",
+            f"--discovery-cacert={forge.write_certificates(tmp_path / 'ca.pem', [ca])}",
+            flag.format(folder=tmp_path),
+        )
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(discover, config, RealNetwork(), None, random.Random(1), NullLog())
+            assert await trio.to_thread.run_sync(handshake) is is_used
+            nursery.cancel_scope.cancel()

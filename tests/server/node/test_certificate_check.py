@@ -1,4 +1,4 @@
-"""At its start a member says which of its certificates others will refuse, and what to do."""
+"""At startup a member warns of its certificates that others will reject, with a remedy."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def warnings(
     return [(message, str(fields["error"])) for _, message, fields in log.lines]
 
 
-def test_good_certificates_are_not_talked_about(tmp_path: Path):
+def test_valid_certificates_cause_no_warning(tmp_path: Path):
     good = make("m0", ROOT, names(), BOTH)
     assert warnings(tmp_path, good) == warnings(tmp_path, good, kind="") == []
     # Clients may be of another authority than the server.
@@ -92,7 +92,7 @@ def test_good_certificates_are_not_talked_about(tmp_path: Path):
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_what_other_members_will_refuse_is_said(
+def test_a_certificate_that_peers_will_reject_causes_a_warning(
     tmp_path: Path, own: Issued, host: str, reason: str
 ):
     found = warnings(tmp_path, own, host=host)
@@ -100,7 +100,7 @@ def test_what_other_members_will_refuse_is_said(
     assert {message for message, _ in found} == {"certificate will be refused"}
 
 
-def test_what_some_clients_will_refuse_is_said(tmp_path: Path):
+def test_a_certificate_that_some_clients_reject_causes_a_warning(tmp_path: Path):
     own = make("m0", ROOT, names(), key_usage(KEY_ENCIPHERMENT))
     [(message, reason)] = warnings(tmp_path, own, kind="")
     assert message == "certificate will be refused by some programs"
@@ -120,7 +120,7 @@ def test_a_certificate_that_cannot_be_read_here_does_not_stop_the_member(tmp_pat
     assert [message for _, message, _ in log.lines] == ["certificate will be refused"]
 
 
-def test_the_end_is_announced(tmp_path: Path):
+def test_expiry_causes_a_warning(tmp_path: Path):
     soon = make("m0", ROOT, names(), BOTH, ends=9 * DAY)
     assert {message for message, _ in warnings(tmp_path, soon)} == {"certificate expires soon"}
     late = make("m0", ROOT, names(), BOTH, begins=-9 * DAY, ends=-DAY)

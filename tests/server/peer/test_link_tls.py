@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -92,6 +93,18 @@ async def test_a_name_that_is_not_allowed_is_rejected(tmp_path: Path):
     await refused(one, two)
 
 
+@pytest.mark.parametrize("restriction", ["allowed_cn", "allowed_hostname", "crl_file"])
+async def test_a_member_applies_its_restrictions_when_it_dials(tmp_path: Path, restriction: str):
+    authority = Authority(tmp_path)
+    pair, crl_file = authority.issue("m2"), str(tmp_path / "crl")
+    authority.revoke(crl_file, pair)
+    own = settings(authority, "m1")
+    value = crl_file if restriction == "crl_file" else ("m3",)
+    one = member(1, replace(own, **{restriction: value}))
+    two = member(2, replace(own, cert_file=pair.cert_file, key_file=pair.key_file))
+    await refused(one, two)
+
+
 @pytest.mark.parametrize(
     ("hosts", "why"),
     [
@@ -105,6 +118,8 @@ async def test_a_name_that_is_not_allowed_is_rejected(tmp_path: Path):
         (("m1.test",), ""),
         (("*.rack.test",), ""),
         (("10.9.9.9", "m1.test"), ""),
+        (("m1.test\0.other.test",), 'DNSNames ["m1.test\\x00.other.test"]'),
+        (("127.1", "2130706433", "0x7f000001", "127.0.0.1 a", "a" * 64), "does not match"),
         (
             ("m9.test", "*.attic.test"),
             'match any of DNSNames ["m9.test" "*.attic.test"]',
@@ -139,7 +154,10 @@ class Names(trio.abc.HostnameResolver):
         self._addresses = addresses
 
     async def getaddrinfo(self, host: Any, port: Any, *_: int) -> list[Any]:
-        address = self._addresses.get(os.fsdecode(host))
+        name = os.fsdecode(host).partition("\0")[0]  # like the C library
+        address = self._addresses.get(name)
+        with suppress(OSError):
+            address = socket.inet_ntoa(socket.inet_aton(name))
         if address is None:
             raise socket.gaierror(socket.EAI_NONAME, "no such name")
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (address, 0))]

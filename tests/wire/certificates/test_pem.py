@@ -1,4 +1,4 @@
-"""PEM files as people save them: they are used, or what is wrong with them is said."""
+"""PEM files as people save them: they work, or the error names the cause."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSetting
 
 READABLE: dict[str, Callable[[str], bytes]] = {
     "as it was": str.encode,
-    "a mark of UTF-8": lambda text: b"\xef\xbb\xbf" + text.encode(),
+    "a byte order mark": lambda text: b"\xef\xbb\xbf" + text.encode(),
     "CRLF": lambda text: text.replace("\n", "\r\n").encode(),
-    "blanks behind": lambda text: text.replace("\n", "  \n").encode(),
+    "trailing blanks": lambda text: text.replace("\n", "  \n").encode(),
     "empty lines": lambda text: text.replace("\n", "\n\n").encode(),
     "empty lines with CRLF and blanks": lambda text: text.replace("\n", "\r\n \r\n").encode(),
     "lines before": lambda text: f"\nsubject=CN = a\n\n{text}".encode(),
-    "no last end of line": lambda text: text.rstrip().encode(),
+    "no final line break": lambda text: text.rstrip().encode(),
 }
 FLAWED: dict[str, tuple[Callable[[str], bytes], str]] = {
     "indented": (lambda text: textwrap.indent(text, "    ").encode(), "has spaces before -----BEG"),
@@ -114,7 +114,7 @@ def test_what_openssl_adds_to_a_certificate_does_not_matter(settings: TLSSetting
 @pytest.mark.parametrize("asks", [True, False], ids=["asks", "does not ask"])
 @pytest.mark.parametrize("form", ["PKCS8", "TraditionalOpenSSL"])
 @pytest.mark.parametrize("kind", ["RSA-2048", "P-256"])
-def test_keys_are_taken_in_both_forms(tmp_path: Path, kind: str, form: str, asks: bool):
+def test_keys_are_accepted_in_both_forms(tmp_path: Path, kind: str, form: str, asks: bool):
     own = authority("own", key=kind)
     cert_file, key_file = own.write(tmp_path, "own")
     how = getattr(serialization.PrivateFormat, form), serialization.NoEncryption()
@@ -126,7 +126,7 @@ def test_keys_are_taken_in_both_forms(tmp_path: Path, kind: str, form: str, asks
 
 @pytest.mark.parametrize(("change", "flaw"), FLAWED.values(), ids=FLAWED)
 @pytest.mark.parametrize("field", ["cert_file", "key_file", "trusted_ca_file"])
-def test_what_is_wrong_with_a_file_is_said_with_its_name(
+def test_the_error_names_the_file_and_its_flaw(
     tmp_path, settings: TLSSettings, field: str, change: Callable[[str], bytes], flaw: str
 ):
     copy = tmp_path / "copy.pem"
@@ -139,7 +139,7 @@ def test_what_is_wrong_with_a_file_is_said_with_its_name(
         assert f" {copy} " in str(refusal.value).split("`")[1]
 
 
-def test_a_client_is_told_the_same(tmp_path, settings: TLSSettings):
+def test_a_client_gets_the_same_error(tmp_path, settings: TLSSettings):
     rewritten(settings.trusted_ca_file, FLAWED["indented"][0])
     with pytest.raises(TLSError, match="has spaces before -----BEGIN"):
         ClientTLS(TLSSettings(trusted_ca_file=settings.trusted_ca_file), NullLog())

@@ -1,4 +1,4 @@
-"""Handshakes between the factories of servers and clients, and how they end."""
+"""Handshakes between a port and a client, and their outcomes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def client_settings(authority: Authority, pair: Pair | None) -> TLSSettings:
 
 
 def context_of(authority: Authority, pair: Pair | None) -> ssl.SSLContext:
-    """Of another program than ours."""
+    """A client that uses Python's `ssl`."""
     return client_context(client_settings(authority, pair))
 
 
@@ -43,10 +43,10 @@ async def talk(
     log: LinesLog | None = None,
     host: str = "127.0.0.1",
 ) -> Client:
-    """Connect, get an echo through, hang up; the closed stream remembers what was agreed.
+    """Connect, exchange an echo and disconnect; the closed stream keeps the negotiated values.
 
     Raises:
-        trio.BrokenResourceError: one side did not like the other.
+        trio.BrokenResourceError: one side has rejected the other.
     """
     async with echo_port(server, log) as echo:
         stream = await connect(echo, client, host)
@@ -61,7 +61,7 @@ async def talk(
 async def refusal(
     server: ServerTLS, client: ssl.SSLContext | ClientTLS, host: str = "127.0.0.1"
 ) -> tuple[str, str]:
-    """What the server logs, and what the client hears, when there is no getting through."""
+    """The server's log message and the client's alert for a rejected connection."""
     log = LinesLog()
     async with echo_port(server, log) as echo:
         stream = await connect(echo, client, host)
@@ -75,7 +75,7 @@ async def refusal(
 
 
 async def greet(stream: Client) -> None:
-    """With TLS 1.3 a client is done before it has been looked at, and hears later."""
+    """With TLS 1.3 a client finishes before it is verified, and learns of a rejection later."""
     await stream.do_handshake()
-    if not await stream.receive_some(1):  # Python 3.11.2 takes the broken end for an orderly one
+    if not await stream.receive_some(1):  # Python 3.11.2 mistakes the disconnect for a clean close
         raise trio.BrokenResourceError("closed without a greeting")

@@ -56,10 +56,10 @@ async def ask(stream: trio.abc.Stream) -> bytes | bytearray:
 
 
 @pytest.mark.parametrize("protocol", ["h2", "http/1.1"])
-async def test_a_client_without_a_certificate_hears_why_though_it_has_asked_already(
+async def test_a_client_without_a_certificate_receives_the_alert_after_it_has_sent_requests(
     tmp_path: Path, protocol: str
 ):
-    """With TLS 1.3 its requests are on their way before its certificate is looked at."""
+    """With TLS 1.3 its requests are on their way before its certificate is verified."""
     authority, log = Authority(tmp_path), LinesLog()
     context = ssl.create_default_context(cafile=authority.ca_file)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 asks for key ids in certificates

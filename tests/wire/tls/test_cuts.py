@@ -1,4 +1,4 @@
-"""Connections over TLS that end at any point, in any way: nothing of them is left behind."""
+"""Connections over TLS that break at any point, in any way, leak nothing."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ PATIENCE = 3 * 3600.0  # seconds of the test's clock: an idle client is asked af
 
 
 class CutStream(trio.abc.Stream):
-    """Lets so many bytes through to the server, and then does something else."""
+    """Forwards a number of bytes to the server, and then breaks the connection."""
 
     def __init__(self, inner: MemoryStream, most: int) -> None:
         self.inner = inner
@@ -96,7 +96,7 @@ class Server:
 
 
 async def one_client(server: Server, rng: random.Random) -> str:
-    """Talk until a random byte, then end in a random way; which it was."""
+    """Send up to a random byte, then disconnect in a random way, which is returned."""
     raw = await server.network.connect(ADDRESS)
     assert isinstance(raw, MemoryStream)
     stream = TLSStream(CutStream(raw, rng.randint(1, 4000)), server.client.engine("localhost"))
@@ -122,7 +122,7 @@ async def one_client(server: Server, rng: random.Random) -> str:
     return how
 
 
-async def test_connections_that_end_anywhere_leave_nothing_behind(
+async def test_connections_that_break_anywhere_leak_nothing(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ):
     server, ends = Server(tmp_path), Counter[str]()

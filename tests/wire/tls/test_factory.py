@@ -1,4 +1,4 @@
-"""Whose certificates are taken over TLS, and what is said about others."""
+"""Which certificates a port or a client accepts, and the errors for the others."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 # -- Certificates of clients
 
 
-async def test_a_client_with_a_certificate_of_the_ca_comes_in_by_its_name(
+async def test_a_client_with_a_certificate_of_the_ca_is_known_by_its_common_name(
     authority: Authority, settings: TLSSettings
 ):
     client = context_of(authority, authority.issue("client", common_name="alice"))
@@ -96,7 +96,7 @@ async def test_a_certificate_of_another_ca_is_refused(
 @pytest.mark.parametrize(
     ("begins", "ends"), [(-3 * DAY, -DAY), (DAY, 3 * DAY)], ids=["expired", "not yet valid"]
 )
-async def test_a_certificate_is_good_only_in_its_time(
+async def test_a_certificate_is_rejected_outside_its_validity(
     authority: Authority,
     settings: TLSSettings,
     begins: datetime.timedelta,
@@ -109,14 +109,16 @@ async def test_a_certificate_is_good_only_in_its_time(
     )
 
 
-async def test_a_servers_certificate_is_no_clients(authority: Authority, settings: TLSSettings):
+async def test_a_certificate_for_servers_only_is_rejected_from_a_client(
+    authority: Authority, settings: TLSSettings
+):
     server_only = authority.issue("wrong", usages=(ExtendedKeyUsageOID.SERVER_AUTH,))
     said, _ = await refusal(ServerTLS(settings, NullLog()), context_of(authority, server_only))
     assert said.endswith("x509: certificate specifies an incompatible key usage")
 
 
 async def test_an_authority_need_not_be_a_root(authority: Authority, settings: TLSSettings):
-    """Go takes any certificate of the CA file for an end of the chain, and so does etcd."""
+    """As in Go, any certificate in the CA file may end a chain."""
     client = authority.issue("client", common_name="alice")
     server = ServerTLS(replace(settings, trusted_ca_file=client.cert_file), NullLog())
     await talk(server, context_of(authority, client))
@@ -125,13 +127,13 @@ async def test_an_authority_need_not_be_a_root(authority: Authority, settings: T
 # -- Names
 
 
-@pytest.mark.parametrize(("name", "comes_in"), [("alice", True), ("bob", True), ("eve", False)])
-async def test_only_allowed_common_names_come_in(
-    authority: Authority, settings: TLSSettings, name: str, comes_in: bool
+@pytest.mark.parametrize(("name", "is_accepted"), [("alice", True), ("bob", True), ("eve", False)])
+async def test_only_allowed_common_names_are_accepted(
+    authority: Authority, settings: TLSSettings, name: str, is_accepted: bool
 ):
     server = ServerTLS(replace(settings, allowed_cn=("alice", "bob")), NullLog())
     client = context_of(authority, authority.issue("client", common_name=name))
-    if comes_in:
+    if is_accepted:
         await talk(server, client)
     else:
         said, _ = await refusal(server, client)
@@ -139,7 +141,7 @@ async def test_only_allowed_common_names_come_in(
 
 
 @pytest.mark.parametrize(
-    ("hosts", "allowed", "comes_in"),
+    ("hosts", "allowed", "is_accepted"),
     [
         (("a.example.org",), ("a.example.org",), True),
         (("*.example.org",), ("a.example.org",), True),
@@ -149,17 +151,17 @@ async def test_only_allowed_common_names_come_in(
         ((), ("a.example.org",), False),
     ],
 )
-async def test_only_allowed_hostnames_come_in(
+async def test_only_allowed_hostnames_are_accepted(
     authority: Authority,
     settings: TLSSettings,
     hosts: tuple[str, ...],
     allowed: tuple[str, ...],
-    comes_in: bool,
+    is_accepted: bool,
 ):
     server = ServerTLS(replace(settings, allowed_hostname=allowed), NullLog())
-    # The CN names an allowed host, and counts for nothing.
+    # The CN names an allowed host, which does not count.
     pair = authority.issue("client", common_name="a.example.org", hosts=hosts)
-    if comes_in:
+    if is_accepted:
         await talk(server, context_of(authority, pair))
     else:
         said, _ = await refusal(server, context_of(authority, pair))
@@ -181,7 +183,7 @@ async def test_a_client_may_skip_the_verification(authority: Authority, settings
     await talk(ServerTLS(settings, NullLog()), client, host="elsewhere")
 
 
-async def test_a_client_shows_its_client_certificate_if_it_has_one(
+async def test_a_client_sends_its_client_certificate_if_it_has_one(
     authority: Authority, settings: TLSSettings
 ):
     server = ServerTLS(replace(settings, allowed_cn=("client",)), NullLog())

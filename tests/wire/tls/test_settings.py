@@ -33,7 +33,7 @@ NOW = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 # -- Files that change
 
 
-async def test_a_renewed_certificate_is_shown_to_the_next_client(
+async def test_a_renewed_certificate_is_sent_to_the_next_client(
     authority: Authority, settings: TLSSettings
 ):
     log = LinesLog()
@@ -242,7 +242,7 @@ def test_a_self_signed_key_is_for_its_owner_only(tmp_path: Path):
     assert sorted(path.name for path in tmp_path.iterdir()) == ["cert.pem", "key.pem"]
 
 
-def test_a_half_made_pair_is_made_again(tmp_path: Path):
+def test_an_incomplete_self_signed_pair_is_replaced(tmp_path: Path):
     (tmp_path / "key.pem").write_text("half")
     cert_file, key_file = self_signed(tmp_path, ["h"], 1, NOW)
     ServerTLS(TLSSettings(cert_file=cert_file, key_file=key_file), NullLog())

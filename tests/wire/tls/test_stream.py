@@ -78,7 +78,7 @@ async def test_it_keeps_trios_contract_for_streams(makers: Makers):
 
 
 class Talker:
-    """Sends a seeded text in pieces, in every way there is, while it hears the other's."""
+    """Sends a seeded text in pieces, by every method, while it receives the other side's."""
 
     def __init__(self, stream: TLSStream, seed: int, size: int) -> None:
         self.stream = stream
@@ -106,7 +106,7 @@ class Talker:
 
 
 @pytest.mark.parametrize("seed", range(20))
-async def test_what_is_said_both_ways_at_once_arrives_whole(makers: Makers, seed: int):
+async def test_data_sent_both_ways_at_once_arrives_intact(makers: Makers, seed: int):
     rng = random.Random(seed)
     pipe_bytes = rng.choice((100, 2_000, 65_536))
     client, server = await makers.joined(pipe_bytes)
@@ -117,7 +117,7 @@ async def test_what_is_said_both_ways_at_once_arrives_whole(makers: Makers, seed
     assert one.heard == other.said
 
 
-async def test_bytes_that_are_there_are_read_without_changing_tasks(makers: Makers):
+async def test_waiting_data_is_read_without_a_task_switch(makers: Makers):
     client, server = await makers.joined()
     await client.send_all(bytes(40_000))
     receive = receiver_of(server)
@@ -135,8 +135,8 @@ async def test_bytes_that_are_there_are_read_without_changing_tasks(makers: Make
         assert not others_ran
 
 
-async def test_the_task_of_a_port_reads_all_that_came_with_the_end(makers: Makers):
-    """More would not wake it again."""
+async def test_a_ports_reader_reads_all_data_that_arrived_with_the_closing_alert(makers: Makers):
+    """No further input would wake the reader."""
     near, far = map(trio.SocketStream, map(trio.socket.from_stdlib_socket, socket.socketpair()))
     client, server = makers.ends(near, far)
     loop, heard = IOLoop(poller_for([])), bytearray()
@@ -161,7 +161,7 @@ async def test_the_task_of_a_port_reads_all_that_came_with_the_end(makers: Maker
     far.socket.close()
 
 
-async def test_an_answer_to_a_peer_that_reads_nothing_is_given_back(makers: Makers):
+async def test_send_now_leaves_data_to_the_caller_if_the_peer_reads_nothing(makers: Makers):
     """Then it waits in the connection's own buffers, whose size is watched."""
     client, _ = await makers.joined()
     send_now = sender_of(client)
@@ -191,7 +191,7 @@ async def test_the_engine_never_holds_more_than_a_record_to_be_sent(makers: Make
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-async def test_a_closing_alert_is_an_end_and_a_cut_is_none(makers: Makers, version: str):
+async def test_a_closing_alert_is_eof_and_a_disconnect_is_an_error(makers: Makers, version: str):
     for is_cut in (False, True):
         client, server = await makers.joined()
         await client.send_all(b"half an answ")
@@ -250,14 +250,14 @@ async def test_after_a_cancelled_send_nothing_is_sent(makers: Makers):
     await client.aclose()
 
 
-async def test_a_handshake_goes_on_after_it_was_cancelled(makers: Makers):
+async def test_a_handshake_continues_after_it_was_cancelled(makers: Makers):
     client, server = makers.ends(*memory_stream_pair())
     await abandon(client.do_handshake)
     await both(client.do_handshake, server.do_handshake)
     await both(client.aclose, server.aclose)
 
 
-async def test_a_peer_that_leaves_within_the_handshake_is_an_eof(makers: Makers):
+async def test_a_peer_that_disconnects_during_the_handshake_is_an_eof(makers: Makers):
     client, server = makers.ends(*memory_stream_pair())
     await client.aclose()
     with pytest.raises(trio.BrokenResourceError) as failure:

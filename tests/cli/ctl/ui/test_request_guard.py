@@ -1,4 +1,4 @@
-"""Who is answered, and what no answer has in it."""
+"""Which requests the web page's server accepts, and the security headers of its responses."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def test_no_token_leads_to_another_host(browser: Browser):
     assert dict(opened.headers)[b"location"] == b"/%5Cexample.com/"
 
 
-async def test_clusters_are_told_to_the_session_alone(browser: Browser):
+async def test_cluster_data_needs_the_session_cookie(browser: Browser):
     assert (await browser.ask(API, COOKIE)).status == 200
     for headers in ([], [(b"cookie", b"ui=guessed")], [(b"cookie", b"\xff;;=")]):
         refused = await browser.ask(API, *headers)
@@ -97,13 +97,13 @@ async def test_cookies_of_other_programs_are_ignored(browser: Browser, other: by
 
 
 @pytest.mark.parametrize("host", [b"example.com:2385", b"", b"127.0.0.1.example.com", b"[::1"])
-async def test_a_name_that_leads_here_is_refused(browser: Browser, host: bytes):
+async def test_a_foreign_host_name_is_rejected(browser: Browser, host: bytes):
     for target in ("/", API, "/static/app.js"):
         assert (await browser.ask(target, COOKIE, host=host)).status == 403
 
 
 @pytest.mark.parametrize("host", [b"localhost:8000", b"[::1]:2385", b"127.0.0.1"])
-async def test_names_of_this_machine_are_taken(browser: Browser, host: bytes):
+async def test_loopback_names_are_accepted(browser: Browser, host: bytes):
     assert (await browser.ask(API, COOKIE, host=host)).status == 200
 
 
@@ -136,7 +136,7 @@ async def test_a_link_to_the_page_may_be_followed(browser: Browser):
     assert (await browser.ask("/c/here/keys", *headers)).status == 200
 
 
-async def test_every_answer_has_the_strict_policy(browser: Browser):
+async def test_every_response_has_the_strict_policy(browser: Browser):
     for target in (
         "/",
         "/static/app.js",

@@ -32,9 +32,9 @@ CA_DAYS, DAYS = 3650, 365
 WARN_DAYS = 30
 DIRECTORY = "certs"
 _DIR = {"dir": Flag(DIRECTORY, "The directory of the certificates")}
-_DAYS = {"days": Flag(DAYS, "How long it is valid, from now")}
+_DAYS = {"days": Flag(DAYS, "Days of validity, from now")}
 _ALGORITHM = {"key": Flag("ecdsa", "The kind of key: ecdsa (P-256) or rsa (3072 bits)")}
-_FORCE = {"force": Flag(False, "Overwrite what is there")}
+_FORCE = {"force": Flag(False, "Overwrite existing files")}
 
 
 def init(invocation: Invocation) -> None:
@@ -69,14 +69,14 @@ def client(invocation: Invocation) -> None:
 def _only_name(invocation: Invocation, misuse: str) -> str:
     """Raises CommandFailed."""
     if len(invocation.arguments) > 1:
-        words = shlex.join(invocation.arguments)
-        raise CommandFailed(f"a certificate is made for one name, and these are more: {words}")
+        names = shlex.join(invocation.arguments)
+        raise CommandFailed(f"a certificate is made for one name, and these are more: {names}")
     return invocation.only_argument(misuse)
 
 
 def _issue(invocation: Invocation, name: str, hosts: tuple[str, ...], *, server: bool) -> None:
     if name == CA or "/" in name or not name:
-        raise CommandFailed(f"{name!r} cannot be the name of a file beside the CA's")
+        raise CommandFailed(f"{name!r} cannot be the name of a file next to the CA's")
     key, days = new_key(_algorithm(invocation)), _days(invocation)
     try:
         pair = issue(
@@ -138,9 +138,9 @@ def check(invocation: Invocation) -> None:
             invocation.print(f"warning: {name}: {shown.deprecation}\n")
         left = shown.days_left(now)
         if left < days:
-            words = f"has ended {-left} days ago" if left < 0 else f"ends in {left} days"
-            mend = "make a new CA" if shown.is_ca else f"trioetcd util certs renew {name}{there}"
-            wrong.append(f"{name} {words}: {mend}")
+            when = f"has ended {-left} days ago" if left < 0 else f"ends in {left} days"
+            remedy = "make a new CA" if shown.is_ca else f"trioetcd util certs renew {name}{there}"
+            wrong.append(f"{name} {when}: {remedy}")
         if not is_issued_by(_read_file(invocation, f"{name}.pem"), ca):
             wrong.append(f"{name} is not of this CA")
     if wrong:
@@ -149,7 +149,7 @@ def check(invocation: Invocation) -> None:
 
 
 def _check_files(invocation: Invocation) -> None:
-    """Check the files that are named, also those that another program made."""
+    """Check the named files, whichever program made them."""
     contents = {name: _read_path(Path(name)) for name in invocation.arguments}
     inspection = Inspection(contents, _now(), invocation.parsed.number("days"))
     for line in inspection.good:
@@ -270,7 +270,7 @@ COMMANDS = [
             **_ALGORITHM,
             **_FORCE,
             "name": Flag("trioetcd CA", "Its common name"),
-            "days": Flag(CA_DAYS, "How long it is valid, from now"),
+            "days": Flag(CA_DAYS, "Days of validity, from now"),
         },
     ),
     Command(
@@ -283,7 +283,7 @@ COMMANDS = [
             **_ALGORITHM,
             **_DAYS,
             **_FORCE,
-            "hosts": Flag((), "Names and addresses that it is reached by"),
+            "hosts": Flag((), "Host names and IP addresses of the member"),
         },
     ),
     Command(
@@ -295,7 +295,7 @@ COMMANDS = [
     ),
     Command(
         ("certs", "renew"),
-        "Makes certificates good again, with the same names and hosts",
+        "Renews certificates, with the same names and hosts",
         renew,
         "<name> ...",
         flags={**_DIR, **_DAYS, "rekey": Flag(False, "With a new key")},
@@ -305,9 +305,12 @@ COMMANDS = [
     ),
     Command(
         ("certs", "check"),
-        "Says what certificates are good for, or which end soon or are of another CA",
+        "Says what certificates are valid for, or which expire soon or have another CA",
         check,
         "[file ...]",
-        flags={**_DIR, "days": Flag(WARN_DAYS, "What is soon")},
+        flags={
+            **_DIR,
+            "days": Flag(WARN_DAYS, "Report certificates that expire within this many days"),
+        },
     ),
 ]
