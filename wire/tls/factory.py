@@ -86,22 +86,18 @@ class ClientTLS:
     """TLS of outgoing connections."""
 
     def __init__(
-        self,
-        settings: TLSSettings,
-        log: Log,
-        deprecations: DeprecationLog | None = None,
-        alpn: str = "h2",
+        self, settings: TLSSettings, log: Log, deprecations: DeprecationLog | None = None
     ) -> None:
         """Raises TLSError."""
         check_versions(settings)
-        self.settings, self._alpn = settings, alpn
+        self.settings = settings
         self._log, self._deprecations = log, deprecations or DeprecationLog(log)
         if any(settings.files) or settings.cipher_suites:  # else nothing can be wrong
             _ = self._endpoint
 
-    def engine(self, server_name: str, alpn: str = "") -> TLSEngine:
+    def engine(self, server_name: str, alpn: str = "h2") -> TLSEngine:
         """Make the engine of a connection to a server whose certificate must have this name."""
-        return self._endpoint.engine(server_name, alpn or self._alpn)
+        return self._endpoint.engine(server_name, alpn)
 
     @cached_property
     def _endpoint(self) -> Endpoint:

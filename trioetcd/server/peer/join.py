@@ -90,10 +90,10 @@ async def ask_members(
     if response is not None:
         return response
     # Imported on demand: most clusters have no etcd members.
-    from trioetcd.server.peer.rafthttp.client import dialer_for
+    from trioetcd.server.peer.rafthttp.client import Dialer
     from trioetcd.server.peer.rafthttp.rpcs import ask_etcd_members
 
-    return await ask_etcd_members(dialer_for(network, tls), url, timeout)
+    return await ask_etcd_members(Dialer(network, tls), url, timeout)
 
 
 def _assign(

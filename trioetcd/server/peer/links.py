@@ -271,7 +271,7 @@ class MemberKinds:
     def dialer(self) -> Dialer:
         """Created at first use: most clusters never need it."""
         if self._dialer is None:
-            from trioetcd.server.peer.rafthttp.client import dialer_for
+            from trioetcd.server.peer.rafthttp.client import Dialer
 
-            self._dialer = dialer_for(self._settings.network, self._settings.tls)
+            self._dialer = Dialer(self._settings.network, self._settings.tls)
         return self._dialer

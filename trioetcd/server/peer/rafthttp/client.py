@@ -15,7 +15,6 @@ import trio
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address, Network, parse_url
-from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.stream import TLSStream
 
@@ -78,7 +77,7 @@ class Dialer:
         stream = await self._network.connect(address)
         if address.secure and self._tls is not None:
             name = self._tls.settings.server_name or address.host or "localhost"
-            stream = TLSStream(stream, self._tls.engine(name))
+            stream = TLSStream(stream, self._tls.engine(name, alpn="http/1.1"))
         try:
             if isinstance(stream, TLSStream):
                 await stream.do_handshake()
@@ -102,13 +101,6 @@ class Dialer:
                 if size > MAX_RESPONSE_BYTES:
                     raise h11.RemoteProtocolError("the response is too long")
             return Response(response.status, response.headers, b"".join(parts))
-
-
-def dialer_for(network: Network, tls: ClientTLS | None) -> Dialer:
-    """Return a dialer that uses the certificates of `tls`, the settings for trioetcd members."""
-    if tls is not None:
-        tls = ClientTLS(tls.settings, NullLog(), alpn="http/1.1")
-    return Dialer(network, tls)
 
 
 class Exchange:
