@@ -289,6 +289,7 @@ async def test_no_request_to_trioetcd_crashes_an_etcd_member(cluster: MovingClus
         await call("KV/Put", key=b"after all those")
 
 
+@pytest.mark.parametrize("leader", [(ETCD, True)], indirect=True, ids=str)
 async def test_a_token_of_any_member_is_valid_at_all(cluster: MovingCluster, leader: str):
     for issuer, member in product(cluster.members, repeat=2):
         async with caller_of(cluster, issuer) as issued, caller_of(cluster, member) as call:

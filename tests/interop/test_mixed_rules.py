@@ -45,11 +45,12 @@ def ask(server: Server, method: str, request: Message, token: str = "") -> bytes
 
 
 def is_accepted(server: Server, method: str, request: Message, token: str = "") -> bool:
+    is_refused = False
     try:
         ask(server, method, request, token)
-    except EtcdError:
-        return False
-    return True
+    except* EtcdError:
+        is_refused = True
+    return not is_refused
 
 
 def is_lenient(cluster: MovingCluster) -> bool:
