@@ -31,7 +31,7 @@ from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN
 from trioetcd.actors.auth.tokens import JWTSettings
 from trioetcd.actors.kernel import InlineWorker
-from trioetcd.server.api.services.auth import MOST_WAITING, Passwords
+from trioetcd.server.api.services.auth import MAX_WAITING, Passwords
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import (
@@ -457,7 +457,7 @@ async def test_the_queue_of_password_checks_is_bounded():
 
     passwords = Passwords(Stuck(), random.Random(1), CHEAP)
     async with trio.open_nursery() as nursery:
-        for _ in range(MOST_WAITING):
+        for _ in range(MAX_WAITING):
             nursery.start_soon(passwords.hash, "p")
         await trio.testing.wait_all_tasks_blocked()
         with pytest.raises(TooManyRequests):

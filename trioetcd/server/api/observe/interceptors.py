@@ -42,7 +42,7 @@ class Ended(NamedTuple):
 
 
 class Observer(Protocol):
-    """Hears of calls.  Only `room` may wait."""
+    """Is notified of calls.  Only `wait_for_capacity` may block."""
 
     def caller(self, context: Context) -> str:
         """The user of a call, read before the call may change it; empty: read it afterwards."""
@@ -56,15 +56,15 @@ class Observer(Protocol):
 
     @property
     def is_full(self) -> bool:
-        """Whether calls must wait for `room`."""
+        """Whether calls must wait for `wait_for_capacity`."""
         ...
 
-    async def room(self) -> None: ...
+    async def wait_for_capacity(self) -> None: ...
 
 
 def observe(registry: Registry, observer: Observer) -> None:
     """Wrap all handlers of a registry.  Call it before the registry is served."""
-    # A wrapped handler for each, so that their calls stay in batches.
+    # Methods that share a batch handler share its wrapper, so their calls stay in one batch.
     batches: dict[BatchHandler, BatchHandler] = {}
     for key, method in registry.methods.items():
         if method.batch is not None:
@@ -83,7 +83,7 @@ def _unary(method: Method, observer: Observer) -> Callable[[UnaryCall], Awaitabl
 
     async def run(call: UnaryCall) -> bytes:
         if observer.is_full:
-            await observer.room()
+            await observer.wait_for_capacity()
         began, caller = trio.current_time(), observer.caller(call.context)
         status, message, error = Status.CANCELLED, b"", ""
         try:
@@ -178,8 +178,8 @@ class _Batch:
         self._observer = observer
 
     def submit(self, calls: list[UnaryCall]) -> Rest | None:
-        # All came in one chunk, on one connection.
-        seen = _Answers(calls[0].connection, self._observer)
+        # All calls arrived in one chunk, on one connection.
+        seen = _ObservedResponder(calls[0].connection, self._observer)
         for call in calls:
             call.connection = seen
         rest = self._handler.submit(calls)
@@ -187,10 +187,10 @@ class _Batch:
 
     async def _both(self, rest: Rest | None) -> None:
         await finish(rest)
-        await self._observer.room()
+        await self._observer.wait_for_capacity()
 
 
-class _Answers:
+class _ObservedResponder:
     """The `Responder` of one chunk's calls."""
 
     def __init__(self, connection: Responder, observer: Observer) -> None:
@@ -224,16 +224,15 @@ class _Answers:
         )
 
 
-# Histogram of call durations, for `--metrics=extensive`.
-#
-# Reading the clock for each call costs too much to be the default.
-# Source: go-grpc-prometheus server_metrics.go (EnableHandlingTimeHistogram).
-
 BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)  # seconds; Prometheus'
 
 
 class HandlingTimes:
-    """An `Observer` that keeps a histogram for each method."""
+    """An `Observer` that keeps a latency histogram for each method (`--metrics=extensive`).
+
+    Reading the clock for each call costs too much to be the default.
+    Source: go-grpc-prometheus server_metrics.go (EnableHandlingTimeHistogram).
+    """
 
     is_full = False
 
@@ -254,5 +253,5 @@ class HandlingTimes:
     def received(self, method: Method, context: Context, message: bytes) -> None:
         pass
 
-    async def room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         pass

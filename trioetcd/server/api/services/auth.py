@@ -1,7 +1,7 @@
 """The Auth service: users, roles, permissions, and tokens.
 
 All requests go through the log, reads too, because permission to make them is checked when they are
-applied.  Passwords never enter the log: a proposal holds a hash, or says that a password was right.
+applied.  Passwords never enter the log: a proposal holds a hash, or says that a password was correct.
 Source: etcd server/etcdserver/api/v3rpc/auth.go; server/etcdserver/v3_server.go.
 """
 
@@ -46,7 +46,7 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
 _SERVICE = "/etcdserverpb.Auth"
-MOST_TRIES = 100  # for one token, while users and roles change
+MAX_TRIES = 100  # to issue one token, while users and roles change
 FORMATS_POLL_SECONDS = 0.05  # while other members have not reported their format versions
 # By log entry: its field, and the type of the request.
 _PLAIN: dict[str, tuple[str, type[Message]]] = {
@@ -108,7 +108,7 @@ class AuthService:
 
     def register(self, registry: Registry) -> None:
         for name, (entry, request) in _PLAIN.items():
-            registry.unary(f"{_SERVICE}/{name}", self._passed_on(entry, request))
+            registry.unary(f"{_SERVICE}/{name}", self._plain_handler(entry, request))
         registry.unary(f"{_SERVICE}/AuthStatus", self.status)
         registry.unary(f"{_SERVICE}/RoleGrantPermission", self.role_grant_permission)
         registry.unary(f"{_SERVICE}/UserAdd", self.user_add)
@@ -116,7 +116,7 @@ class AuthService:
         registry.unary(f"{_SERVICE}/UserChangePassword", self.user_change_password)
         registry.unary(f"{_SERVICE}/Authenticate", self.authenticate)
 
-    def _passed_on(
+    def _plain_handler(
         self, entry: str, request: type[Message]
     ) -> Callable[[UnaryCall], Awaitable[bytes]]:
         async def handle(call: UnaryCall) -> bytes:
@@ -193,20 +193,20 @@ class AuthService:
             request.password = ""
 
     async def authenticate(self, call: UnaryCall) -> bytes:
-        """Check a password and return a token, however many other passwords are checked before it.
+        """Check a password and return a token, however long the check has to wait.
 
-        If users or roles changed meanwhile, the token is made again, and the password is checked
+        If users or roles changed meanwhile, the token is issued again, and the password is checked
         again if it changed.
         """
         request = parse(etcdserverpb.AuthenticateRequest, call)
         await self._reads.current()
-        right: bytes | None = None  # the hash against which the password was checked
-        for _ in range(MOST_TRIES):
+        verified: bytes | None = None  # the hash against which the password was checked
+        for _ in range(MAX_TRIES):
             began_at = self._store.revision
             try:
-                right = await self._check_password(request, right)
+                verified = await self._check_password(request, verified)
             except (AuthFailed, NoPasswordUser) as refusal:
-                self._note(request.name, refusal)
+                self._log_rejection(request.name, refusal)
                 raise
             proposal = etcdserverpb.InternalAuthenticateRequest(
                 name=request.name, simple_token=self._tokens.new_prefix()
@@ -226,27 +226,25 @@ class AuthService:
         return etcdserverpb.AuthenticateResponse(token=shift_index(token, -1)).SerializeToString()
 
     async def _check_password(
-        self, given: etcdserverpb.AuthenticateRequest, right: bytes | None
+        self, given: etcdserverpb.AuthenticateRequest, verified: bytes | None
     ) -> bytes:
         """Check the password, and return the user's hash.  Raises EtcdError."""
         hashed = self._store.password_of(given.name)
-        if hashed != right and not await self.passwords.check(given.password, hashed):
+        if hashed != verified and not await self.passwords.check(given.password, hashed):
             raise AuthFailed
         return hashed
 
-    def _note(self, name: str, refusal: EtcdError) -> None:
+    def _log_rejection(self, name: str, refusal: EtcdError) -> None:
         self._log.warning("invalid authentication was requested", user=name, error=str(refusal))
 
 
-# Hashes and checks passwords on worker threads, a few at a time.
-#
-# Source: etcd server/etcdserver/v3_server.go (UserAdd, Authenticate).
-
-THREADS = 2  # the rest of the processor is for other calls
-MOST_WAITING = 1024  # passwords; half a minute of work at the default cost
+THREADS = 2  # for hashing; the remaining CPU time is for other calls
+MAX_WAITING = 1024  # passwords; half a minute of work at the default cost
 
 
 class Passwords:
+    """Hashes and checks passwords on worker threads, a few at a time."""
+
     def __init__(self, worker: Worker, rng: random.Random, cost: int) -> None:
         """`worker` limits how many hashes run at once; `rng` must be unpredictable."""
         self._worker = worker
@@ -257,17 +255,17 @@ class Passwords:
     async def hash(self, password: str) -> bytes:
         """Raises TooManyRequests, or Refused if the password is too long."""
         check_length(password)
-        with self._turn():
+        with self._queued():
             salt = self._rng.randbytes(SALT_BYTES)
             return await self._worker.run(hash_password, password, self._cost, salt)
 
     async def check(self, password: str, hashed: bytes) -> bool:
-        with self._turn():
+        with self._queued():
             return await self._worker.run(matches_hash, password, hashed)
 
     @contextmanager
-    def _turn(self) -> Iterator[None]:
-        if self._waiting >= MOST_WAITING:
+    def _queued(self) -> Iterator[None]:
+        if self._waiting >= MAX_WAITING:
             raise TooManyRequests
         self._waiting += 1
         try:

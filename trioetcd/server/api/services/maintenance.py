@@ -1,4 +1,4 @@
-"""The Maintenance service: status, alarms, hashes, defragmentation, and change of leader.
+"""The Maintenance service: status, alarms, hashes, defragmentation, MoveLeader and Downgrade.
 
 Source: etcd server/etcdserver/api/v3rpc/maintenance.go.
 """
@@ -106,7 +106,7 @@ class MaintenanceService:
         request = parse(etcdserverpb.AlarmRequest, call)
         is_known = request.alarm in etcdserverpb.AlarmType.values()
         if request.action == etcdserverpb.AlarmRequest.ACTIVATE and not is_known:
-            # The last words of an etcd that is asked.
+            # etcd panics with this message.
             raise Refused(Status.INVALID_ARGUMENT, "unimplemented alarm activation")
         if request.action == etcdserverpb.AlarmRequest.GET:
             await self._permissions.require_known(call.context)
@@ -116,7 +116,7 @@ class MaintenanceService:
         return self._headers.write(revision) + body
 
     async def status(self, call: UnaryCall) -> bytes:
-        """The state of this member, without asking others."""
+        """The state of this member, without contacting others."""
         parse(etcdserverpb.StatusRequest, call)
         raft, engine = self._raft.status, self._backend.backend.engine
         errors = [] if raft.leader else [NoLeader.text]
@@ -227,13 +227,8 @@ def _hashed_buckets(
         yield bucket, (row for row in rows if (bucket, row[0]) not in _NOT_HASHED)
 
 
-# Transfers the leadership to another member, and logs it.
-#
-# Source: etcd server/etcdserver/server.go (moveLeader).
-
-
 async def transfer_leadership(raft: RaftActor, to: NodeID, log: Log) -> None:
-    """Wait until the other member leads.  Raises EtcdError, ActorStopped."""
+    """Transfer the leadership, and wait until `to` leads.  Raises EtcdError, ActorStopped."""
     began, before = trio.current_time(), f"{raft.status.leader:x}"
     log.info(
         "leadership transfer starting",
@@ -249,16 +244,17 @@ async def transfer_leadership(raft: RaftActor, to: NodeID, log: Log) -> None:
     )
 
 
-# Maintenance.Downgrade: announces that members will be replaced by the previous release.
-#
-# `Status` shows the announcement until every member reports the previous release, which becomes
-# the cluster's version (see `node/duties/cluster_version.py`).
-# Source: etcd server/etcdserver/v3_server.go (downgradeValidate, -Enable, -Cancel).
-
 _Request = etcdserverpb.DowngradeRequest
 
 
 class DowngradeService:
+    """Maintenance.Downgrade: announces that members will be replaced by the previous release.
+
+    `Status` shows the announcement until every member reports the previous release, which then
+    becomes the cluster's version.
+    Source: etcd server/etcdserver/v3_server.go (downgradeValidate, -Enable, -Cancel).
+    """
+
     def __init__(
         self,
         membership: Membership,
