@@ -255,7 +255,7 @@ async def test_calls_wait_while_too_much_is_unwritten(autojump_clock, tmp_path: 
     with trio.fail_after(5):
         async with trio.open_nursery() as nursery:
             await nursery.start(run_audit, audit, file, InlineWorker(), NullLog())
-            await audit.room()
+            await audit.wait_for_capacity()
             nursery.cancel_scope.cancel()
     lines = (tmp_path / "audit.log").read_text().splitlines()
     assert len(lines) == MAX_RECORDS

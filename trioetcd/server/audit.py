@@ -101,7 +101,7 @@ class Audit:
     def is_full(self) -> bool:
         return len(self.records) >= MAX_RECORDS
 
-    async def room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         while self.is_full:
             await self._written.park()
 

@@ -199,7 +199,7 @@ class Quota:
             self._raise_alarm(Reply())
         self._puts_seen = puts
 
-    def take(self, cost: int) -> None:
+    def reserve(self, cost: int) -> None:
         """Reserve space for a request that is about to be proposed.
 
         Raises:
@@ -215,10 +215,10 @@ class Quota:
         """Raise the alarm, then call `refuse`: a client that is refused must find the alarm."""
         self._raise_alarm(Reply(lambda _: refuse(), lambda _: refuse()))
 
-    async def take_or_alarm(self, cost: int) -> None:
-        """`take` for a call that may wait: raises the alarm, and then NoSpace."""
+    async def reserve_or_alarm(self, cost: int) -> None:
+        """`reserve` for a call that may wait: raises the alarm, and then NoSpace."""
         try:
-            self.take(cost)
+            self.reserve(cost)
         except NoSpace:
             alarmed: Reply[None] = Reply()
             self._raise_alarm(alarmed)

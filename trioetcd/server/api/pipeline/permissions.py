@@ -213,7 +213,7 @@ class Permissions:
         if self.auth.enabled and self.auth.revision != revision:
             raise AuthOldRevision
 
-    def still(self, who: Identity) -> None:
+    def recheck(self, who: Identity) -> None:
         """Check after a long read.  Raises AuthOldRevision if permissions changed meanwhile."""
         if who.revision and who.revision != self.auth.revision:
             raise AuthOldRevision

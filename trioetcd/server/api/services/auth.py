@@ -1,7 +1,7 @@
 """The Auth service: users, roles, permissions, and tokens.
 
 All requests go through the log, reads too, because permission to make them is checked when they are
-applied.  Passwords never enter the log: a proposal holds a hash, or says that a password was correct.
+applied.  Passwords never enter the log: a proposal holds a hash, or says that a check passed.
 Source: etcd server/etcdserver/api/v3rpc/auth.go; server/etcdserver/v3_server.go.
 """
 

@@ -216,7 +216,7 @@ class KVService:
         if count:
             with suppress(RequestTooLarge, NoSpace):
                 entries = self._proposals.anonymous_entries(PUT, payloads[:count])
-                self._quota.take(cost)
+                self._quota.reserve(cost)
                 batch.entries, batch.writers = entries, calls[:count]
 
     def _delete_range(self, call: UnaryCall, batch: _Batch) -> None:
@@ -228,7 +228,7 @@ class KVService:
         user = self._permissions.identify(call.context) if batch.auth_enabled else ANONYMOUS
         entry = self._proposals.entry(tag, call.payload, user)
         if cost:
-            self._quota.take(cost)
+            self._quota.reserve(cost)
         batch.entries.append(entry)
         batch.writers.append(call)
 
@@ -360,7 +360,7 @@ class KVService:
     ) -> None:
         """Answer a long range, unless the user's permissions changed while it was read."""
         try:
-            self._permissions.still(user)
+            self._permissions.recheck(user)
         except EtcdError as refusal:
             note(False)
             call.refuse(refusal)

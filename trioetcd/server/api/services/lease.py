@@ -101,7 +101,7 @@ class LeaseService:
         request = parse(etcdserverpb.LeaseGrantRequest, call)
         if request.ID == NO_LEASE:
             request.ID = self._ids.next_lease()
-        await self._quota.take_or_alarm(LEASE_BYTES)
+        await self._quota.reserve_or_alarm(LEASE_BYTES)
         return await self._propose("lease_grant", request.SerializeToString(), call)
 
     async def revoke(self, call: UnaryCall) -> bytes:

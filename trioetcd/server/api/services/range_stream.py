@@ -51,7 +51,7 @@ class RangeStream:
         with closing(open_chunks(request, self._store, self._chunk_bytes)) as cursor:
             while not cursor.is_last:
                 await read_through(cursor.step)
-                self._permissions.still(who)
+                self._permissions.recheck(who)
                 header = self._header(cursor.current) if cursor.is_last else b""
                 await send_unless_stalled(stream, _chunk(header + cursor.take_chunk()))
 
