@@ -16,7 +16,7 @@ from tests.wire.websockets import ENDED, WebSocketClient
 from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.server.api.gateway.websocket_calls import MAX_PIECES, MAX_UNREAD
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
-from trioetcd.wire.http1.responses import LAST_WORDS_SECONDS
+from trioetcd.wire.http1.responses import STOP_SECONDS
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.net.memory_network import memory_stream_pair
 from trioetcd.wire.pb import etcdserverpb
@@ -192,7 +192,7 @@ async def test_shutdown_is_reported_to_the_client(autojump_clock: trio.testing.M
 
         assert await result(client) == {"error": STOPPED}
         assert await client.hear() == ENDED
-    assert trio.current_time() < LAST_WORDS_SECONDS
+    assert trio.current_time() < STOP_SECONDS
 
 
 @pytest.mark.parametrize("prepare", [lambda: [], lambda: [create("bWFueQ==")]])
@@ -204,8 +204,8 @@ async def test_a_server_that_stops_does_not_wait_for_clients(
         await client.say(*prepare())
         await trio.testing.wait_all_tasks_blocked()
         service.draining.set()
-        await trio.sleep(LAST_WORDS_SECONDS + 0.01)
+        await trio.sleep(STOP_SECONDS + 0.01)
 
         while await client.hear() != ENDED:
             pass
-        assert trio.current_time() < LAST_WORDS_SECONDS + 1
+        assert trio.current_time() < STOP_SECONDS + 1

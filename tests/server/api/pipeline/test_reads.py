@@ -16,7 +16,7 @@ from trioetcd.server.api.pipeline.reads import LISTS_PER_CONNECTION, LONG_READS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import ClientStalled, Compacted, TooManyRequests
-from trioetcd.wire.grpc.server.handlers import LOOK_SECONDS, STALL_SECONDS
+from trioetcd.wire.grpc.server.handlers import CHECK_SECONDS, STALL_SECONDS
 from trioetcd.wire.pb import etcdserverpb as pb
 
 KEYS, VALUE = 1500, bytes(1000)
@@ -179,7 +179,7 @@ async def test_a_stalled_client_is_rejected_and_blocks_no_other(node: Node, auto
         while held(node) != (0, 0):
             await lists(node)
             await trio.sleep(1)
-        assert 0 <= round(trio.current_time() - began) - STALL_SECONDS <= LOOK_SECONDS
+        assert 0 <= round(trio.current_time() - began) - STALL_SECONDS <= CHECK_SECONDS
         await compacts(node)
         refused = await peer.response(streams[-1])
         assert (refused.status, refused.text) == (ClientStalled.status, ClientStalled.text)
