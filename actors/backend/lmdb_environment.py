@@ -16,7 +16,6 @@ system can share blocks between files.
 from __future__ import annotations
 
 import errno
-import mmap
 import os
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -28,7 +27,7 @@ import lmdb
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import Row
 from trioetcd.wire.errors import Refused, Status
-from trioetcd.wire.support import durable_files
+from trioetcd.wire.support import durable_files, platform
 
 LIB_VERSION = 0  # LMDB 0.9; py-lmdb 3 also includes 1.0, and neither reads the other's files
 MAX_READERS = 64  # snapshots that are streamed at the same time, and the member's own reads
@@ -63,9 +62,9 @@ class OpenDatabase:
             OSError: there is no address space left; nothing has changed.
         """
         more = self.map_bytes
-        while more > MIN_MAP_GROWTH_BYTES and not is_mappable(more):
+        while more > MIN_MAP_GROWTH_BYTES and not platform.is_mappable(more):
             more //= 2
-        if not is_mappable(more):  # LMDB would unmap the file first, and then have no map
+        if not platform.is_mappable(more):  # LMDB would unmap the file first, and then have no map
             raise OSError(f"the database cannot grow: {NO_ADDRESS_SPACE}")
         self.environment.set_mapsize(self.map_bytes + more)
         self.map_bytes += more
@@ -82,11 +81,12 @@ def open_environment(path: Path, map_bytes: int, *, fsync: bool) -> OpenDatabase
     Raises:
         OSError: the file cannot be opened.
     """
+    platform.check_data_directory_support()
     size = path.stat().st_size if path.exists() else 0
     while map_bytes < 2 * size:
         map_bytes *= 2
     least = size + MIN_MAP_GROWTH_BYTES
-    while map_bytes > least and not is_mappable(2 * map_bytes):  # half is for other uses
+    while map_bytes > least and not platform.is_mappable(2 * map_bytes):  # half is for other uses
         map_bytes = max(map_bytes // 2, least)
     try:
         allocate(path.with_name(path.name + "-lock"), LOCK_BYTES)
@@ -112,15 +112,6 @@ def open_environment(path: Path, map_bytes: int, *, fsync: bool) -> OpenDatabase
     except (lmdb.Error, OSError) as error:
         raise OSError(f"cannot open {path}: {error}") from error
     return OpenDatabase(environment, databases, file, map_bytes, environment.stat()["psize"])
-
-
-def is_mappable(size: int) -> bool:
-    """Return whether this process has `size` bytes of address space left, in one piece."""
-    try:
-        mmap.mmap(-1, size, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS, mmap.PROT_READ).close()
-    except OSError:
-        return False
-    return True
 
 
 def allocate(path: Path, size: int) -> None:
@@ -166,7 +157,7 @@ class LMDBSnapshot:
         # Commits write the two meta pages in turn, so this one is unchanged until the second commit
         # from now.
         at = transaction.id() % META_PAGES * opened.page_bytes
-        self.meta = os.pread(opened.file, opened.page_bytes, at)
+        self.meta = platform.read_at(opened.file, opened.page_bytes, at)
 
     def _read(self, opened: OpenDatabase) -> lmdb.Transaction[bytes]:
         self.opened = opened
@@ -211,8 +202,7 @@ class LMDBSnapshot:
         Otherwise the snapshot may keep pages until half of the free space is used.
         `must`: the snapshot cannot continue to read this file.
         """
-        status = os.statvfs(path.parent)
-        free = status.f_bavail * status.f_frsize
+        free = platform.free_bytes(path.parent)
         if 2 * self.size <= free:
             self.copy = SnapshotCopy(self, path)
         elif must or self.opened.size() - self.size > free:
@@ -339,12 +329,10 @@ def copy_piece(source: int, target: int, at: int, size: int) -> int:
     Returns the number copied.
     """
     try:
-        return os.copy_file_range(source, target, size, at, at)
-    except AttributeError:
-        pass  # only Linux has copy_file_range
+        return platform.copy_range(source, target, size, at)
     except OSError as error:
         if error.errno not in NO_KERNEL_COPY:
             raise
-    piece = os.pread(source, min(size, READ_BYTES), at)
+    piece = platform.read_at(source, min(size, READ_BYTES), at)
     durable_files.write_all(target, piece, at)
     return len(piece)

@@ -8,14 +8,13 @@ Source: etcd client/pkg/fileutil (fileutil.go, preallocate_unix.go, lock_flock.g
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import os.path
 from collections.abc import Iterable
 from contextlib import closing, suppress
 from typing import Protocol
 
-from trioetcd.wire.support import durable_files
+from trioetcd.wire.support import durable_files, platform
 
 # A sync takes a third longer if what was written lies in blocks that were never written before: the
 # file system must also update their metadata. So zeros are written ahead of the data. Short writes
@@ -147,6 +146,7 @@ class RealDisk:
         self._fsync = fsync
 
     def mkdir(self, path: str) -> None:
+        platform.check_data_directory_support()
         durable_files.make_directory(path, sync=self._fsync)
 
     def list(self, path: str) -> list[str]:
@@ -157,7 +157,7 @@ class RealDisk:
 
     def create(self, path: str, preallocate: int) -> RealFile:
         with _DiskFullErrors(path):
-            descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+            descriptor = platform.open_file(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
         file = RealFile(path, descriptor, 0, self._fsync)
         if preallocate:
             try:
@@ -168,7 +168,7 @@ class RealDisk:
         return file
 
     def append(self, path: str, offset: int) -> RealFile:
-        return RealFile(path, os.open(path, os.O_RDWR | os.O_CLOEXEC), offset, self._fsync)
+        return RealFile(path, platform.open_file(path, os.O_RDWR), offset, self._fsync)
 
     def open(self, path: str) -> RealReader:
         return RealReader(path)
@@ -187,9 +187,10 @@ class RealDisk:
             durable_files.sync_directory(path)
 
     def lock(self, path: str) -> RealLock:
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        platform.check_data_directory_support()
+        descriptor = platform.open_file(path, os.O_RDWR | os.O_CREAT, 0o600)
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            platform.lock_file(descriptor)
         except BlockingIOError:
             os.close(descriptor)
             raise DataDirLocked(os.path.dirname(path)) from None
@@ -304,13 +305,13 @@ class RealReader:
     """A file that is read with `pread`."""
 
     def __init__(self, path: str) -> None:
-        self._descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        self._descriptor = platform.open_file(path, os.O_RDONLY)
         self.size = os.fstat(self._descriptor).st_size
 
     def read(self, offset: int, count: int) -> bytes:
         pieces = []
         while count:
-            piece = os.pread(self._descriptor, count, offset)
+            piece = platform.read_at(self._descriptor, count, offset)
             if not piece:
                 break
             pieces.append(piece)
@@ -332,7 +333,7 @@ class RealLock:
     def release(self) -> None:
         """Release the lock at once, even if a new child process still has the file open."""
         if self in _locks:
-            fcntl.flock(self._descriptor, fcntl.LOCK_UN)
+            platform.unlock_file(self._descriptor)
             self.drop()
 
     def drop(self) -> None:
@@ -353,7 +354,7 @@ def _after_fork() -> None:
         lock.drop()
 
 
-os.register_at_fork(after_in_child=_after_fork)
+platform.after_fork(_after_fork)
 
 
 class DeviceLoad:
@@ -365,12 +366,8 @@ class DeviceLoad:
     """
 
     def __init__(self, path: str) -> None:
-        device = os.stat(path).st_dev
         try:
-            self._descriptor = os.open(
-                f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat",
-                os.O_RDONLY | os.O_CLOEXEC,
-            )
+            self._descriptor = platform.open_device_statistics(path)
         except OSError:  # no block device, or another system
             self._descriptor = -1
         self._done = 0  # sectors written or discarded
@@ -380,7 +377,7 @@ class DeviceLoad:
         """Whether much was written or deleted since the last call, or waits. Takes 5 µs."""
         if self._descriptor < 0:
             return False
-        fields = os.pread(self._descriptor, 256, 0).split()
+        fields = platform.read_at(self._descriptor, 256, 0).split()
         before, self._done = self._done, int(fields[_WRITTEN])
         if len(fields) > _DISCARDED:  # since Linux 4.18
             self._done += int(fields[_DISCARDED])

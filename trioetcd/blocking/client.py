@@ -9,7 +9,6 @@ lease is lost, the current or next call of the thread in the block raises the bl
 from __future__ import annotations
 
 import inspect
-import os
 import re
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -42,6 +41,7 @@ from trioetcd.client.recipes.lock import DEFAULT_TTL, asking_task
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
 from trioetcd.client.watch import Batch
+from trioetcd.wire.support import platform
 
 READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
 
@@ -500,4 +500,4 @@ def _after_fork() -> None:
     _start_lock = RLock()
 
 
-os.register_at_fork(after_in_child=_after_fork)
+platform.after_fork(_after_fork)

@@ -1,9 +1,10 @@
 """The file operations that data depend on: write, sync, allocate, rename.
 
-No other module makes these system calls, except LMDB for its own transactions. Every function
-blocks, and raises OSError if a call fails. Never repeat a failed sync: Linux reports a write error
-once, so the second sync succeeds without the data. `tests/test_disk_errors.py` lists the operations
-that are built from these calls, and makes each call in them fail.
+No other module makes these system calls, except LMDB for its own transactions; `platform.py` picks
+the call that the operating system has. Every function blocks, and raises OSError if a call fails.
+Never repeat a failed sync: Linux reports a write error once, so the second sync succeeds without
+the data. `tests/test_disk_errors.py` lists the operations that are built from these calls, and
+makes each call in them fail.
 
 The files hold keys, values or private keys, so only their owner may read them from the first byte
 on. A file that replaces another gets its mode and owner, so that a server can still read a
@@ -12,7 +13,6 @@ certificate or database that root has replaced.
 
 from __future__ import annotations
 
-import errno
 import mmap
 import os
 import stat
@@ -21,10 +21,11 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Self
 
+from trioetcd.wire.support import platform
+
 PRIVATE = 0o600
 SYNC_PART_BYTES = 8 << 20  # of a large file; other syncs wait for one part, not for the whole file
 _GROUP = 0o070
-_UNSUPPORTED = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 StrPath = str | os.PathLike[str]
 
 
@@ -33,9 +34,9 @@ StrPath = str | os.PathLike[str]
 
 def write_all(descriptor: int, data: bytes | bytearray, offset: int) -> None:
     """Write all of `data` at `offset`, continuing after short writes."""
-    written = os.pwrite(descriptor, data, offset)
+    written = platform.write_at(descriptor, data, offset)
     while written < len(data):
-        written += os.pwrite(descriptor, memoryview(data)[written:], offset + written)
+        written += platform.write_at(descriptor, memoryview(data)[written:], offset + written)
 
 
 def truncate(descriptor: int, size: int) -> None:
@@ -46,9 +47,9 @@ def truncate(descriptor: int, size: int) -> None:
 def allocate(descriptor: int, size: int) -> None:
     """Reserve disk space for the first `size` bytes of a file, and keep its contents."""
     try:
-        os.posix_fallocate(descriptor, 0, size)
+        platform.allocate(descriptor, size)
     except OSError as error:
-        if error.errno not in _UNSUPPORTED:
+        if error.errno not in platform.UNSUPPORTED:
             raise
         if os.fstat(descriptor).st_size < size:  # this file system reserves nothing
             truncate(descriptor, size)
@@ -56,12 +57,12 @@ def allocate(descriptor: int, size: int) -> None:
 
 def sync_data(descriptor: int) -> None:
     """Make the contents of a file durable, and the metadata that is needed to read them."""
-    os.fdatasync(descriptor)
+    platform.sync_data(descriptor)
 
 
 def sync_file(descriptor: int) -> None:
     """Make the contents and all metadata of a file durable."""
-    os.fsync(descriptor)
+    platform.sync_file(descriptor)
 
 
 def sync_large_file(descriptor: int) -> None:
@@ -87,16 +88,16 @@ def sync_directory(path: StrPath) -> None:
     """Make creations, renames and removals in a directory durable.
 
     Does nothing where no program could sync: in a directory that this user may write to but not
-    read, and on a file system that has no sync for directories (some network mounts).
+    read, and on a file system that has no sync for directories (Windows, some network mounts).
     """
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        descriptor = platform.open_directory(path)
     except PermissionError:
         return
     try:
         sync_file(descriptor)
     except OSError as error:
-        if error.errno not in _UNSUPPORTED:
+        if error.errno not in platform.UNSUPPORTED:
             raise
     finally:
         os.close(descriptor)
@@ -204,7 +205,7 @@ def create_file(path: StrPath, mode: int = PRIVATE) -> int:
     """Create an empty file and return its descriptor; delete one that a failed run has left."""
     with suppress(FileNotFoundError):
         os.unlink(path)
-    return os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+    return platform.open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, mode)
 
 
 def replace_file(finished: StrPath, path: StrPath) -> None:
@@ -234,10 +235,10 @@ def copy_access(source: StrPath, target: StrPath) -> None:
     found = os.stat(target)
     if (found.st_uid, found.st_gid) != (wanted.st_uid, wanted.st_gid):
         try:
-            os.chown(target, wanted.st_uid, wanted.st_gid)
+            platform.change_owner(target, wanted.st_uid, wanted.st_gid)
         except PermissionError:
             try:
-                os.chown(target, -1, wanted.st_gid)
+                platform.change_owner(target, -1, wanted.st_gid)
             except PermissionError:
                 mode &= ~_GROUP
     if stat.S_IMODE(found.st_mode) != mode:
@@ -246,12 +247,12 @@ def copy_access(source: StrPath, target: StrPath) -> None:
 
 def copy_owner(source: StrPath, directory: StrPath) -> None:
     """As root, change the owner of a directory and its contents to that of `source`."""
-    if os.geteuid() != 0:
+    if not platform.is_root():
         return
     owner = os.stat(source)
     for folder, _, files in os.walk(directory, onerror=_raise):
         for path in (folder, *(os.path.join(folder, name) for name in files)):
-            os.chown(path, owner.st_uid, owner.st_gid)
+            platform.change_owner(path, owner.st_uid, owner.st_gid)
 
 
 def _raise(error: OSError) -> None:

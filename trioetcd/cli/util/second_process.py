@@ -6,10 +6,13 @@ import multiprocessing
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import cache
 from io import StringIO
 from multiprocessing.connection import Connection
+from typing import Any
 
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.wire.support import platform
 
 Check = Callable[[], None]
 """Raises what is wrong."""
@@ -19,9 +22,12 @@ Check = Callable[[], None]
 def begun(check: Check) -> Iterator[Check]:
     """Begin a check, and yield a function that waits for its end and raises what it has raised.
 
-    The process ends with the block.
+    The process ends with the block.  Without fork the check runs when it is waited for.
     """
-    context = multiprocessing.get_context("fork")  # `check` and what it refers to exist there, too
+    if not platform.HAS_FORK:
+        yield cache(check)
+        return
+    context: Any = multiprocessing.get_context("fork")  # `check` need not be picklable
     result, sender = context.Pipe(duplex=False)
     process = context.Process(target=_run, args=(check, sender), daemon=True)
     process.start()

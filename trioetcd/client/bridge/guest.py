@@ -9,7 +9,6 @@ steps.
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from contextvars import copy_context
@@ -19,6 +18,7 @@ import trio
 
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.trio_internals import forget_run
+from trioetcd.wire.support import platform
 
 T = TypeVar("T")
 
@@ -210,4 +210,4 @@ def _after_fork() -> None:
         forget_run()
 
 
-os.register_at_fork(after_in_child=_after_fork)
+platform.after_fork(_after_fork)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import atexit
-import os
 import threading
 import weakref
 from collections.abc import Awaitable, Callable
@@ -11,7 +10,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import ContextVar, copy_context
 from functools import partial
 from math import inf
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from threading import Event
 from typing import Any, Generic, TypeVar
 
@@ -23,6 +22,7 @@ from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.gevent_support import GreenletQueue
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support import platform
 from trioetcd.wire.support.tasks import is_in_trio
 
 STOP_SECONDS = 20.0
@@ -174,7 +174,7 @@ def _after_fork() -> None:
     _running.clear()
 
 
-os.register_at_fork(after_in_child=_after_fork)
+platform.after_fork(_after_fork)
 
 
 is_exiting = Event()  # set when the interpreter exits
@@ -231,14 +231,21 @@ class Call:
         """Ctrl-C cancels the call; KeyboardInterrupt is raised once the call has ended."""
         try:
             with undisturbed.interruptible():
-                while (callback := self._callbacks.get()) is not None:
+                while (callback := self._next_callback()) is not None:
                     callback.run()
         except BaseException:
             self.cancel()
-            while (callback := self._callbacks.get()) is not None:
+            while (callback := self._next_callback()) is not None:
                 callback.refuse()
             raise
         return self._outcome
+
+    def _next_callback(self) -> Callback | None:
+        if isinstance(self._callbacks, GreenletQueue):
+            return self._callbacks.get()
+        while True:
+            with suppress(Empty):
+                return self._callbacks.get(timeout=platform.INTERRUPTIBLE_WAIT)
 
     def cancel(self) -> None:
         """Any thread may cancel it."""

@@ -6,13 +6,14 @@ prometheus/process_collector_procfsenabled.go.
 
 from __future__ import annotations
 
+import mmap
 import os
-import resource
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from trioetcd.server.metrics.families import Family, counter, gauge
+from trioetcd.wire.support import platform
 from trioetcd.wire.support.timing import long_steps
 
 _PROC = Path("/proc")
@@ -26,16 +27,15 @@ def families() -> Iterator[Family]:
         yield from _network()
     yield from _long_steps()
     open_files = _open_files()
-    most_files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    most_files = platform.descriptor_limit() or _UNLIMITED
     yield gauge("os_fd_used", "File descriptors that are in use.", open_files)
     yield gauge("os_fd_limit", "File descriptors that may be in use.", most_files)
     yield gauge("process_open_fds", "File descriptors that are in use.", open_files)
     yield gauge("process_max_fds", "File descriptors that may be in use.", most_files)
-    limit = resource.getrlimit(resource.RLIMIT_AS)[0]
     yield gauge(
         "process_virtual_memory_max_bytes",
         "Address space that may be used.",
-        _UNLIMITED if limit == resource.RLIM_INFINITY else limit,
+        platform.address_space_limit() or _UNLIMITED,
     )
     times = os.times()
     yield counter("process_cpu_seconds_total", "CPU time.", times.user + times.system)
@@ -54,7 +54,7 @@ def _long_steps() -> Iterator[Family]:
 def _from_proc() -> Iterator[Family]:
     # The name of the program, in parentheses, may contain anything: count fields after it.
     stat = (_PROC / "self" / "stat").read_text().rpartition(")")[2].split()
-    ticks, page = os.sysconf("SC_CLK_TCK"), os.sysconf("SC_PAGE_SIZE")
+    ticks, page = platform.clock_ticks(), mmap.PAGESIZE
     yield gauge(
         "process_start_time_seconds",
         "When the process started, since the epoch.",

@@ -1,0 +1,364 @@
+"""Everything that differs between Linux, macOS and Windows.
+
+No other module reads `sys.platform`, or uses a part of the standard library that one of the three
+lacks; `mypy --platform` checks the latter.  On Windows a member cannot have a data directory.
+Functions raise OSError if a system call fails.
+"""
+
+from __future__ import annotations
+
+import errno
+import mmap
+import os
+import select
+import signal
+import socket
+import struct
+import sys
+from collections.abc import Callable, Mapping
+from typing import BinaryIO, Protocol
+
+if sys.platform != "win32":
+    import fcntl
+    import resource
+
+NAME = sys.platform
+HAS_FORK = sys.platform != "win32"
+HAS_EPOLL = sys.platform == "linux"
+SOCKETS_ARE_FILES = sys.platform != "win32"  # `os.read`, `os.write` and `os.dup` work on them
+UNSUPPORTED = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOSYS)  # by a file system
+StrPath = str | os.PathLike[str]
+Handler = Callable[[int, object], None]  # of a signal
+
+
+# -- Processes
+
+# Timeout of a wait for a lock, in seconds: on Windows Ctrl-C does not interrupt one.
+INTERRUPTIBLE_WAIT = 0.1 if sys.platform == "win32" else None
+
+
+def after_fork(function: Callable[[], object]) -> None:
+    """Call `function` in every child that this process forks."""
+    if sys.platform != "win32":
+        os.register_at_fork(after_in_child=function)
+
+
+def descriptor_limit() -> int | None:
+    """How many files and sockets the process may have open; None if there is no limit."""
+    if sys.platform == "win32":
+        return None
+    else:
+        limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        return None if limit == resource.RLIM_INFINITY else limit
+
+
+def address_space_limit() -> int | None:
+    """How many bytes the process may map; None if there is no limit."""
+    if sys.platform == "win32":
+        return None
+    else:
+        limit, _ = resource.getrlimit(resource.RLIMIT_AS)
+        return None if limit == resource.RLIM_INFINITY else limit
+
+
+def is_mappable(size: int) -> bool:
+    """Whether the process has `size` bytes of address space left, in one piece."""
+    if sys.platform != "win32":
+        try:
+            mmap.mmap(-1, size, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS, mmap.PROT_READ).close()
+        except OSError:
+            return False
+    return True
+
+
+def clock_ticks() -> int:
+    """The units per second in which Linux's /proc counts time."""
+    if sys.platform == "linux":
+        return os.sysconf("SC_CLK_TCK")
+    else:
+        raise OSError(errno.ENOSYS, "there is no /proc")
+
+
+# -- Files
+
+
+def check_data_directory_support() -> None:
+    """Raise OSError on Windows, which lacks directory syncs and the replacing of open files."""
+    if sys.platform == "win32":
+        raise OSError(
+            "data directories are not supported on Windows: use WSL, or a server in memory "
+            "(trioetcd.testing.serve)"
+        )
+
+
+def open_file(path: StrPath, flags: int, mode: int = 0o600) -> int:
+    """`os.open`, without the translation of line ends on Windows."""
+    return os.open(path, flags | getattr(os, "O_BINARY", 0), mode)
+
+
+def read_at(descriptor: int, count: int, offset: int) -> bytes:
+    """`os.pread`.  On Windows only one thread at a time may use the descriptor."""
+    if sys.platform == "win32":
+        os.lseek(descriptor, offset, os.SEEK_SET)
+        return os.read(descriptor, count)
+    else:
+        return os.pread(descriptor, count, offset)
+
+
+def write_at(descriptor: int, data: bytes | bytearray | memoryview, offset: int) -> int:
+    """`os.pwrite`.  On Windows only one thread at a time may use the descriptor."""
+    if sys.platform == "win32":
+        os.lseek(descriptor, offset, os.SEEK_SET)
+        return os.write(descriptor, data)
+    else:
+        return os.pwrite(descriptor, data, offset)
+
+
+def copy_range(source: int, target: int, size: int, offset: int) -> int:
+    """Copy bytes to the same offset inside the kernel; only Linux can."""
+    if sys.platform == "linux" and hasattr(os, "copy_file_range"):  # PyPy lacks it
+        return os.copy_file_range(source, target, size, offset, offset)
+    raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
+def allocate(descriptor: int, size: int) -> None:
+    """Reserve disk space for the first `size` bytes of a file; only Linux can."""
+    if sys.platform == "linux":
+        os.posix_fallocate(descriptor, 0, size)
+    else:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
+def sync_data(descriptor: int) -> None:
+    """Like `sync_file`; Linux can leave out metadata that is not needed to read the file."""
+    if sys.platform == "linux":
+        os.fdatasync(descriptor)
+    else:
+        sync_file(descriptor)
+
+
+def sync_file(descriptor: int) -> None:
+    """Make a file durable.  On macOS fsync leaves the data in the drive's volatile cache."""
+    if sys.platform == "darwin" and hasattr(fcntl, "F_FULLFSYNC"):
+        try:
+            fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
+            return
+        except OSError as error:
+            if error.errno not in (*UNSUPPORTED, errno.ENOTTY):  # some network mounts lack it
+                raise
+    os.fsync(descriptor)
+
+
+def open_directory(path: StrPath) -> int:
+    """Open a directory in order to sync it.  Windows refuses with PermissionError."""
+    if sys.platform == "win32":
+        raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), path)
+    else:
+        return os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+
+
+def lock_file(descriptor: int) -> None:
+    """Take an exclusive lock.  Raises BlockingIOError if another descriptor has it."""
+    if sys.platform == "win32":
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+    else:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def unlock_file(descriptor: int) -> None:
+    if sys.platform != "win32":
+        fcntl.flock(descriptor, fcntl.LOCK_UN)
+
+
+def is_root() -> bool:
+    return sys.platform != "win32" and os.geteuid() == 0
+
+
+def change_owner(path: StrPath, user: int, group: int) -> None:
+    """`os.chown`; files on Windows have no such owners."""
+    if sys.platform != "win32":
+        os.chown(path, user, group)
+
+
+def free_bytes(path: StrPath) -> int:
+    """The disk space that this user has left in the file system of `path`."""
+    if sys.platform == "win32":
+        import shutil
+
+        return shutil.disk_usage(path).free
+    else:
+        status = os.statvfs(path)
+        return status.f_bavail * status.f_frsize
+
+
+def open_device_statistics(path: StrPath) -> int:
+    """Open Linux's I/O counters of the block device that holds `path`."""
+    if sys.platform == "linux":
+        device = os.stat(path).st_dev
+        return os.open(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat", os.O_RDONLY)
+    else:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
+# -- Sockets
+
+_BYTES_ACKED = struct.Struct("=120xQ")  # `tcpi_bytes_acked` in Linux's struct tcp_info
+_WINSOCK_ERRORS = {  # `os.strerror` does not know them
+    10013: "Permission denied",
+    10048: "Address already in use",
+    10049: "Cannot assign requested address",
+    10051: "Network is unreachable",
+    10053: "Software caused connection abort",
+    10054: "Connection reset by peer",
+    10060: "Connection timed out",
+    10061: "Connection refused",
+    10065: "No route to host",
+}
+
+
+class Socket(Protocol):
+    """A socket of Trio or of the standard library."""
+
+    def fileno(self) -> int: ...
+    def setsockopt(self, level: int, option: int, value: int, /) -> None: ...
+    def getsockopt(self, level: int, option: int, size: int, /) -> bytes: ...
+
+
+class Epoll(Protocol):
+    """The part of `select.epoll` that is used."""
+
+    def fileno(self) -> int: ...
+    def register(self, descriptor: int, events: int, /) -> None: ...
+    def unregister(self, descriptor: int, /) -> None: ...
+    def poll(self, timeout: float, most: int, /) -> list[tuple[int, int]]: ...
+    def close(self) -> None: ...
+
+
+def open_epoll() -> Epoll:
+    """Only if HAS_EPOLL."""
+    if sys.platform == "linux":
+        return select.epoll()
+    else:
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
+def error_text(code: int) -> str:
+    """`os.strerror`, also for the errors of sockets on Windows."""
+    return _WINSOCK_ERRORS.get(code) or os.strerror(code)
+
+
+def unix_family() -> socket.AddressFamily:
+    """AF_UNIX, which Python lacks on Windows."""
+    if sys.platform == "win32":
+        raise OSError("Unix sockets are not supported on Windows")
+    else:
+        return socket.AF_UNIX
+
+
+def reuse_address(listening: Socket) -> None:
+    """Allow binding a port that closed connections still occupy.
+
+    Windows allows that anyway; there SO_REUSEADDR would take a port from a running server.
+    """
+    if sys.platform != "win32":
+        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+
+
+def reuse_port(listening: Socket) -> None:
+    """Allow several listeners on one port."""
+    if sys.platform == "win32":
+        raise OSError("SO_REUSEPORT is not supported on Windows")
+    else:
+        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+
+
+def enable_keepalive(connected: Socket, seconds: int) -> None:
+    """Send TCP's keepalive probes after this much silence, and at this interval."""
+    connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    idle = "TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE"
+    for name in (idle, "TCP_KEEPINTVL"):
+        if hasattr(socket, name):  # old releases of Windows have neither
+            connected.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), seconds)
+
+
+def acknowledged_bytes(connected: Socket) -> int:
+    """How many bytes the peer's system has acknowledged; only Linux tells."""
+    if sys.platform == "linux":
+        found = connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.size)
+        if len(found) == _BYTES_ACKED.size:
+            return int(_BYTES_ACKED.unpack(found)[0])
+    raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+
+
+def is_readable(connected: Socket) -> bool:
+    """Whether a socket has input, or its peer has closed it."""
+    if sys.platform == "win32":
+        return bool(select.select([connected.fileno()], (), (), 0)[0])
+    else:
+        poll = select.poll()  # `select` fails for descriptors from 1024 on
+        poll.register(connected.fileno(), select.POLLIN)
+        return bool(poll.poll(0))
+
+
+# -- Terminals
+
+
+def has_desktop(environ: Mapping[str, str]) -> bool:
+    """Whether a browser can show a window."""
+    return sys.platform != "linux" or bool(environ.get("DISPLAY") or environ.get("WAYLAND_DISPLAY"))
+
+
+def read_hidden(terminal: BinaryIO, read_line: Callable[[], str], on_signal: Handler) -> str:
+    """Read a line from the terminal without its echo.
+
+    `on_signal` handles the signals that would end the process, and must raise an exception.
+    Source: github.com/bgentry/speakeasy, which etcdctl uses.
+    """
+    numbers = [signal.SIGINT, signal.SIGTERM]
+    if sys.platform != "win32":
+        numbers += [signal.SIGHUP, signal.SIGQUIT]
+    handlers = {number: signal.signal(number, on_signal) for number in numbers}
+    try:
+        return _read_without_echo(terminal, read_line)
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
+
+
+if sys.platform == "win32":
+
+    def _read_without_echo(terminal: BinaryIO, read_line: Callable[[], str]) -> str:
+        from getpass import getpass
+
+        return getpass("")
+
+else:
+
+    def _read_without_echo(terminal: BinaryIO, read_line: Callable[[], str]) -> str:
+        import termios
+
+        before = termios.tcgetattr(terminal)
+        silent = [*before]
+        silent[3] &= ~termios.ECHO
+        try:
+            termios.tcsetattr(terminal, termios.TCSADRAIN, silent)
+            _wait_until_typed(terminal)
+            return read_line()
+        finally:
+            termios.tcsetattr(terminal, termios.TCSADRAIN, before)
+
+    def _wait_until_typed(terminal: BinaryIO) -> None:
+        """Wait for input; a signal that arrives meanwhile is handled at once.
+
+        Python runs signal handlers between bytecodes, so a signal just before a blocking read would
+        be handled only after the read.
+        """
+        noticed, signalled = os.pipe()
+        os.set_blocking(signalled, False)
+        before = signal.set_wakeup_fd(signalled, warn_on_full_buffer=False)
+        try:
+            select.select([terminal.fileno(), noticed], [], [])
+        finally:
+            signal.set_wakeup_fd(before)
+            os.close(noticed)
+            os.close(signalled)
