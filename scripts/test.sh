@@ -89,6 +89,9 @@ fi
 $VENV/bin/ruff check .
 $VENV/bin/ruff format --check .
 $VENV/bin/mypy
+for platform in darwin win32; do
+    $VENV/bin/mypy --platform $platform --cache-dir .mypy_cache/$platform
+done
 [ -z "${CI:-}" ] || ./scripts/versions.sh lowest short
 test_on_pypy
 run_tests $VENV/bin/python

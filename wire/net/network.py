@@ -12,8 +12,6 @@ from __future__ import annotations
 import os
 import socket
 import stat
-import struct
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -22,11 +20,13 @@ from urllib.parse import urlsplit
 
 import trio
 
+from trioetcd.wire.support import platform
+
 # Connections that the kernel queues until they are accepted; it may have a lower limit
 BACKLOG = 4096
 KEEPALIVE_SECONDS = 30  # before and between TCP's keepalive probes; etcd's value
 WILDCARDS = ("", "0.0.0.0", "::")
-_ACKNOWLEDGED = struct.Struct("=120xQ")  # `tcpi_bytes_acked` in Linux' struct tcp_info
+_TCP_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
 
 class NetworkError(OSError):
@@ -126,9 +126,9 @@ class RealNetwork:
         listening = trio.socket.socket(family, socket.SOCK_STREAM)
         try:
             if self.reuse_address:
-                listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                platform.reuse_address(listening)
             if self.reuse_port:
-                listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+                platform.reuse_port(listening)
             if family == socket.AF_INET6:
                 only = address.host not in WILDCARDS
                 listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, only)
@@ -142,6 +142,7 @@ class RealNetwork:
     async def connect(self, address: Address) -> trio.abc.Stream:
         try:
             if address.path:
+                platform.unix_family()  # raises OSError where there is none
                 return await trio.open_unix_socket(address.path)
             stream = await trio.open_tcp_stream(address.host or "localhost", address.port)
         except UnicodeError as error:
@@ -188,7 +189,7 @@ class UnixListener(trio.abc.Listener[trio.abc.Stream]):
     async def open(cls, path: str) -> UnixListener:
         if _is_socket(path):
             os.unlink(path)  # left over from an earlier run; the data directory's lock guards us
-        listening = trio.socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+        listening = trio.socket.socket(platform.unix_family(), socket.SOCK_STREAM)
         try:
             await listening.bind(path)
             listening.listen(BACKLOG)
@@ -253,7 +254,7 @@ def reason(error: BaseException) -> str:
     code = getattr(error, "errno", None)
     if code is None:
         return str(error) or type(error).__name__
-    message = os.strerror(code)
+    message = platform.error_text(code)
     return message[:1].lower() + message[1:]
 
 
@@ -296,11 +297,9 @@ async def first_byte(stream: trio.abc.Stream) -> bytes:
 
 def keep_alive(stream: trio.abc.Stream) -> None:
     """Turn on TCP's keepalive, so that the kernel detects a peer that has disappeared."""
-    if isinstance(stream, trio.SocketStream) and stream.socket.family != socket.AF_UNIX:
+    if isinstance(stream, trio.SocketStream) and stream.socket.family in _TCP_FAMILIES:
         with suppress(OSError):  # the connection is closed already
-            stream.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_SECONDS)
-            stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_SECONDS)
+            platform.enable_keepalive(stream.socket, KEEPALIVE_SECONDS)
 
 
 def acknowledged_by(stream: trio.abc.Stream) -> Callable[[], int] | None:
@@ -308,22 +307,18 @@ def acknowledged_by(stream: trio.abc.Stream) -> Callable[[], int] | None:
 
     None for streams without such a count: Unix sockets, and all on systems other than Linux.
     """
-    if not isinstance(stream, trio.SocketStream) or sys.platform != "linux":
+    if not isinstance(stream, trio.SocketStream):
         return None
     connected = stream.socket
 
-    def acknowledged() -> int:
-        found = connected.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ACKNOWLEDGED.size)
-        return int(_ACKNOWLEDGED.unpack(found)[0])
-
     def known() -> int:
         try:
-            return acknowledged()
+            return platform.acknowledged_bytes(connected)
         except OSError:  # it was closed
             return 0
 
     try:
-        acknowledged()
-    except (OSError, struct.error):
+        platform.acknowledged_bytes(connected)
+    except OSError:
         return None
     return known

@@ -15,8 +15,6 @@ Which connections have input is up to a `Poller`, a part of the network seam.
 
 from __future__ import annotations
 
-import select
-import sys
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Protocol
@@ -25,6 +23,7 @@ import trio
 
 from trioetcd.wire.net.network import UnixListener
 from trioetcd.wire.net.streams import SocketInput, input_of, receiver_of
+from trioetcd.wire.support import platform
 
 # When thousands of clients send or disconnect at once, all other tasks wait for the batch.
 BATCH_CONNECTIONS = 64
@@ -253,7 +252,7 @@ class Poller(Protocol):
 def poller_for(listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> Poller:
     """Return the fastest poller for the connections of these listeners."""
     are_sockets = all(isinstance(one, trio.SocketListener | UnixListener) for one in listeners)
-    if sys.platform == "linux" and are_sockets:
+    if platform.HAS_EPOLL and are_sockets:
         return EpollPoller()
     return StreamPoller()
 
@@ -316,40 +315,38 @@ class _StoredInput:
         return None
 
 
-if sys.platform == "linux":
+class EpollPoller:
+    """The poller for sockets on Linux: Trio waits for one epoll that holds them all."""
 
-    class EpollPoller:
-        """The poller for sockets on Linux: Trio waits for one epoll that holds them all."""
+    _epoll: platform.Epoll  # between `open` and `close`
 
-        _epoll: select.epoll  # between `open` and `close`
+    def __init__(self) -> None:
+        self._subscriptions: dict[int, Subscription] = {}  # by file descriptor
 
-        def __init__(self) -> None:
-            self._subscriptions: dict[int, Subscription] = {}  # by file descriptor
+    def open(self) -> None:
+        self._epoll = platform.open_epoll()
 
-        def open(self) -> None:
-            self._epoll = select.epoll()
+    def close(self) -> None:
+        self._epoll.close()
 
-        def close(self) -> None:
-            self._epoll.close()
+    def attach(self, stream: trio.abc.Stream) -> Input:
+        source = input_of(stream)
+        assert source is not None, "a socket's listener accepts sockets"
+        return source
 
-        def attach(self, stream: trio.abc.Stream) -> Input:
-            source = input_of(stream)
-            assert source is not None, "a socket's listener accepts sockets"
-            return source
+    async def watch(self, subscription: Subscription) -> None:
+        source = subscription.source
+        assert isinstance(source, SocketInput)
+        self._epoll.register(source.descriptor, platform.EPOLLIN)
+        self._subscriptions[source.descriptor] = subscription
+        try:
+            await trio.sleep_forever()
+        finally:
+            del self._subscriptions[source.descriptor]
+            if not self._epoll.closed:
+                self._epoll.unregister(source.descriptor)
 
-        async def watch(self, subscription: Subscription) -> None:
-            source = subscription.source
-            assert isinstance(source, SocketInput)
-            self._epoll.register(source.descriptor, select.EPOLLIN)
-            self._subscriptions[source.descriptor] = subscription
-            try:
-                await trio.sleep_forever()
-            finally:
-                del self._subscriptions[source.descriptor]
-                if not self._epoll.closed:
-                    self._epoll.unregister(source.descriptor)
-
-        async def wait(self) -> list[Subscription]:
-            epoll, subscriptions = self._epoll, self._subscriptions
-            await trio.lowlevel.wait_readable(epoll.fileno())
-            return [subscriptions[descriptor] for descriptor, _ in epoll.poll(0, BATCH_CONNECTIONS)]
+    async def wait(self) -> list[Subscription]:
+        epoll, subscriptions = self._epoll, self._subscriptions
+        await trio.lowlevel.wait_readable(epoll.fileno())
+        return [subscriptions[descriptor] for descriptor, _ in epoll.poll(0, BATCH_CONNECTIONS)]

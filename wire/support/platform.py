@@ -202,6 +202,7 @@ def open_device_statistics(path: StrPath) -> int:
 
 # -- Sockets
 
+EPOLLIN = 1
 _BYTES_ACKED = struct.Struct("=120xQ")  # `tcpi_bytes_acked` in Linux's struct tcp_info
 _WINSOCK_ERRORS = {  # `os.strerror` does not know them
     10013: "Permission denied",
@@ -226,6 +227,9 @@ class Socket(Protocol):
 
 class Epoll(Protocol):
     """The part of `select.epoll` that is used."""
+
+    @property
+    def closed(self) -> bool: ...
 
     def fileno(self) -> int: ...
     def register(self, descriptor: int, events: int, /) -> None: ...
@@ -298,6 +302,21 @@ def is_readable(connected: Socket) -> bool:
         poll = select.poll()  # `select` fails for descriptors from 1024 on
         poll.register(connected.fileno(), select.POLLIN)
         return bool(poll.poll(0))
+
+
+def certificate_store() -> list[str]:
+    """The root certificates that Windows keeps outside of files, as PEM."""
+    import ssl
+
+    if sys.platform == "win32" and hasattr(ssl, "enum_certificates"):
+        roots = ssl.enum_certificates("ROOT")
+        return [
+            ssl.DER_cert_to_PEM_cert(data)
+            for data, encoding, purposes in roots
+            if encoding == "x509_asn"
+            and (purposes is True or ssl.Purpose.SERVER_AUTH.oid in (purposes or ()))
+        ]
+    return []
 
 
 # -- Terminals

@@ -39,6 +39,7 @@ from trioetcd.server.node.node_server import serve_node
 from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
 from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.support import platform
 
 FATAL, MISUSED = 1, 2  # exit statuses
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
@@ -73,6 +74,11 @@ def serve(arguments: Sequence[str]) -> int:
         return MISUSED
     except (ConfigError, BadOutput) as error:
         LineLog([sys.stderr]).warning("failed to verify flags", error=str(error))
+        return FATAL
+    try:
+        platform.check_data_directory_support()
+    except OSError as error:
+        sys.stderr.write(f"Error: {error}\n")
         return FATAL
     log_command_line(config, log, arguments)
     try:

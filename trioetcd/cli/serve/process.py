@@ -9,6 +9,8 @@ from contextlib import suppress
 
 import trio
 
+from trioetcd.wire.support import platform
+
 
 def notify_systemd(state: str) -> None:
     """Send "READY=1" or "STOPPING=1"; does nothing unless systemd expects it.  See sd_notify(3)."""
@@ -17,7 +19,7 @@ def notify_systemd(state: str) -> None:
         return
     if path.startswith("@"):
         path = "\0" + path[1:]
-    with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sending:
+    with suppress(OSError), socket.socket(platform.unix_family(), socket.SOCK_DGRAM) as sending:
         sending.connect(path)
         sending.sendall(state.encode())
 

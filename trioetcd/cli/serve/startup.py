@@ -5,10 +5,9 @@ Source: etcd server/embed/etcd.go (print), server/etcdmain/etcd.go (identifyData
 
 from __future__ import annotations
 
-import platform
-import sys
 from collections.abc import Sequence
 from pathlib import Path
+from platform import machine, python_implementation, python_version
 
 import google_crc32c
 
@@ -18,6 +17,7 @@ from trioetcd.cli.log_output import LineLog
 from trioetcd.server.config.server import ServerConfig
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.net.network import reason
+from trioetcd.wire.support import platform
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import ETCD_VERSION
 
@@ -26,8 +26,8 @@ def version_text() -> str:
     """The output of `--version`, in etcd's form, which scripts parse."""
     return (
         f"etcd Version: {ETCD_VERSION}\nGit SHA: trioetcd\n"
-        f"Go Version: none (Python {platform.python_version()})\n"
-        f"Go OS/Arch: {sys.platform}/{platform.machine()}\n"
+        f"Go Version: none (Python {python_version()})\n"
+        f"Go OS/Arch: {platform.NAME}/{machine()}\n"
     )
 
 
@@ -41,7 +41,7 @@ def log_command_line(config: ServerConfig, log: LineLog, arguments: Sequence[str
         log.warning(
             "checksums are made by Python, a second for each MiB that is written; install "
             "google-crc32c as a wheel, or build it with its C library",
-            python_version=platform.python_version(),
+            python_version=python_version(),
         )
 
 
@@ -62,8 +62,8 @@ def _fields(config: ServerConfig, is_new: bool) -> dict[str, object]:
     node, listen, cluster = config.node, config.listen, config.cluster
     return {
         "etcd_version": node.release,
-        "python_version": platform.python_version(),
-        "python_implementation": platform.python_implementation(),
+        "python_version": python_version(),
+        "python_implementation": python_implementation(),
         "member_initialized": not is_new,
         "name": node.name,
         "data_dir": str(node.data_dir),
