@@ -216,7 +216,7 @@ class _StoreAtRevision:
         self._index = store.index
         self._compact_revision = store.compact_revision
         self.revision = store.revision
-        self.keys_only_has_lease = store.keys_only_has_lease
+        self.follows_3_7 = store.follows_3_7
 
     @property
     def index(self) -> KeyIndex:

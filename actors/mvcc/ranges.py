@@ -62,7 +62,7 @@ class ReadableStore(Protocol):
     def pins(self) -> Pins: ...
 
     @property
-    def keys_only_has_lease(self) -> bool: ...
+    def follows_3_7(self) -> bool: ...
 
 
 def bounds(key: bytes, range_end: bytes) -> tuple[bytes, bytes | None]:
@@ -398,7 +398,7 @@ def stripper(request: _Range, store: ReadableStore) -> Callable[[bytes], bytes]:
 
     etcd 3.7 reads only its index, which has no leases, unless it has to sort by value.
     """
-    has_lease = store.keys_only_has_lease or request.sort_target == _Range.VALUE
+    has_lease = not store.follows_3_7 or request.sort_target == _Range.VALUE
 
     def strip(kv: bytes) -> bytes:
         parsed = _parse(kv)

@@ -71,7 +71,15 @@ class Store:
     Invariant: between steps, every revision in the index has its row in the backend.
     """
 
-    def __init__(self, backend: Backend, leases: KeyLeases, feed: ChangeFeed | None = None) -> None:
+    def __init__(
+        self,
+        backend: Backend,
+        leases: KeyLeases,
+        feed: ChangeFeed | None = None,
+        *,
+        follows_3_7: bool = False,
+    ) -> None:
+        """`follows_3_7`: respond as etcd 3.7 does, where it differs; the data are the same."""
         self.backend = backend
         self.leases = leases
         self._lease_of = leases.lease_of
@@ -89,7 +97,7 @@ class Store:
         self.step_keys = NO_LIMIT  # keys that one step may read; beyond it, StepLimitExceeded
         self.charged_keys = 0  # keys that the current transaction reads
         self.counts = OperationCounts()
-        self.keys_only_has_lease = True  # False: as in etcd 3.7; see `ranges.stripper`
+        self.follows_3_7 = follows_3_7
 
     # -- Single requests
 

@@ -133,11 +133,12 @@ def choose_path(store: Store, request: etcdserverpb.TxnRequest) -> Path:
 def check_operation(store: Store, source: ReadableStore, kind: str | None, subrequest: Any) -> None:
     """Check one operation of a transaction whose ranges read from `source`."""
     if kind == "request_put":
+        lacks_lease = subrequest.lease and not store.leases.exists(subrequest.lease)
         if subrequest.ignore_value or subrequest.ignore_lease:
             store.counts.ranges += 1
             if not store.is_alive(subrequest.key):
-                raise KeyNotFound
-        if subrequest.lease and not store.leases.exists(subrequest.lease):
+                raise LeaseNotFound if lacks_lease and store.follows_3_7 else KeyNotFound
+        if lacks_lease:
             raise LeaseNotFound
     elif kind == "request_range":
         if revision := subrequest.revision:

@@ -35,7 +35,8 @@ def test_a_healthy_cluster_only_needs_room():
     [
         ("3.3.27", Severity.CRITICAL, "too old"),
         ("3.5.1", Severity.ADVICE, "can lose changes when it is killed"),
-        ("3.6.4", Severity.WARNING, "not tested"),
+        ("3.7.1", Severity.ADVICE, "--reported-version"),
+        ("3.8.0", Severity.WARNING, "not tested"),
     ],
 )
 def test_releases(version, severity, words):

@@ -10,7 +10,7 @@ import pytest
 from tests.server.node.caller import Caller
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import open_node
-from trioetcd.wire.errors import Compacted, FutureRevision, LeaseNotFound
+from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb as pb
 
 
@@ -67,3 +67,12 @@ async def test_keys_only_has_no_lease_in_3_7_unless_sorted_by_value(release: str
         assert (await caller.get(b"a", keys_only=True)).kvs[0].lease == lease
         assert (await caller.get(b"a", keys_only=True, sort_target="VALUE")).kvs[0].lease == 7
         assert (await caller.get(b"a")).kvs[0].lease == 7
+
+
+@pytest.mark.parametrize(("release", "error"), [("3.6.0", KeyNotFound), ("3.7.0", LeaseNotFound)])
+async def test_a_put_in_a_transaction_that_lacks_both_key_and_lease(release: str, error):
+    put = pb.RequestOp(request_put=pb.PutRequest(key=b"a", lease=7, ignore_value=True))
+    async with open_node(NodeSettings(release=release)) as node:
+        request = pb.TxnRequest(success=[put])
+        found = await Caller(node).call("/etcdserverpb.KV/Txn", request, pb.TxnResponse)
+    assert found == error.text

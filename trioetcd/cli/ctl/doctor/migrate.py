@@ -36,8 +36,9 @@ from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, V
 from trioetcd.server.node.certificate_check import warn_of_certificates
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import TLSError
+from trioetcd.wire.version import ETCD_VERSION
 
-SHOWN = ((3, 4), (3, 5))  # releases from which the tests move clusters
+OLDEST, NEWEST = (3, 4), (3, 7)  # releases from which the tests move clusters
 INCONSISTENT = ((3, 5, 0), (3, 5, 2))  # a member killed under load may lose changes
 QUOTA = "etcd_server_quota_backend_bytes"
 LOG_BYTES = 64_000_000  # size of a new, empty log
@@ -88,25 +89,32 @@ def _releases(facts: ClusterFacts) -> Iterator[Finding]:
             releases.setdefault(version, []).append(name_of(one))
     for version, members in sorted(releases.items()):
         shown = f"etcd {'.'.join(map(str, version))}: {', '.join(sorted(members))}"
-        if version[:2] < SHOWN[0]:
+        if version[:2] < OLDEST:
             yield Finding(
                 Severity.CRITICAL,
                 "members are too old to be moved",
                 shown,
                 ("# upgrade the cluster to 3.5 first, one minor release after the other",),
             )
-        elif version[:2] > SHOWN[-1]:
+        elif version[:2] > NEWEST:
             yield Finding(
                 Severity.WARNING,
                 "members run a release whose migration is not tested",
                 shown,
                 ("# try it with a copy of the cluster first",),
             )
+        elif version[:2] > parse_version(ETCD_VERSION)[:2]:
+            yield Finding(
+                Severity.ADVICE,
+                "this release needs --reported-version",
+                shown,
+                (f"# start trioetcd with --reported-version={version[0]}.{version[1]}.0",),
+            )
         elif INCONSISTENT[0] <= version <= INCONSISTENT[1]:
             yield Finding(
                 Severity.ADVICE,
                 "members run a release that can lose changes when it is killed",
-                f"{shown}; mended in 3.5.3",
+                f"{shown}; fixed in 3.5.3",
                 ("# stop them with SIGTERM, and compare: trioetcd ctl endpoint hashkv --cluster",),
             )
     if len(minors) > 1:

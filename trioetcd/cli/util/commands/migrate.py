@@ -43,7 +43,7 @@ MIGRATE = {
     "wal-dir": Flag("", "With --in-place: the directory of the log, if the member has that flag"),
     "data-dir": Flag("", "The data directory of a member that does not run"),
     "output": Flag("", "A new data directory, of Go's data; a snapshot file, of trioetcd's"),
-    "target-version": Flag("", "With --back: the release of etcd, 3.4, 3.5 or 3.6"),
+    "target-version": Flag("", "With --back: the release of etcd, 3.4 to 3.7"),
     "force": Flag(False, "With --back: lower the cluster's version, as all members are moved"),
     **{name: RESTORE[name] for name in _CLUSTER},
 }

@@ -12,6 +12,7 @@ from trioetcd.actors.auth.tokens import Tokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CLUSTER, LEASE, MEMBERS, MEMBERS_REMOVED
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membership
+from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.lease.table import LeaseTable, min_ttl
 from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Store, StoredState, read_state
@@ -31,8 +32,8 @@ class ReplicatedState:
         *,
         election_timeout: float = 1.0,
         heartbeat_interval: float = 0.1,
-        log: Log | None = None,
         release: str = ETCD_VERSION,
+        log: Log | None = None,
         on_membership_change: Callable[[], None] | None = None,
     ) -> None:
         """Times in seconds, with etcd's defaults; the shortest TTL of leases depends on them.
@@ -49,7 +50,7 @@ class ReplicatedState:
             rows, cluster_id, own_release=release, on_change=on_membership_change
         )
         self._on_membership_change = on_membership_change
-        self.store = Store(rows, self.leases)
+        self.store = Store(rows, self.leases, follows_3_7=not is_below(release, "3.7.0"))
         self.auth = AuthStore(rows, tokens)
         self._prepared: StoredState | None = None
         self._load()
