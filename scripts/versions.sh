@@ -21,7 +21,7 @@ SHORT=(tests/server/api/gateway tests/actors/auth tests/actors/backend tests/ser
     tests/wire/test_websocket.py tests/wire/grpc/server/test_connection.py)
 [ "${1:-}" != short ] || set -- "${SHORT[@]}"
 [ $# -gt 0 ] || set -- tests --ignore=tests/interop --ignore=tests/perf --ignore=tests/system \
-    --ignore=tests/promises/test_releases.py \
+    --ignore=tests/promises/test_releases.py --ignore=tests/server/api/observe/test_tracing.py \
     --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples
 
 if [ "$which" = lowest ]; then

@@ -77,6 +77,11 @@
 #metrics: basic  # basic or extensive.
 #listen-metrics-urls: ''  # More URLs to serve metrics and health on.
 #enable-pprof: false  # Serve /debug/profile.
+#enable-distributed-tracing: false  # Export a span for each sampled call; needs trioetcd[tracing].
+#distributed-tracing-address: localhost:4317  # Address of the OTLP collector (gRPC, without TLS).
+#distributed-tracing-service-name: etcd  # service.name of the spans.
+#distributed-tracing-instance-id: ''  # service.instance.id of the spans.
+#distributed-tracing-sampling-rate: 0  # Calls sampled per million, of those without a caller's trace.
 
 # Checks and unsafe features
 #corrupt-check-time: 0  # Time between comparisons of members' data (0: never).

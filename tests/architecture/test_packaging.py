@@ -21,7 +21,8 @@ OF_PYPY = {"pypyjit"}  # in PyPy's standard library
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 NEEDS = [need for need in PROJECT["dependencies"] if ";" not in need]
 LIMITS = [Requirement(need) for need in PROJECT["dependencies"] if ";" in need]
-DEV_NEEDS = PROJECT["optional-dependencies"]["dev"]
+EXTRAS = PROJECT["optional-dependencies"]
+DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["tracing"]]
 
 
 def test_dependencies_are_few_and_pinned():
@@ -80,7 +81,8 @@ def test_every_package_that_the_source_imports_is_a_dependency():
                 if not named & {canonicalize_name(name) for name in providers.get(module, ())}:
                     missing.add((module, path.relative_to(ROOT).as_posix()))
     # the fixtures are a plugin of pytest, which alone loads them
-    assert missing <= {("pytest", "trioetcd/testing/fixtures.py")}
+    missing.discard(("pytest", "trioetcd/testing/fixtures.py"))
+    assert missing == {("opentelemetry", "trioetcd/server/api/observe/tracing.py")}  # the extra
 
 
 def _imported(path):

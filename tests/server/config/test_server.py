@@ -202,11 +202,11 @@ def test_the_version_flag_starts_no_member():
 
 
 def test_flags_without_effect_are_named_in_one_remark():
-    vain = ("--enable-distributed-tracing", "--raft-read-timeout=9s", "--bcrypt-cost=10")
+    vain = ("--downgrade-check-time=1s", "--raft-read-timeout=9s", "--bcrypt-cost=10")
     config = configured("--data-dir=d", *vain)
     (remark,) = config.remarks
     assert remark.message == "flags without effect in this release"
-    assert remark.fields == {"flags": ["--enable-distributed-tracing", "--raft-read-timeout"]}
+    assert remark.fields == {"flags": ["--downgrade-check-time", "--raft-read-timeout"]}
 
 
 def test_members_may_have_several_urls():
@@ -262,3 +262,10 @@ def test_settings_that_a_file_overrides_are_named():
     assert remark.fields["ignored"] == ["--force-new-cluster", "--name", "ETCD_DATA_DIR"]
     alone = load([], {"ETCD_CONFIG_FILE": "etcd.yml"}, lambda path: "name: b")
     assert not [remark for remark in alone.remarks if "ignored" in remark.fields]
+
+
+def test_the_sampling_rate_of_tracing_is_per_million():
+    flags = ["--enable-distributed-tracing", "--distributed-tracing-sampling-rate"]
+    assert load([*flags, "250000"], {}, pytest.fail).node.tracing.sampling_ratio == 0.25
+    with pytest.raises(ConfigError, match="sampling rate must be less than 1000000"):
+        load([*flags, "1000001"], {}, pytest.fail)

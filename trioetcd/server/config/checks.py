@@ -20,6 +20,7 @@ from trioetcd.wire.tls.settings import openssl_suites
 MAX_ELECTION_MS = 50_000
 MAX_USUAL_REQUEST_BYTES = 10 << 20  # larger ones are allowed, with a warning
 MAX_USUAL_QUOTA_BYTES = 8 << 30  # larger ones are allowed, with a warning
+MAX_SAMPLING_RATE = 1_000_000  # every call
 HOUR = 3600.0
 
 
@@ -38,8 +39,15 @@ def check(given: Given) -> None:
     if given.get("corrupt-check-time") < 0:  # etcd would then check without a pause
         shown = show_value(given.get("corrupt-check-time"))
         raise ConfigError(f"--corrupt-check-time must be >=0 (set to {shown})")
+    _check_tracing(given)
     check_tls(given)
     check_client_urls(given)
+
+
+def _check_tracing(given: Given) -> None:
+    rate = given.get("distributed-tracing-sampling-rate")
+    if given.get("enable-distributed-tracing") and rate > MAX_SAMPLING_RATE:
+        raise ConfigError(f"tracing sampling rate must be less than {MAX_SAMPLING_RATE}")
 
 
 def _check_names(given: Given) -> None:
@@ -352,7 +360,6 @@ def tls_remarks(given: Given) -> Iterator[Remark]:
 # Accepted with a warning that they have no effect: see docs/coming-from-etcd.md.
 NO_EFFECT = (
     "downgrade-check-time",
-    "enable-distributed-tracing",
     "raft-read-timeout",
     "raft-write-timeout",
 )

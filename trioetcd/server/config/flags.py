@@ -250,35 +250,31 @@ MONITORING = section(
     switch(
         "enable-distributed-tracing",
         False,
-        "Traces; not offered.",
+        "Export a span for each sampled call; needs trioetcd[tracing].",
         experimental("enable-distributed-tracing"),
     ),
-    ignored(
+    text(
         "distributed-tracing-address",
-        parse_text,
         "localhost:4317",
-        "No traces.",
+        "Address of the OTLP collector (gRPC, without TLS).",
         experimental("distributed-tracing-address"),
     ),
-    ignored(
+    text(
         "distributed-tracing-service-name",
-        parse_text,
         "etcd",
-        "No traces.",
+        "service.name of the spans.",
         experimental("distributed-tracing-service-name"),
     ),
-    ignored(
+    text(
         "distributed-tracing-instance-id",
-        parse_text,
         "",
-        "No traces.",
+        "service.instance.id of the spans.",
         experimental("distributed-tracing-instance-id"),
     ),
-    ignored(
+    count(
         "distributed-tracing-sampling-rate",
-        parse_uint,
         0,
-        "No traces.",
+        "Calls sampled per million, of those without a caller's trace.",
         experimental("distributed-tracing-sampling-rate"),
     ),
 )

@@ -41,6 +41,16 @@ class CompactionSettings:
 
 
 @dataclass(frozen=True, kw_only=True)
+class TracingSettings:
+    """Export of spans to an OTLP collector."""
+
+    address: str = "localhost:4317"
+    service_name: str = "etcd"
+    instance_id: str = ""
+    sampling_ratio: float = 0.0  # of the calls that are not part of a caller's trace
+
+
+@dataclass(frozen=True, kw_only=True)
 class NodeSettings:
     """One member's settings, with etcd's defaults.  Times in seconds."""
 
@@ -85,6 +95,7 @@ class NodeSettings:
     slow_request: float = REQUEST_SECONDS  # seconds; slower requests are logged
     gates: Mapping[str, bool] = field(default_factory=lambda: all_gates({}))  # shown in metrics
     audit_log: Path | None = None  # gets a line for each call
+    tracing: TracingSettings | None = None
     profiles: bool = False  # serve /debug/profile
     extensive_metrics: bool = False  # durations of calls, by method
 

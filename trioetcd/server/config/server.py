@@ -19,7 +19,7 @@ from trioetcd.server.config import checks, feature_gates
 from trioetcd.server.config.flag import variable
 from trioetcd.server.config.flags import BY_NAME
 from trioetcd.server.config.log import LogSettings, log_settings
-from trioetcd.server.config.node_settings import CompactionSettings, NodeSettings
+from trioetcd.server.config.node_settings import CompactionSettings, NodeSettings, TracingSettings
 from trioetcd.server.config.sources import (
     ConfigError,
     Given,
@@ -230,6 +230,7 @@ def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
         slow_request=given.get("warning-unary-request-duration"),
         gates=chosen,
         audit_log=Path(given.get("audit-log")) if given.get("audit-log") else None,
+        tracing=_tracing(given) if given.get("enable-distributed-tracing") else None,
         profiles=given.get("enable-pprof"),
         extensive_metrics=given.get("metrics") == "extensive",
         check_initially=chosen["InitialCorruptCheck"],
@@ -249,6 +250,15 @@ def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
         strict_reconfig_check=given.get("strict-reconfig-check"),
         hasten_first_election=given.get("initial-election-tick-advance"),
         watch_progress_interval=given.get("watch-progress-notify-interval"),
+    )
+
+
+def _tracing(given: Given) -> TracingSettings:
+    return TracingSettings(
+        address=given.get("distributed-tracing-address"),
+        service_name=given.get("distributed-tracing-service-name"),
+        instance_id=given.get("distributed-tracing-instance-id"),
+        sampling_ratio=given.get("distributed-tracing-sampling-rate") / checks.MAX_SAMPLING_RATE,
     )
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING
 
 import trio
@@ -49,7 +49,7 @@ from trioetcd.server.api.services.reflection import ReflectionService
 from trioetcd.server.api.services.snapshot import SnapshotService
 from trioetcd.server.api.services.watch import WatchService
 from trioetcd.server.audit import Audit, AuditFile
-from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.config.node_settings import NodeSettings, TracingSettings
 from trioetcd.server.node.duties.cluster_version import VersionDuty, may_hold_3_4
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
 from trioetcd.server.node.duties.corruption import CorruptionChecks
@@ -66,6 +66,9 @@ from trioetcd.wire.grpc.server.service import Context, Registry
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
+
+if TYPE_CHECKING:
+    from trioetcd.server.api.observe.tracing import Tracing
 
 if TYPE_CHECKING:
     from trioetcd.actors.auth.jwt_tokens import JWTTokens
@@ -152,8 +155,8 @@ class Components:
                 self.tokens,
                 election_timeout=settings.election_timeout,
                 heartbeat_interval=settings.heartbeat_interval,
-                log=self.log_to,
                 release=settings.release,
+                log=self.log_to,
                 on_membership_change=self._follow_members,
             )
         self.leases, self.alarms, self.membership = state.leases, state.alarms, state.membership
@@ -260,7 +263,7 @@ class Components:
         self._observe_calls(settings, seams)
 
     def _observe_calls(self, settings: NodeSettings, seams: Seams) -> None:
-        """Wrap all handlers for the audit log or extensive metrics, if either is on."""
+        """Wrap all handlers for extensive metrics, the audit log and tracing, if they are on."""
         self.handling = HandlingTimes()
         if settings.extensive_metrics:
             self.handling.expect(self.registry)
@@ -271,6 +274,18 @@ class Components:
             path = str(settings.audit_log)
             self.audit_file = AuditFile(seams.disk, path, seams.unix_seconds)
             observe(self.registry, self.audit)
+        self.tracing = self._make_tracing(settings.tracing) if settings.tracing else None
+        if self.tracing is not None:
+            observe(self.registry, self.tracing)
+
+    def _make_tracing(self, settings: TracingSettings) -> Tracing | None:
+        try:
+            from trioetcd.server.api.observe.tracing import Tracing
+        except ImportError as error:
+            message = "distributed tracing is off: install trioetcd[tracing]"
+            self.log_to.warning(message, error=str(error))
+            return None
+        return Tracing(self.proposals.times, self.unix_seconds, **asdict(settings))
 
     def _build_links(self, seams: Seams, log: Log) -> None:
         """Build the links to the other members."""
@@ -436,7 +451,6 @@ def _register_all(parts: Components) -> FilteredRegistry:
 
 def _make_kv(parts: Components) -> KVService:
     settings = parts.settings
-    parts.store.keys_only_has_lease = is_below(settings.release, "3.7.0")
     return KVService(
         parts.store,
         parts.proposals,

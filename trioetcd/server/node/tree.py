@@ -8,7 +8,7 @@
     ├─ peers                  one_for_one, 10 in 60 s: links to other members
     │  └─ links  link-ID …
     ├─ edge                   one_for_one, no restarts: services for clients
-    │  └─ proposals  gate  audit
+    │  └─ proposals  gate  audit  tracing
     └─ transport              one_for_one, no restarts: gRPC and HTTP ports (`ports.py`)
        └─ peer-port  metrics-port  client-port
 
@@ -214,6 +214,9 @@ def edge(parts: Components) -> list[Child]:
             run_audit, parts.audit, parts.audit_file, parts.backend_worker, parts.log_to
         )
         children.append(Child("audit", audit))
+    if parts.tracing is not None:
+        tracing = partial(parts.tracing.run, parts.backend_worker, parts.log_to)
+        children.append(Child("tracing", tracing))
     return children
 
 

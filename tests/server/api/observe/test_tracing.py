@@ -1,0 +1,93 @@
+"""Spans of a member, as an OTLP collector receives them."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import grpc
+import pytest
+from opentelemetry.proto.collector.trace.v1 import trace_service_pb2, trace_service_pb2_grpc
+
+from tests.free_port import free_port
+from tests.interop.processes import running
+from tests.server.node.caller import Caller
+from tests.wire.ports import LinesLog
+from trioetcd.server.config.node_settings import NodeSettings, TracingSettings
+from trioetcd.server.node.node import open_node
+from trioetcd.wire.pb import etcdserverpb as pb
+
+TRACE, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
+
+
+class Collector(trace_service_pb2_grpc.TraceServiceServicer):
+    def __init__(self) -> None:
+        self.address = f"127.0.0.1:{free_port()}"
+        self.spans = []
+        self.resource = {}
+
+    def Export(self, request, context):
+        for batch in request.resource_spans:
+            self.resource = {one.key: one.value.string_value for one in batch.resource.attributes}
+            self.spans += [span for scope in batch.scope_spans for span in scope.spans]
+        return trace_service_pb2.ExportTraceServiceResponse()
+
+
+@pytest.fixture
+def collector():
+    collector, server = Collector(), grpc.server(ThreadPoolExecutor(1))
+    trace_service_pb2_grpc.add_TraceServiceServicer_to_server(collector, server)
+    server.add_insecure_port(collector.address)
+    server.start()
+    yield collector
+    server.stop(None).wait()
+
+
+def test_serve_continues_the_callers_trace_with_the_stages_of_a_put(collector, tmp_path):
+    flags = [
+        "--enable-distributed-tracing",
+        f"--distributed-tracing-address={collector.address}",
+        "--distributed-tracing-instance-id=infra1",
+    ]
+    with running("trioetcd", tmp_path, flags) as server:
+        with grpc.insecure_channel(server.address) as channel:
+            put = channel.unary_unary("/etcdserverpb.KV/Put")
+            for parent in (f"00-{TRACE}-{PARENT}-01", f"00-{TRACE}-{PARENT}-00", "garbage", None):
+                metadata = [("traceparent", parent)] if parent else []
+                put(pb.PutRequest(key=b"a").SerializeToString(), metadata=metadata)
+        server.stop()  # which sends the remaining spans
+    *stages, call = collector.spans
+    assert call.name == "etcdserverpb.KV/Put"
+    assert (call.trace_id.hex(), call.parent_span_id.hex()) == (TRACE, PARENT)
+    assert call.kind == call.SPAN_KIND_SERVER
+    assert {"queue", "fsync", "apply", "send"} <= {stage.name for stage in stages}
+    for stage in stages:
+        assert stage.parent_span_id == call.span_id
+        assert call.start_time_unix_nano <= stage.start_time_unix_nano <= stage.end_time_unix_nano
+        assert stage.end_time_unix_nano <= call.end_time_unix_nano
+    assert collector.resource["service.name"] == "etcd"
+    assert collector.resource["service.instance.id"] == "infra1"
+
+
+async def test_calls_without_a_trace_are_sampled_by_the_rate(collector):
+    tracing = TracingSettings(address=collector.address, sampling_ratio=1.0)
+    async with open_node(NodeSettings(tracing=tracing)) as node:
+        await Caller(node).get(b"a", revision=9)
+    [span] = collector.spans
+    attributes = {one.key: one.value for one in span.attributes}
+    assert (span.name, span.parent_span_id) == ("etcdserverpb.KV/Range", b"")
+    assert attributes["rpc.grpc.status_code"].int_value == grpc.StatusCode.OUT_OF_RANGE.value[0]
+
+
+async def test_without_the_extra_a_member_serves_and_names_the_remedy(monkeypatch):
+    monkeypatch.setitem(sys.modules, "trioetcd.server.api.observe.tracing", None)
+    log = LinesLog()
+    async with open_node(NodeSettings(tracing=TracingSettings()), log=log) as node:
+        assert (await Caller(node).put(b"a")).header.revision == 2
+    assert "trioetcd[tracing]" in str(log.lines)
+
+
+def test_opentelemetry_is_not_imported_when_tracing_is_off():
+    check = "import sys, trioetcd.cli.serve.main; sys.exit('opentelemetry' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", check]).returncode == 0
