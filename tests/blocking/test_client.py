@@ -86,7 +86,7 @@ def test_a_client_that_is_forgotten_ends(server):
         ([["http://127.0.0.1:1"]], {}, TypeError),
     ],
 )
-def test_mistakes_are_told_when_it_is_opened(urls, options, error):
+def test_bad_arguments_are_rejected_on_open(urls, options, error):
     with pytest.raises(error):
         blocking.open_client(*urls, **options)
 
@@ -151,7 +151,7 @@ def test_a_cache_is_read_without_asking_and_after_its_end(client):
 # -- What is lost, and what takes too long
 
 
-def test_who_loses_a_lock_hears_of_it_by_the_next_call(client):
+def test_the_next_call_reports_a_lost_lock(client):
     def work():
         with client.lock("a") as lock:
             assert not lock.is_lost
@@ -241,7 +241,7 @@ def test_blocks_end_in_any_order(client):
     assert client.leases() == []
 
 
-def test_a_client_that_is_closed_gives_back_what_it_holds(server):
+def test_closing_a_client_revokes_its_leases(server):
     client = blocking.open_client(server.url)
     held = client.lock("left open")
     held.__enter__()
@@ -287,7 +287,7 @@ def test_waiting_for_a_lock_alone_has_a_limit(client, server):
         pass
 
 
-def test_a_lease_is_given_where_one_is_taken(client):
+def test_a_lease_object_is_accepted_as_an_argument(client):
     with client.lease(30) as lease:
         client.put("l1", 1, lease=lease)
         client.txn(then=[op.put("l2", 2, lease=lease)])
@@ -297,7 +297,7 @@ def test_a_lease_is_given_where_one_is_taken(client):
     assert client.count_prefix("l") == 0
 
 
-def test_every_call_under_way_hears_that_the_client_is_closed(server):
+def test_closing_a_client_fails_every_pending_call(server):
     client = blocking.open_client(server.url)
     client.put("a", "1")
     with ThreadPoolExecutor(3) as pool:

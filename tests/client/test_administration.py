@@ -27,7 +27,7 @@ from trioetcd.wire.pb import etcdserverpb
 T = TypeVar("T")
 
 
-async def test_roles_may_what_was_granted_and_not_yet_revoked(client):
+async def test_a_role_has_the_permissions_granted_and_not_revoked(client):
     auth = client.auth
     await auth.add_role("reader")
     await auth.grant("reader", prefix="config/", access="read")
@@ -47,7 +47,7 @@ async def test_roles_may_what_was_granted_and_not_yet_revoked(client):
         await auth.permissions("reader")
 
 
-async def test_a_user_is_who_knows_the_password(client, url):
+async def test_a_user_needs_the_right_password(client, url):
     auth = client.auth
     await auth.add_role("root")
     for name in ("root", "web"):
@@ -102,7 +102,7 @@ async def test_members_are_added_changed_and_removed(client):
         await changed(lambda: cluster.remove(learner.id))
 
 
-async def test_a_member_says_how_it_is(client, url):
+async def test_a_member_reports_its_status(client, url):
     await client.put("a", "1")
     status = await client.maintenance.status(url)
     assert status.is_leader

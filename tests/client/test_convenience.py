@@ -16,7 +16,7 @@ async def client():
         yield opened
 
 
-async def test_text_of_a_key_or_what_stands_for_it(client, autojump_clock):
+async def test_text_returns_the_value_or_the_default(client, autojump_clock):
     first = await client.put("a", "ä")
     await client.put("a", "b")
     assert await client.text("a") == "b"

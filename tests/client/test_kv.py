@@ -80,7 +80,7 @@ async def test_a_loop_that_is_left_early_leaves_nothing_open(client):
     assert [channel.open_calls for channel in client._endpoints.channels] == [0]
 
 
-async def test_who_runs_out_of_time_goes_on_with_the_next_page(client):
+async def test_paging_continues_after_a_timeout(client):
     for number in range(30):
         await client.put(f"p/{number:02d}", "x")
     pages, seen = client.pages("p/", page_keys=4), []

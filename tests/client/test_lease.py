@@ -57,7 +57,7 @@ async def test_locks_are_held_one_after_the_other_with_growing_tokens(client):
     assert len(set(tokens)) == 4
 
 
-async def test_nobody_waits_for_himself(client):
+async def test_a_task_cannot_wait_for_its_own_lock(client):
     async with client.lock("lock"):
         with pytest.raises(RuntimeError, match="this task holds 'lock' already"):
             await client.lock("lock").__aenter__()
@@ -92,7 +92,7 @@ async def test_a_leader_is_observed_from_its_campaign_to_its_end(client):
     assert await client.leader("vote") is None
 
 
-async def test_what_a_block_raises_comes_out_as_it_is(client):
+async def test_an_exception_in_a_block_propagates_unchanged(client):
     with pytest.raises(KeyError):
         async with client.lock("lock"):
             raise KeyError
@@ -157,7 +157,7 @@ async def test_a_lock_is_kept_while_its_block_clears_up(autojump_clock):
         assert await other.leases() == []
 
 
-async def test_who_did_not_heed_the_loss_of_a_lock_hears_of_it_at_the_end(autojump_clock):
+async def test_an_ignored_loss_of_a_lock_is_raised_on_exit(autojump_clock):
     async def work(client: Client) -> None:
         async with client.lock("l") as lock:
             with trio.CancelScope(shield=True):
@@ -169,7 +169,7 @@ async def test_who_did_not_heed_the_loss_of_a_lock_hears_of_it_at_the_end(autoju
             await work(client)
 
 
-async def test_who_is_cancelled_while_a_lease_is_granted_leaves_none(client):
+async def test_a_cancelled_grant_leaves_no_lease(client):
     """Many do not wait for a lock for long, and each try takes a lease."""
     for tries in range(40):
         with trio.move_on_after(tries / 10_000):
@@ -180,7 +180,7 @@ async def test_who_is_cancelled_while_a_lease_is_granted_leaves_none(client):
             pass
 
 
-async def test_who_waits_for_a_lock_bears_a_compaction(autojump_clock):
+async def test_waiting_for_a_lock_survives_a_compaction(autojump_clock):
     """He was cut off, and what became of the key before his is not to be had any more."""
     held = trio.Event()
 

@@ -98,7 +98,7 @@ async def test_a_password_needs_a_user():
             pass
 
 
-async def test_nobody_speaks_in_the_clear_who_wanted_tls():
+async def test_a_client_with_tls_rejects_plain_urls():
     with pytest.raises(BadURL, match="is plain text, in spite of"):
         async with open_client("https://127.0.0.1:1", "http://127.0.0.1:1", tls=TLSSettings()):
             pass

@@ -33,7 +33,7 @@ async def test_events_come_by_revision(client):
     assert [event.is_delete for event in third] == [True]
 
 
-async def test_the_server_says_how_far_it_is_when_it_is_asked(client):
+async def test_a_progress_request_returns_the_revision(client):
     async with client.watch("w") as watch:
         other = await client.put("x", "not watched")
         watch.ask_progress()
@@ -45,9 +45,7 @@ async def test_the_server_says_how_far_it_is_when_it_is_asked(client):
 
 
 @pytest.mark.parametrize("is_waiting", [False, True])
-async def test_a_question_for_progress_that_a_server_drops_is_asked_again(
-    is_waiting, autojump_clock, monkeypatch
-):
+async def test_a_dropped_progress_request_is_repeated(is_waiting, autojump_clock, monkeypatch):
     """As etcd from 3.5.13 on does while a watch of the stream reads history."""
     dropped, answer = [], WatchSet.progress
 
@@ -108,7 +106,7 @@ async def test_a_listing_and_what_follows_are_one(client):
     assert [event.key for event in batch.events] == [b"w/2"]
 
 
-async def test_a_long_history_is_taken_in_slices_and_told_by_revision(client):
+async def test_a_long_history_is_read_in_slices_and_delivered_by_revision(client):
     """Go's servers tell of a thousand revisions in one message, however long it is."""
     value, revisions = bytes(100_000), []
     for _ in range(5):
@@ -124,7 +122,7 @@ async def test_a_long_history_is_taken_in_slices_and_told_by_revision(client):
     assert max(sizes) < 1_000_000
 
 
-async def test_a_revision_that_broke_off_in_the_middle_is_told_once(client):
+async def test_an_interrupted_revision_is_delivered_once(client):
     first = await client.put("w", "1")
     await client.txn(then=[put("w", "2"), put("w/2", "2")])
     async with client.watch(prefix="w", start_revision=first.revision) as watch:

@@ -124,7 +124,7 @@ def test_whatever_takes_a_block_runs_over_there(etcd):
     assert etcd.run(hold) > 1
 
 
-def test_a_cluster_beside_a_program(etcd_cluster):
+def test_a_cluster_on_another_thread(etcd_cluster):
     assert len(set(etcd_cluster.urls)) == 3
     etcd_cluster.client.put("a", "1")
     assert len(etcd_cluster.client.cluster.members()) == 3
@@ -164,7 +164,7 @@ async def test_ports_and_calls(etcd, etcd_client):
     pytester.runpytest_subprocess("-q").assert_outcomes(passed=1)
 
 
-def test_who_uses_a_server_that_has_ended_is_told_so():
+def test_a_stopped_servers_client_raises_an_error():
     with serve() as server:
         server.client.put("a", "1")
     with pytest.raises(RuntimeError, match="the server has ended"):

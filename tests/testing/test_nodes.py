@@ -11,7 +11,7 @@ from trioetcd import NodeSettings, StartError, open_node
 from trioetcd.testing import open_cluster
 
 
-async def test_a_cluster_on_disk_goes_on_where_it_was(tmp_path: Path):
+async def test_a_cluster_on_disk_keeps_its_data(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path, fsync=False)
     for number in range(2):
         async with open_cluster(2, settings=settings) as cluster, cluster.client() as client:

@@ -118,7 +118,7 @@ def test_random_numbers_come_from_the_seed_and_only_inside():
     assert random.getstate() == state
 
 
-def test_what_the_program_raises_is_raised_as_it_is():
+def test_an_exception_of_the_program_propagates_unchanged():
     async def program(cluster: SimulatedCluster) -> None:
         raise KeyError("x")
 

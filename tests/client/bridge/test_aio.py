@@ -150,7 +150,7 @@ async def test_a_task_does_not_wait_for_itself(program):
     await program(main)
 
 
-async def test_what_a_block_raises_comes_out_as_it_is(program):
+async def test_an_exception_in_a_block_propagates_unchanged(program):
     async def main(client):
         with pytest.raises(KeyError):
             async with client.lock("a"):
@@ -306,7 +306,7 @@ MISTAKES = [
 
 
 @pytest.mark.parametrize(("opened", "words"), MISTAKES)
-async def test_what_is_trios_says_so_in_asyncio(asyncio_run, opened, words):
+async def test_the_trio_api_is_rejected_in_asyncio(asyncio_run, opened, words):
     """Also inside Trio, where a nursery would end in a TrioInternalError."""
 
     async def main():
@@ -317,12 +317,12 @@ async def test_what_is_trios_says_so_in_asyncio(asyncio_run, opened, words):
 
 
 @pytest.mark.parametrize(("opened", "words"), MISTAKES)
-def test_what_is_trios_says_so_where_no_loop_runs(opened, words):
+def test_the_trio_api_is_rejected_without_a_loop(opened, words):
     with pytest.raises(RuntimeError, match=words):
         enter(opened()).send(None)  # in nobody's loop
 
 
-async def test_what_is_asyncios_says_so_in_trio():
+async def test_the_asyncio_api_is_rejected_in_trio():
     with pytest.raises(RuntimeError, match=r"trioetcd\.open_client"):
         await enter(trioetcd.aio.open_client("http://127.0.0.1:1"))
 
@@ -354,7 +354,7 @@ async def test_a_term_that_is_lost_ends_and_the_next_begins(program):
     assert first < second
 
 
-async def test_who_is_cancelled_as_a_term_is_lost_stays_cancelled(program):
+async def test_a_task_cancelled_while_its_term_is_lost_stays_cancelled(program):
     async def main(client):
         async def lead():
             async for term in client.terms("chief", "me"):
@@ -372,7 +372,7 @@ async def test_who_is_cancelled_as_a_term_is_lost_stays_cancelled(program):
     await program(main)
 
 
-async def test_a_lease_is_given_where_one_is_taken(program):
+async def test_a_lease_object_is_accepted_as_an_argument(program):
     async def main(client):
         async with client.lease(30) as lease:
             await client.put("l1", 1, lease=lease)

@@ -193,7 +193,7 @@ thread.join()
 
 
 @pytest.mark.parametrize("how", FORGOTTEN)
-def test_a_client_that_was_not_closed_disturbs_nobody(url, how):
+def test_an_unclosed_client_does_not_affect_later_ones(url, how):
     ended = program(url, f"{FORGOTTEN[how]}\nasyncio.run(use())\nprint('ended')")
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "ended\n", "")
 

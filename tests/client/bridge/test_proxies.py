@@ -40,7 +40,7 @@ def test_a_write_whose_stream_was_reset_may_have_been_applied():
         lambda stream: frame(Type.DATA, 0, stream, message(b"no message")),
     ],
 )
-async def test_a_watch_goes_on_when_a_proxy_ends_its_stream(answer, autojump_clock):
+async def test_a_watch_resumes_when_a_proxy_resets_its_stream(answer, autojump_clock):
     """As they do when the server behind them dies in the middle of it."""
     async with open_node() as node, node.client() as client, client.watch("a") as watch:
         link, stream = client._endpoints.channels[0]._connection, watch._stream
@@ -69,7 +69,7 @@ async def test_a_write_whose_answer_is_no_message_may_have_been_applied():
         assert not isinstance(refused.value, MaybeApplied)
 
 
-async def test_progress_that_is_told_ahead_of_events_loses_none(autojump_clock):
+async def test_progress_reported_ahead_of_events_loses_none(autojump_clock):
     """Go's servers do so when they are asked for it, etcd #15220."""
     header = etcdserverpb.ResponseHeader(revision=100)
     early = etcdserverpb.WatchResponse(header=header, watch_id=-1).SerializeToString()
@@ -106,7 +106,7 @@ async def pass_on(source, target, is_lost) -> None:
                 await target.send_all(data)
 
 
-async def test_a_server_that_speaks_and_does_not_hear_is_given_up(autojump_clock):
+async def test_a_connection_that_works_one_way_is_replaced(autojump_clock):
     """Its watch events go on, on a way that takes nothing from us any more, and tells nobody."""
     network, deaf = MemoryNetwork(), []
 

@@ -11,7 +11,7 @@ from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
-async def test_who_waits_goes_on_when_it_is_released(client):
+async def test_waiters_continue_when_the_barrier_is_released(client):
     barrier = client.barrier("gate")
     await barrier.wait()  # nobody holds it
     await barrier.hold()
@@ -97,7 +97,7 @@ async def test_what_a_lost_meeting_has_left_begins_no_other(autojump_clock):
 
 
 @pytest.mark.parametrize("wait", [0, 10])
-async def test_who_waits_for_the_others_no_longer_says_so(wait, autojump_clock):
+async def test_a_wait_for_the_others_times_out_with_an_error(wait, autojump_clock):
     """And the time limit is for that alone: the block has none."""
     async with open_node() as node, node.client() as client:
         meeting = client.double_barrier("meeting", 2)

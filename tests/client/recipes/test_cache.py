@@ -11,7 +11,7 @@ from trioetcd.client.watch import WatchRange
 from trioetcd.testing import open_cluster
 
 
-async def test_it_has_what_is_there_and_follows(client):
+async def test_a_cache_has_the_current_keys_and_follows_changes(client):
     await client.put("c/a", "1")
     await client.put("d", "not in it")
     async with client.cache("c/") as cache:
@@ -34,13 +34,13 @@ async def test_it_has_what_is_there_and_follows(client):
         }
 
 
-async def test_what_the_block_raises_comes_out_as_it_is(client):
+async def test_an_exception_in_the_block_propagates_unchanged(client):
     with pytest.raises(KeyError):
         async with client.cache("c/"):
             raise KeyError
 
 
-async def test_nobody_waits_for_a_cache_whose_block_has_ended(client):
+async def test_leaving_a_caches_block_wakes_its_waiters(client):
     told = []
 
     async def read(changes) -> None:
@@ -60,7 +60,7 @@ async def test_nobody_waits_for_a_cache_whose_block_has_ended(client):
     assert told == [b"c/a"]
 
 
-async def test_who_waits_for_another_keys_change_need_not_wait_for_one_of_its_own(client):
+async def test_wait_revision_returns_for_a_change_outside_the_prefix(client):
     await client.put("c/a", "1")
     async with client.cache("c/") as cache:
         with trio.fail_after(20):
@@ -72,7 +72,7 @@ async def test_who_waits_for_another_keys_change_need_not_wait_for_one_of_its_ow
         assert cache.revision == later.revision
 
 
-async def test_what_was_undone_before_it_was_told_is_not_told(autojump_clock):
+async def test_a_change_undone_before_it_is_read_is_not_reported(autojump_clock):
     """A key came and went; a look has shown no difference, and its events are still to come."""
 
     async def look(since: int) -> Listing:
@@ -88,7 +88,7 @@ async def test_what_was_undone_before_it_was_told_is_not_told(autojump_clock):
     assert (len(cache), cache.revision) == (2, 10)
 
 
-async def test_who_waits_for_a_revision_hears_of_it_while_a_look_is_not_answered(autojump_clock):
+async def test_wait_revision_sees_an_event_while_its_poll_hangs(autojump_clock):
     async def look(since: int) -> Listing:
         await trio.sleep_forever()
         raise AssertionError
@@ -130,7 +130,7 @@ def listing(revision: int, *items: KeyValue) -> Batch:
     return Batch(revision, listing=Listing(items, len(items), False, revision))
 
 
-async def test_a_new_listing_is_told_as_the_difference():
+async def test_a_new_listing_is_reported_as_the_difference():
     cache = Cache(b"", nobody_looks)
     cache.take(listing(3, kv(b"a", b"1", 2), kv(b"b", b"1", 3)))
     changes = cache.changes()
@@ -140,7 +140,7 @@ async def test_a_new_listing_is_told_as_the_difference():
     assert cache.revision == 9
 
 
-async def test_a_slow_reader_hears_the_last_of_each_key():
+async def test_a_slow_reader_gets_the_last_change_of_each_key():
     cache = Cache(b"", nobody_looks)
     cache.take(listing(1))
     slow = cache.changes()
@@ -155,7 +155,7 @@ async def test_a_slow_reader_hears_the_last_of_each_key():
     assert nothing_more.cancelled_caught
 
 
-async def test_readers_who_have_gone_are_forgotten():
+async def test_unreferenced_readers_are_dropped():
     cache = Cache(b"", nobody_looks)
     cache.take(listing(1))
     reader = cache.changes()

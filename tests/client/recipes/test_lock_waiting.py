@@ -30,7 +30,7 @@ def blocks(client, **named):
 
 @pytest.mark.parametrize("kind", ["lock", "leadership"])
 @pytest.mark.parametrize("wait", [0, 2, 100])
-async def test_who_waits_no_longer_hears_whom_he_has_waited_for(client, kind, wait, autojump_clock):
+async def test_not_acquired_names_the_holder(client, kind, wait, autojump_clock):
     async with client.lock("l", ttl=1000) as held:
         before = trio.current_time()
         with pytest.raises(errors.NotAcquired, match=rf"'l' was .*: {held.key.decode()}") as error:
@@ -64,7 +64,7 @@ async def test_a_wait_that_is_none_is_refused(client, wait, autojump_clock):
             pass
 
 
-async def test_without_a_server_it_is_not_said_that_others_have_it(autojump_clock):
+async def test_an_outage_is_not_reported_as_not_acquired(autojump_clock):
     """One that hangs takes a connection, and never answers."""
     network = MemoryNetwork()
     async with open_client("http://hangs:1", network=network) as client:
@@ -127,7 +127,7 @@ async def test_a_worker_may_stop_when_the_queue_is_empty(client, wait, autojump_
 
 
 @pytest.mark.parametrize("kind", ["trioetcd", "3.5"])
-async def test_a_key_that_keeps_a_lock_from_everybody_is_named_once(kind, tmp_path):
+async def test_a_foreign_key_that_blocks_a_lock_is_warned_about_once(kind, tmp_path):
     async def look(client) -> None:
         for _ in range(2):
             with pytest.raises(errors.NotAcquired):
@@ -161,7 +161,7 @@ async def test_a_holder_is_recognized_where_keys_only_omits_the_lease(client, mo
                 pass
 
 
-async def test_it_goes_on_waiting_after_the_warning(client, autojump_clock):
+async def test_a_lock_keeps_waiting_after_the_warning(client, autojump_clock):
     await client.put("l/x", "")
     async with trio.open_nursery() as nursery:
 

@@ -84,7 +84,7 @@ async def test_a_program_may_end_while_no_server_answers(autojump_clock):
 
 
 @pytest.mark.parametrize("is_leased", [True, False])
-async def test_who_comes_last_has_the_key_and_nobody_fights(is_leased, autojump_clock):
+async def test_the_latest_presence_keeps_a_shared_key(is_leased, autojump_clock):
     """As after a crash: the dead program's key is taken over at once, with its address."""
     async with open_node() as node, node.client() as client, node.client() as other:
         dead = await other.grant_lease(1000)
@@ -137,7 +137,7 @@ async def test_a_backup_that_knows_the_lease_and_an_older_value(autojump_clock):
         await becomes(direct, "new")
 
 
-async def test_a_token_that_is_forgotten_is_asked_for_again(autojump_clock):
+async def test_a_lost_token_is_requested_again(autojump_clock):
     async with open_node(password_worker=InlineWorker()) as node, node.client() as root:
         await root.auth.add_user("root", "r")
         await root.auth.add_role("root")
@@ -208,7 +208,7 @@ async def test_what_cannot_begin_says_so(autojump_clock):
                 pass
 
 
-async def test_what_the_block_raises_comes_out_as_it_is(autojump_clock):
+async def test_an_exception_in_the_block_propagates_unchanged(autojump_clock):
     async with open_node() as node, node.client() as client:
         with pytest.raises(KeyError):
             async with client.presence(WEB):

@@ -25,7 +25,7 @@ async def test_each_item_is_got_once_and_in_order(client):
     assert await client.count("jobs/") == 0
 
 
-async def test_many_who_get_share_the_items(client):
+async def test_concurrent_consumers_share_the_items(client):
     got: Counter[bytes] = Counter()
 
     async def consumer(nursery: trio.Nursery) -> None:
@@ -52,7 +52,7 @@ async def test_the_lowest_number_comes_first(client):
         await queue.put("x", 65_536)
 
 
-async def test_many_who_put_keep_their_order(client):
+async def test_concurrent_producers_keep_their_order(client):
     queue = client.priority_queue("jobs")
 
     async def producer(name: str) -> None:
@@ -67,7 +67,7 @@ async def test_many_who_put_keep_their_order(client):
         assert [one for one in got if one[0] == name] == [f"{name}{number}" for number in range(4)]
 
 
-async def test_what_is_taken_is_gone_when_the_work_is_done(client):
+async def test_a_claimed_item_is_removed_when_its_block_exits(client):
     queue = client.queue("jobs")
     await queue.put("a")
     await queue.put("b")
@@ -79,7 +79,7 @@ async def test_what_is_taken_is_gone_when_the_work_is_done(client):
     assert await client.count("__claims/") == 0
 
 
-async def test_what_somebody_works_on_is_not_got_by_another(client):
+async def test_a_claimed_item_goes_to_no_other_worker(client):
     queue = client.queue("jobs")
     await queue.put("a")
     await queue.put("b")
@@ -149,7 +149,7 @@ async def test_workers_share_what_there_is(client):
     assert done == Counter(str(number) for number in range(ITEMS))
 
 
-async def test_a_worker_who_may_not_wait_any_more_is_told_so_plainly():
+async def test_a_waiting_worker_gets_the_servers_refusal_unwrapped():
     """Both of its watches are refused; that is one error, and no group."""
     url, network, refused = "http://node:2379", MemoryNetwork(), trio.Event()
 

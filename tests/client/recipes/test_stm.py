@@ -121,7 +121,7 @@ async def test_a_snapshot_also_guards_what_is_only_written(client, isolation, ru
     assert len(runs) == runs_expected
 
 
-async def test_who_is_always_late_gives_up(client):
+async def test_an_stm_that_always_conflicts_gives_up(client):
     count = 0
 
     async def work(stm: STM) -> None:
@@ -137,7 +137,7 @@ async def test_who_is_always_late_gives_up(client):
     assert await client.get("b") is None
 
 
-async def test_read_committed_takes_what_comes(client):
+async def test_read_committed_ignores_conflicts(client):
     async def work(stm: STM) -> None:
         await stm.get("a")
         await client.put("a", "changed")

@@ -50,7 +50,7 @@ async def test_calls_take_turns_among_the_servers(autojump_clock):
 
 
 @pytest.mark.parametrize(("greeting", "most_lost"), [(b"", 0), (EMPTY_SETTINGS, 7)])
-async def test_a_machine_that_hangs_holds_nobody_up(greeting, most_lost, autojump_clock):
+async def test_a_hanging_machine_blocks_no_call(greeting, most_lost, autojump_clock):
     """It takes connections, and says no more than a greeting: one call in 15 s finds that out."""
     network, lost = MemoryNetwork(), 0
     urls = [f"http://{name}:1" for name in ("hangs", "a", "b")]
@@ -92,7 +92,7 @@ class Freezing(MemoryNetwork):
             stream.is_frozen = True
 
 
-async def test_a_server_that_freezes_holds_nobody_up_for_long(autojump_clock):
+async def test_a_frozen_server_blocks_no_call_for_long(autojump_clock):
     """Not those who wait for its answer, nor its watches; and no lease ends for it."""
     network, names = Freezing(), ("a:1", "b:1", "c:1")
     urls = [f"http://{name}" for name in names]
@@ -225,7 +225,7 @@ async def test_a_write_that_no_server_has_seen_is_not_applied(autojump_clock):
         assert not isinstance(refused.value, NotApplied | MaybeApplied)
 
 
-async def test_a_write_that_may_have_been_seen_is_said_to_be_so_and_not_repeated(autojump_clock):
+async def test_a_write_that_may_be_applied_is_reported_and_not_repeated(autojump_clock):
     network = MemoryNetwork()
     async with open_cluster(3) as cluster, open_client(INSIDE, network=network) as client:
         first, second, third = cluster
@@ -272,7 +272,7 @@ async def test_a_transaction_that_only_reads_is_repeated_as_any_read(monkeypatch
             await client.txn(then=[get("a"), txn(otherwise=[put("b", "1")])])
 
 
-async def test_a_lease_is_asked_for_until_it_is_known_to_be_there(monkeypatch, autojump_clock):
+async def test_an_unanswered_grant_is_repeated(monkeypatch, autojump_clock):
     """The answer to the grant is lost, and so is the one to the keep-alive that finds out."""
     async with open_node() as node, node.client() as client:
         for method in ("grant_lease", "keep_alive_once"):
@@ -305,7 +305,7 @@ async def test_a_watch_waits_for_servers_as_long_as_it_is_waited_for(autojump_cl
                 assert (await anext(watch)).events[0].value == b"1"
 
 
-async def test_a_member_without_a_leader_holds_nobody_up(autojump_clock):
+async def test_a_member_without_a_leader_blocks_no_call(autojump_clock):
     """One that is cut off from the others; here those are a member of their own."""
     network = MemoryNetwork()
     async with (
@@ -371,7 +371,7 @@ async def test_a_watch_lists_again_as_soon_as_it_can(monkeypatch, autojump_clock
             assert (await anext(watch)).listing.items[0].value == b"2"
 
 
-async def test_who_observes_leaders_waits_for_servers(monkeypatch, autojump_clock):
+async def test_observing_leaders_waits_through_an_outage(monkeypatch, autojump_clock):
     async with (
         open_node() as node,
         node.client() as client,
@@ -437,7 +437,7 @@ async def test_a_slow_reader_makes_its_own_watch_wait_and_no_other(autojump_cloc
         assert seen == [b"k%d" % number for number in range(count)]
 
 
-async def test_time_that_is_left_is_told_to_the_server(autojump_clock):
+async def test_the_deadline_is_sent_to_the_server(autojump_clock):
     async with open_cluster(3) as cluster, cluster.client() as client:
         await client.put("a", "1")
         for node in list(cluster)[:2]:
@@ -453,7 +453,7 @@ def authority(tmp_path):
     return Authority(tmp_path)
 
 
-async def test_certificates_say_who_is_who_both_ways(authority):
+async def test_mutual_tls_authenticates_both_sides(authority):
     server = authority.issue("server")
     client_pair = authority.issue("client", common_name="me")
     tls = TLSSettings(

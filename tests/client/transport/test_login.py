@@ -27,7 +27,7 @@ async def with_users(client) -> None:
     await client.auth.enable()
 
 
-async def test_watches_go_on_once_authentication_is_on(url):
+async def test_watches_work_after_authentication_is_enabled(url):
     """There was no token to be had before; and who has no user is told so, as by every call."""
     async with (
         open_client(url) as nobody,
@@ -105,7 +105,7 @@ async def test_authentication_may_be_switched_on_and_off_under_way(process):
         await client.put("a", "4")
 
 
-async def test_a_call_goes_on_while_users_change_also_without_a_token():
+async def test_a_call_is_repeated_while_users_change_also_without_a_token():
     """Whoever is known by a certificate has none to renew."""
     network = MemoryNetwork()
     async with open_memory_client(INSIDE, network=network) as client:
@@ -164,7 +164,7 @@ async def test_a_wrong_password_is_said_to_all_and_tried_once(autojump_clock):
         assert count.started == 1
 
 
-async def test_who_waits_for_a_log_in_that_is_given_up_goes_himself(autojump_clock):
+async def test_a_waiting_call_logs_in_when_the_first_login_is_cancelled(autojump_clock):
     network = MemoryNetwork()
     async with quick_node() as node, node.client() as nobody:
         await with_users(nobody)
@@ -182,7 +182,7 @@ async def test_who_waits_for_a_log_in_that_is_given_up_goes_himself(autojump_clo
                 assert (await client.get("a")).text == "1"
 
 
-async def test_a_token_that_is_over_ends_no_watch_and_no_lease(autojump_clock):
+async def test_watches_and_leases_survive_an_expired_token(autojump_clock):
     async with quick_node() as node, node.client() as nobody:
         await with_users(nobody)
         async with (

@@ -45,7 +45,7 @@ def test_a_user_is_read_from_a_url(urls, user):
     assert read(*urls) == user
 
 
-def test_what_is_given_beside_the_url_goes_with_it():
+def test_arguments_complete_the_user_in_a_url():
     assert read("http://web@h:2379", password="secret") == ("web", "secret")
     assert read("http://web:old@h:2379", user="web", password="new") == ("web", "new")
 
@@ -143,7 +143,7 @@ async def test_an_error_says_what_may_help(tmp_path, autojump_clock):
     assert "is a server running" in await note_of(f"unix://{tmp_path}/none")
 
 
-async def test_who_does_not_say_who_he_is_hears_how():
+async def test_a_client_without_a_user_gets_a_hint():
     async with open_node(password_worker=InlineWorker()) as node, node.client() as root:
         await root.auth.add_user("root", "r")
         await root.auth.add_role("root")
@@ -161,7 +161,7 @@ async def test_who_does_not_say_who_he_is_hears_how():
             assert "'web'" in error.value.__notes__[0]
 
 
-def test_who_is_nobody_and_may_not_hears_how():
+def test_permission_denied_without_a_user_has_a_hint():
     """So does etcd 3.5 refuse the watches of a client without a user."""
     error = errors.PermissionDenied()
     advise(error, "")
