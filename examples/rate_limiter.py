@@ -17,7 +17,7 @@ REQUESTS, SECONDS = 3, 60  # so many in so much time
 
 
 async def is_allowed(client: trioetcd.Client, customer: str) -> bool:
-    """Without an answer in time everybody is: better too many requests than none."""
+    """Without a response in time, every request is allowed: better too many requests than none."""
     now = int(time.time()) // SECONDS
 
     async def take(stm: trioetcd.STM) -> bool:

@@ -1,4 +1,4 @@
-"""Hurt a cluster of processes while clients use it, and judge what they were told.
+"""Hurt a cluster of processes while clients use it, and check the responses they got.
 
     python scripts/chaos.py                                # every case, a few rounds
     python scripts/chaos.py kill-leader --rounds 50
@@ -27,7 +27,7 @@ from tests.system.cluster import cluster_of  # noqa: E402
 from tests.system.load import Load, load_on  # noqa: E402
 
 SIZES = {"grow": 1}  # members to begin with
-OWN_CLIENTS = {"big-snapshot"}  # cases whose clients are judged by how long they wait
+OWN_CLIENTS = {"big-snapshot"}  # cases whose clients are checked for how long they wait
 SMALL_LOG = ["--snapshot-count=100"]
 SMALL_LOG_HERE = [*SMALL_LOG, "--snapshot-catchup-entries=50"]
 
@@ -48,7 +48,7 @@ async def run(name: str, case: Case, options: argparse.Namespace) -> str:
             async with load_on(cluster, options.seed) as load:
                 line = await case(cluster, load, rng)
                 await load.judge()
-                line += f"; {len(load.done)} operations judged"
+                line += f"; {len(load.done)} operations checked"
         return line
 
 

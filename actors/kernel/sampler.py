@@ -1,7 +1,7 @@
 """Sampling profiler: records the stack of every thread, a hundred times a second.
 
 It runs in real time on a thread of its own, since it measures the time that really passes. A sample
-holds up the other threads for tens of microseconds; nothing runs while no profile is taken.
+blocks the other threads for tens of microseconds; nothing runs while no profile is taken.
 Source: brendangregg.com, "Flame Graphs" (folded stacks).
 """
 

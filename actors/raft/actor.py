@@ -139,7 +139,7 @@ class SnapshotSent(Notice):
 
 @dataclass(frozen=True, slots=True)
 class HastenElection(Notice):
-    """Hold an election soon if no leader is heard, instead of after a whole election timeout."""
+    """Hold an election soon without a leader, instead of after a whole election timeout."""
 
     within: float
 

@@ -107,7 +107,7 @@ class Proposer:
         self._queue: ProposalQueue[Proposal | _ConfChangeProposal] = ProposalQueue(timeout)
         self.appended = AppendedProposals()
         self.forwarded = ForwardedProposals(request_id)
-        # A leader whose connection broke, until it is heard again.
+        # A leader whose connection broke, until it sends a message again.
         self.lost_leader: NodeID | None = None
         # Leader and term of the last forwarded proposal.
         self._sent_to, self._sent_term = NO_NODE, 0
@@ -250,7 +250,7 @@ class Proposer:
                 self._propose_queued(now)
 
     def leader_heard(self, now: float) -> None:
-        """The leader whose connection broke is heard again."""
+        """The leader whose connection broke has sent a message again."""
         self.lost_leader = None
         self._propose_queued(now)
 
@@ -598,7 +598,7 @@ class ProposalTiming:
     def durations(self, answered: float) -> dict[str, float]:
         """Seconds spent in each stage that is known, in order.
 
-        Writing and replicating go on at the same time, so "replicate" is only the time beyond
+        Writing and replicating run concurrently, so "replicate" is only the time beyond
         "fsync".
         """
         if self.queued is None:

@@ -91,7 +91,7 @@ groups:
         for: 15m
         labels: {severity: info}
         annotations:
-          summary: "{{ $labels.instance }} often holds up all its clients for more than 20 ms"
+          summary: "{{ $labels.instance }} often blocks all its clients for more than 20 ms"
           remedy: "trioetcd ctl doctor says which work does it"
 
       - alert: EtcdMoveUnfinished

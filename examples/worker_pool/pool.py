@@ -8,7 +8,7 @@
 
 Nothing here polls.  The leader moves items in transactions that fail once another process leads.
 What a worker writes is refused if a later worker has taken the item.  A process that loses
-leadership or item has its block cancelled before another one gets it, and goes on after an outage
+leadership or item has its block cancelled before another one gets it, and continues after an outage
 of any length.
 """
 

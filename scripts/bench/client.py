@@ -1,4 +1,4 @@
-"""The client's calls a second beside other Python clients', against the same servers in one run.
+"""The client's throughput compared with other Python clients', against the same servers in one run.
 
     python scripts/bench/client.py                # all, in about three minutes
     python scripts/bench/client.py --rounds 40    # more exact
@@ -8,7 +8,7 @@ once: ours on Trio, aetcd on asyncio, and grpcio's own stubs, on asyncio and on 
 turns of a fraction of a second, as machines are fast at one moment and slow at another.  Prints
 calls a second, and the ratio of ours to the fastest other's in the same round, medians all; exits
 with 1 if that is below two at a hundred under way.  The fastest other is so on the whole: the
-fastest of each round would be whoever was lucky in it.
+fastest of each round would be the client that was lucky in it.
 """
 
 from __future__ import annotations
@@ -203,7 +203,7 @@ class Client:
 
 
 def compare(address: str, under_way: int, rounds: int, seconds: float) -> tuple[str, float]:
-    """Everybody's rates, and ours by the fastest other's."""
+    """The rates of all clients, and ours by the fastest other's."""
     with ExitStack() as stack:
         clients = [stack.enter_context(Client(name, address, under_way)) for name in CLIENTS]
         for number in range(rounds + 1):

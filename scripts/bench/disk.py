@@ -25,7 +25,7 @@ REST = 1.0  # seconds between two rounds
 
 
 class SmallWrites(threading.Thread):
-    """Writes until it is told to stop."""
+    """Writes until it is stopped."""
 
     def __init__(self, path: Path) -> None:
         super().__init__()

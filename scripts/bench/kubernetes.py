@@ -1,4 +1,4 @@
-"""Measure etcd as Kubernetes' API server sees it: trioetcd beside Go etcd, over TLS, fsync on.
+"""Measure etcd as Kubernetes' API server sees it: trioetcd against Go etcd, over TLS, fsync on.
 
     micromamba create -y -p /tmp/k8s -c conda-forge kubernetes-server
     python scripts/bench/kubernetes.py /tmp/k8s/bin                # one member
@@ -7,7 +7,7 @@
 Each server has an API server of its own.  Workers create ConfigMaps of 4 KiB through it, then
 update, read and delete them, one server after the other in each round.  Prints medians of the calls
 per second that the workers saw, of the mean wait for etcd that the API server reports
-(`etcd_request_duration_seconds`), and of the processor time that a call cost etcd's members, with
+(`etcd_request_duration_seconds`), and of the CPU time that a call cost etcd's members, with
 ratios to the faster Go server: above 1 trioetcd is faster.  `--inside` adds how much of the wait
 passes inside a member, from reading the call to its answer; to measure that slows all servers.
 """
@@ -93,7 +93,7 @@ class Measured:
 
     rate: list[float] = field(default_factory=list)  # calls per second
     wait: list[float] = field(default_factory=list)  # ms that the API server waited for etcd
-    leader: list[float] = field(default_factory=list)  # processor time per call, µs
+    leader: list[float] = field(default_factory=list)  # CPU time per call, µs
     follower: list[float] = field(default_factory=list)
     inside: list[float] = field(default_factory=list)  # ms of the wait; 0 if it is not measured
 
@@ -204,7 +204,7 @@ def parse_arguments() -> argparse.Namespace:
 
 def table(contenders: list[Contender], workers: list[int]) -> Iterator[str]:
     """Medians, and ratios to the faster Go server of calls per second and of the wait for etcd."""
-    yield " | ".join(["calls/s; wait, ms; processor time, µs", *(c.name for c in contenders)])
+    yield " | ".join(["calls/s; wait, ms; CPU time, µs", *(c.name for c in contenders)])
     for number in workers:
         for call in CALLS:
             if not all((call, number) in one.figures for one in contenders):

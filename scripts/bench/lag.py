@@ -1,4 +1,4 @@
-"""For scripts/bench.py: how late watches hear of changes when many keys were deleted at once."""
+"""For scripts/bench.py: how late watches receive changes when many keys were deleted at once."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 KEYS = 200_000
 HEADLINE = (
     "a deletion of 200,000 keys: seconds until it is answered; from then on, until a watch on\n"
-    "another key hears of a put, and until one on the deleted keys has all events; sizes times {:g}"
+    "another key receives a put, and until one on the deleted keys has all events; sizes times {:g}"
 )
 GONE, OTHER = b"gone/", b"other"
 

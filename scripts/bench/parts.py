@@ -1,17 +1,17 @@
-"""Where the processor time of a call goes: a table with a row per part and a column per shape.
+"""Where the CPU time of a call goes: a table with a row per part and a column per shape.
 
     python scripts/bench/parts.py put:1x1 update:10x1
     python scripts/bench/parts.py --members 3 --tls all update:1x1    # leader and one follower
     python scripts/bench/parts.py --functions 10 txn:10x10            # and the functions behind it
     python scripts/bench/parts.py --kubernetes /tmp/k8s/bin workers:10    # an API server's writes
 
-Servers and calls are those of bench.py, and the processor time per call is measured as there, after
+Servers and calls are those of bench.py, and the CPU time per call is measured as there, after
 a warm-up.  `bench/sampler.py` runs the members and tells how the time of their event loops is
 divided among the parts in `bench/part_table.py`; their other threads have a row of their own.  What
 the kernel does for a part is in its row, and is given in sum below.  Go's etcd 3.5.1 takes its
 turns in the same run, undivided.
 
-There are about 250 samples per second of processor time: with the usual seconds a row of 5 % is
+There are about 250 samples per second of CPU time: with the usual seconds a row of 5 % is
 right within a fifth of itself.  A sample takes 3 µs, so they slow members down by less than 1 %:
 calls per second with and without them do not differ by more than they do between two runs.  PyPy
 takes samples at few places of compiled code, so there the rows are rough and only the sum is exact.
@@ -56,7 +56,7 @@ class Usage:
     """What some processes have used while they answered calls."""
 
     calls: int = 0
-    loop_seconds: float = 0.0  # processor time of the event loops
+    loop_seconds: float = 0.0  # CPU time of the event loops
     thread_seconds: float = 0.0  # of all other threads
     kernel_seconds: float = 0.0  # of both, in system calls
     samples: Counter[tuple[str, str]] = field(default_factory=Counter)
@@ -237,7 +237,7 @@ def table(columns: dict[str, Usage], others: dict[str, float]) -> Iterator[str]:
     def row(name: str, figures: Iterable[float]) -> str:
         return f"| {name} | " + " | ".join(f"{figure:,.0f}" for figure in figures) + " |"
 
-    yield f"| µs of processor time per call | {' | '.join(columns)} |"
+    yield f"| µs of CPU time per call | {' | '.join(columns)} |"
     yield "|---" * (len(columns) + 1) + "|"
     totals = [used.total for used in columns.values()]
     rest = [0.0] * len(columns)

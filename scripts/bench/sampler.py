@@ -1,8 +1,8 @@
-"""For scripts/bench/parts.py: runs a member, and counts where its event loop's processor time goes.
+"""For scripts/bench/parts.py: runs a member, and counts where its event loop's CPU time goes.
 
     python -m scripts.bench.sampler FOLDER serve --data-dir=…
 
-The kernel sends a signal for every few milliseconds of processor time that the main thread has
+The kernel sends a signal for every few milliseconds of CPU time that the main thread has
 used; time that it waits, and other threads, do not count.  The handler finds the innermost function
 that has a part in `bench/part_table.py`, and counts it in a file that is mapped into memory.  So
 the counts are complete at any time, however the member ends.
@@ -26,7 +26,7 @@ from types import CodeType, FrameType
 
 from scripts.bench.part_table import CALLER, REST, part_of, place_of
 
-INTERVAL_NANOSECONDS = 1_000_000  # of processor time; the kernel looks once per tick of its clock
+INTERVAL_NANOSECONDS = 1_000_000  # of CPU time; the kernel looks once per tick of its clock
 MOST_PLACES = 8192  # that are told apart; further ones are counted as the first
 COUNT_BYTES = 8
 CLOCK_THREAD_CPUTIME_ID = 3
@@ -119,14 +119,14 @@ class _SignalEvent(ctypes.Structure):
 
 
 def start_timer() -> None:
-    """Have SIGPROF sent as this thread uses processor time; `setitimer` counts all threads."""
+    """Have SIGPROF sent as this thread uses CPU time; `setitimer` counts all threads."""
     libc, timer = ctypes.CDLL(None, use_errno=True), ctypes.c_void_p()
     event = _SignalEvent(None, signal.SIGPROF, 0)
     spec = _TimerSpec(0, INTERVAL_NANOSECONDS, 0, INTERVAL_NANOSECONDS)
     if libc.timer_create(
         CLOCK_THREAD_CPUTIME_ID, ctypes.byref(event), ctypes.byref(timer)
     ) or libc.timer_settime(timer, 0, ctypes.byref(spec), None):
-        raise OSError(ctypes.get_errno(), "no timer for processor time")
+        raise OSError(ctypes.get_errno(), "no timer for CPU time")
 
 
 def no_wakeup(descriptor: int, *, warn_on_full_buffer: bool = True) -> int:

@@ -19,7 +19,7 @@ SHAPES = SAVE, RESTORE = "save", "restore"
 
 
 def measure_snapshots(servers: list[Server], options: argparse.Namespace) -> None:
-    """Seconds of `etcdctl snapshot save` beside 200 small calls a second, and of a restoration."""
+    """Seconds of `etcdctl snapshot save` during 200 small calls a second, and of a restore."""
     for server in servers:
         place = Place(server.port, options.scale)
         place.fill(b"snapshot/", place.count(KEYS), 100)

@@ -15,7 +15,7 @@ from trioetcd.cli.util.certificates import authority, issue, new_key
 from trioetcd.wire.pb import etcdserverpb
 
 OBJECT_BYTES = 4096  # of a typical object of Kubernetes
-CPUCLOCK_SCHED = 2  # Linux: with a process's id, the number of the clock of its processor time
+CPUCLOCK_SCHED = 2  # Linux: with a process's id, the number of the clock of its CPU time
 KEY = b"/registry/pods/default/bench"
 
 
@@ -81,7 +81,7 @@ def update() -> etcdserverpb.TxnRequest:
 
 
 class Cost:
-    """Processor time that a cluster's members have used, in seconds, its leader's first."""
+    """CPU time that a cluster's members have used, in seconds, its leader's first."""
 
     def __init__(self, leader: int, others: list[int]) -> None:
         self._processes = [leader, *others]

@@ -142,7 +142,7 @@ def measure_watches(servers: list[Server], shape: str, options: argparse.Namespa
 
 
 async def watch(port: int, streams: int, watches: int) -> int:
-    """Put WATCHED_PUTS times while everybody watches; returns when all have been told of all."""
+    """Put WATCHED_PUTS times with all watches open; return when each has received every put."""
     network = RealNetwork(reuse_port=False, reuse_address=False)
     create = etcdserverpb.WatchCreateRequest(key=b"bench/watched")
     request = etcdserverpb.WatchRequest(create_request=create).SerializeToString()
@@ -225,7 +225,7 @@ def fill(server: Server, keys: int, prefix: bytes = b"memory/", size: int = 100)
 
 
 def measure_start(servers: list[Server], shape: str, options: argparse.Namespace) -> None:
-    """Processor seconds of a member without data, from its start to its first answers."""
+    """CPU seconds of a member without data, from its start to its first answers."""
     for _ in range(options.rounds):
         for server in servers:
             server.stop()

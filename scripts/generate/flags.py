@@ -52,7 +52,7 @@ configuration file, with every key.
 
 The log warns of unknown keys of a file and names the nearest one. Numbers may be written `8e9`.
 
-A flag given twice has its last value. An older name beside the present one is refused.
+A flag given twice has its last value. An older name together with the current one is refused.
 
 Durations are written `300ms`, `5m` or `2h45m`, lists with commas. A switch may stand alone:
 `--auto-tls` is `--auto-tls=true`.

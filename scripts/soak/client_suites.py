@@ -7,7 +7,7 @@
 Fetches each suite with pip or git into a temporary directory; nothing of theirs is kept here.
 Port 2379 has to be free; npm-etcd3 needs node and npm.  Prints how many tests passed on each
 server, and every test that passes on etcd alone; exits with 1 if there is one, or if a suite could
-not be fetched or run, which is said, and the others go on.
+not be fetched or run, which is said, and the others continue.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 """How long clients wait when a leader is stopped, in a cluster of etcd and trioetcd.
 
-    python scripts/soak/move_pauses.py                      # beside etcd 3.4.23; some minutes
+    python scripts/soak/move_pauses.py                      # with etcd 3.4.23; some minutes
     python scripts/soak/move_pauses.py --kind etcd-3.5.1 --rounds 20
 
-Three clients at each member that stays put keys, one after the other, and go on after an error.  A
-pause lies between two puts that succeed.  etcd drops what its followers send to a leader that hands
-over, so their clients wait for its request timeout of 7 s; the last line shows that for etcd alone.
-Exits with 1 if a pause beside trioetcd is 2 s or longer.
+Three clients at each member that stays put keys, one after the other, and continue after an error.
+A pause lies between two puts that succeed.  etcd drops what its followers send to a leader that
+hands over, so their clients wait for its request timeout of 7 s; the last line shows that for etcd
+alone.  Exits with 1 if a pause with trioetcd members is 2 s or longer.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ BEFORE_SECONDS, AFTER_SECONDS = 0.5, 8.0  # of load around a stop; 7 s are etcd'
 
 
 class Client:
-    """Puts keys at one member until it is told to end."""
+    """Puts keys at one member until it is stopped."""
 
     def __init__(self, server: Server, number: int) -> None:
         self._url = f"http://{server.address}"
@@ -62,7 +62,7 @@ class Client:
 
 
 def pauses(stopped: str, others: str, rounds: int) -> list[float]:
-    """One a round, in which a leader of kind `stopped` stops beside two members of `others`."""
+    """One a round, in which a leader of kind `stopped` stops among two members of `others`."""
     found = []
     with tempfile.TemporaryDirectory() as home:
         cluster = MovingCluster(Path(home))

@@ -3,8 +3,8 @@
     python scripts/soak/stutter.py .venv/bin/python -m pytest tests/wire
     python scripts/soak/stutter.py --most 0.5 --between 0.1 .venv/bin/python -m pytest tests/wire
 
-For tests that fail once in many runs.  Where others want the processors too, a process may get
-none of them for some tenths of a second, at any moment; here it gets none all the time.
+For tests that fail once in many runs.  Where other processes compete for the CPUs, a process may
+get none of them for some tenths of a second, at any moment; here it gets none all the time.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def send(processes: list[int], number: signal.Signals) -> None:
 
 
 def descendants(of: int) -> Iterator[int]:
-    """But for those that somebody else has stopped: a test may mean it."""
+    """Except those that are stopped already: a test may have stopped them on purpose."""
     with suppress(OSError):
         for task in Path(f"/proc/{of}/task").iterdir():
             for child in map(int, (task / "children").read_text().split()):

@@ -111,7 +111,7 @@ async def test_no_item_is_lost_or_done_twice(url):
             nursery.cancel_scope.cancel()
 
 
-async def test_it_goes_on_after_a_long_outage(autojump_clock):
+async def test_it_continues_after_a_long_outage(autojump_clock):
     async def work(item: str, config: Cache) -> str:
         return item
 

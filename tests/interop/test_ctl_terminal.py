@@ -228,7 +228,7 @@ def test_watches_are_typed(server: Server):
     assert both(run).status == 3
 
 
-def test_a_prompt_ends_with_a_program_that_fails_whoever_types_on(server: Server):
+def test_a_prompt_ends_with_a_program_that_fails_despite_further_input(server: Server):
     server.etcdctl("put", "k9", "v")
 
     def run(name: str) -> Ended:

@@ -3,7 +3,7 @@
     python -m tests.perf.empty_calls [seconds]
 
 Not a test: it prints calls/s for connections x streams, the best of three runs each, and the
-processor time the server took for one.
+CPU time the server took for one.
 Needs h2load (Debian: nghttp2-client).
 """
 
@@ -71,7 +71,7 @@ def measure(port: int, body: Path, connections: int, streams: int, seconds: int)
 
 
 def cpu_seconds(pid: int) -> float:
-    """Processor time a process has used: what the machine's other work does not disturb."""
+    """CPU time a process has used: what the machine's other work does not disturb."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 

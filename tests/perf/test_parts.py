@@ -1,4 +1,4 @@
-"""scripts/bench/parts.py divides processor time completely, among parts that exist."""
+"""scripts/bench/parts.py divides CPU time completely, among parts that exist."""
 
 from __future__ import annotations
 

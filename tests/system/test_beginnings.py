@@ -41,7 +41,7 @@ def value_of(server: Server, key: str) -> str:
     return server.etcdctl("get", key, "--print-value-only").stdout.strip()
 
 
-def test_one_of_three_goes_on_alone_with_what_it_has(tmp_path: Path):
+def test_one_of_three_continues_alone_with_what_it_has(tmp_path: Path):
     trio = Trio(tmp_path)
     members = [trio.member(name) for name in NAMES]
     with started(members) as (a, b, _):
@@ -59,7 +59,7 @@ def test_one_of_three_goes_on_alone_with_what_it_has(tmp_path: Path):
             assert len(members_of(again)) == 1
 
 
-def test_a_learner_that_is_left_goes_on_alone_and_another_member_joins_it(tmp_path: Path):
+def test_a_learner_that_is_left_continues_alone_and_another_member_joins_it(tmp_path: Path):
     trio = Trio(tmp_path)
     voters = [trio.member(name) for name in NAMES]
     url = f"http://127.0.0.1:{free_port()}"

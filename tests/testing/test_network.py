@@ -109,7 +109,7 @@ async def test_a_segment_takes_as_long_as_the_way_is(autojump_clock):
         assert trio.current_time() - began == pytest.approx(0.7)
 
 
-async def test_nobody_listening_is_refused(autojump_clock):
+async def test_a_connection_without_a_listener_is_refused(autojump_clock):
     async with running() as network:
         with pytest.raises(NetworkError, match="connection refused"):
             await network.host("client").connect(PORT)

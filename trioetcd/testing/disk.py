@@ -129,7 +129,7 @@ class SimulatedDisk(FileTree["_Inode"]):
             raise OSError(errno.EIO, "input/output error")
 
     def _take_room(self, count: int) -> int:
-        """How much of a growth by `count` bytes there is room for."""
+        """How much of a growth by `count` bytes there is space for."""
         if self.room_bytes is not None:
             count = min(count, self.room_bytes)
             self.room_bytes -= count

@@ -1,7 +1,7 @@
 """Connections of the simulated network: a pipe for each direction, a stream at each end.
 
 The ends keep the contract of Trio's streams: end-of-file after what was sent, a broken
-connection after a reset, waiting for room, one sender and one receiver at a time.
+connection after a reset, waiting for buffer space, one sender and one receiver at a time.
 """
 
 from __future__ import annotations

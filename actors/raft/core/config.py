@@ -28,8 +28,8 @@ class Config:
     # Sampled at each heartbeat of a leader; see `replication.AppendBatching`.
     cpus_are_busy: Callable[[], bool] = never
     pre_vote: bool = True  # thesis §9.6
-    # A leader that hears no quorum steps down (thesis §6.2), and a member that heard a leader
-    # within `election_timeout` ignores candidates (the lease of §4.2.3).
+    # A leader without contact to a quorum steps down (thesis §6.2), and a member that heard from a
+    # leader within `election_timeout` ignores candidates (the lease of §4.2.3).
     check_quorum: bool = True
 
     # Limits of one APPEND message. Larger ones would block the heartbeats behind them; etcd's

@@ -178,9 +178,9 @@ class Voter:
         self._raft = raft
 
     def ignores(self, message: Message, now: float) -> bool:
-        """Whether `message` asks for a vote in a later term while a leader is heard.
+        """Whether `message` asks for a vote in a later term while a leader is active.
 
-        A member that hears a leader neither votes against it nor enters the later term, so a
+        A member with an active leader neither votes against it nor enters the later term, so a
         removed or disconnected member cannot disturb the cluster (§4.2.3). In a transfer the leader
         itself wishes the election (§3.10).
         """

@@ -32,7 +32,7 @@ class Follower:
     def __init__(self, raft: Raft, now: float) -> None:
         self._raft = raft
         self._since = now
-        self._heard = now  # when the leader was heard last; meaningful only while one is known
+        self._heard = now  # time of the leader's last message; meaningful only while one is known
         self._timeout = raft.random_timeout()
         self.election_at = now + self._timeout
         self._grace_given = False
@@ -75,7 +75,7 @@ class Follower:
         self._grace_given = False
 
     def in_lease(self, now: float) -> bool:
-        """Whether a leader was heard within the shortest election timeout; thesis §4.2.3."""
+        """Whether a leader was active within the shortest election timeout; thesis §4.2.3."""
         election_timeout = self._raft.config.election_timeout
         return self._raft.leader != NO_NODE and now - self._heard < election_timeout
 

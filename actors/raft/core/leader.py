@@ -111,7 +111,7 @@ class Leader:
             self.replication.send_heartbeats(self._reads.rounds.context)
 
     def _check_quorum(self, now: float) -> None:
-        """Step down if no quorum was heard for an election timeout; thesis §6.2.
+        """Step down if no quorum has responded for an election timeout; thesis §6.2.
 
         Source: etcd-io/raft `stepLeader` (MsgCheckQuorum).
         """

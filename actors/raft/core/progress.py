@@ -89,7 +89,7 @@ class Progress:
         # while after.
         self.kept_from = 0
         self.kept_until = 0.0
-        self.recent_active = recent_active  # heard since the last quorum check
+        self.recent_active = recent_active  # has responded since the last quorum check
         self.paused = False  # PROBE: wait for an answer, at the latest one to a heartbeat
         self.needs_append = False  # send an APPEND even if it is empty: one may have been lost
         self.inflights = inflights

@@ -103,7 +103,7 @@ class Replication:
         return self._raft.configuration.agreed_index(knows)
 
     def take_recent_active(self) -> dict[NodeID, bool]:
-        """Return the members heard since the last call, for `Configuration.vote_result`."""
+        """Return the members active since the last call, for `Configuration.vote_result`."""
         active = {node: True for node, progress in self.progress.items() if progress.recent_active}
         for _, progress in self.peers:
             progress.recent_active = False

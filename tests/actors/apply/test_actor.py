@@ -69,7 +69,7 @@ async def test_a_cancelled_wait_for_an_entry_is_forgotten(autojump_clock):
 
 
 @pytest.mark.parametrize("write", ["delete", "compare", "revoke"])
-async def test_others_go_on_while_a_long_entry_is_applied_and_see_nothing_of_it(
+async def test_others_continue_while_a_long_entry_is_applied_and_see_nothing_of_it(
     autojump_clock, monkeypatch, write: str
 ):
     """Each of them was one step, for which all other tasks waited."""

@@ -25,7 +25,9 @@ async def test_a_compaction_that_comes_while_another_is_cleaned_up_is_cleaned_up
         assert store.finished_compaction == 20
 
 
-async def test_a_compaction_that_a_reader_held_back_goes_on_when_the_reader_is_done(autojump_clock):
+async def test_a_compaction_that_a_reader_held_back_continues_when_the_reader_is_done(
+    autojump_clock,
+):
     async with open_node(NodeSettings()) as node, node.client() as client:
         store = node.parts.store
         for number in range(20):

@@ -72,7 +72,7 @@ async def test_a_closed_inbox_stops_callers_at_once():
     assert inbox.depth == 0
 
 
-async def test_a_caller_waits_for_room_and_is_stopped_there_too(autojump_clock):
+async def test_a_caller_waits_for_capacity_and_is_stopped_there_too(autojump_clock):
     inbox = Inbox("full", calls=1)
     await inbox.send(Double(1))
     outcomes = []
@@ -110,7 +110,7 @@ async def test_drain_lets_all_waiting_senders_in():
     assert inbox.peak == 2
 
 
-async def test_a_caller_cancelled_while_waiting_for_room_leaves_no_trace(autojump_clock):
+async def test_a_caller_cancelled_while_waiting_for_capacity_leaves_no_trace(autojump_clock):
     inbox = Inbox("full", calls=1)
     await inbox.send(Double(1))
     with trio.move_on_after(1) as scope:

@@ -196,7 +196,7 @@ async def test_a_child_is_asked_to_stop_and_cancelled_only_after_its_grace(autoj
     assert ended_at[0] - asked_at[0] == pytest.approx(3.0)
 
 
-async def test_a_failure_on_the_way_out_is_told_and_ends_the_supervisor():
+async def test_a_failure_during_shutdown_is_reported_and_ends_the_supervisor():
     """It may be the last commit that failed, and must not pass for a success."""
 
     async def fails_to_leave(*, task_status: trio.TaskStatus[None]) -> None:

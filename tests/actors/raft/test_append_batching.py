@@ -34,7 +34,7 @@ def test_entries_that_come_during_a_round_share_the_next_one():
     assert cluster.applied_data(2) == [b"a", b"b", b"d", b"c"]
 
 
-def test_entries_leave_at_once_where_processors_are_idle():
+def test_entries_leave_at_once_where_cpus_are_idle():
     cluster = BusyCluster(is_busy=False)
     for data in (b"a", b"b", b"c"):
         cluster.propose(1, data)

@@ -72,7 +72,7 @@ async def test_a_leader_that_is_lost_may_have_appended_it():
     assert await refusal(lost) is TimeoutLeaderFailure
 
 
-async def test_of_a_group_that_was_cut_off_what_is_known_is_told():
+async def test_known_results_of_an_interrupted_group_are_reported():
     proposals = ForwardedProposals(request_id)
     reply = sent(proposals, 1, 2)
     proposals.answer([put(1), empty(3)], [(1, b"a"), (0, b"")])

@@ -22,14 +22,14 @@ def test_expired_proposals_are_returned_apart():
     assert queue.take_all() == [(1.0, "new")]
 
 
-def test_no_more_wait_than_there_is_room_for():
+def test_no_more_wait_than_there_is_capacity_for():
     queue: ProposalQueue[int] = ProposalQueue(SECONDS)
     assert all(queue.add(number, 1, since=0.0) for number in range(MAX_BATCHES))
     assert not queue.add(MAX_BATCHES, 1, since=0.0)
     assert [one for _, one in queue.take_all()] == list(range(MAX_BATCHES))
 
 
-def test_large_proposals_fill_the_room_sooner_and_leave_it_again():
+def test_large_proposals_fill_the_capacity_sooner_and_leave_it_again():
     queue: ProposalQueue[str] = ProposalQueue(SECONDS)
     half = MAX_BYTES // 2
     assert queue.add("first", half, since=0.0)

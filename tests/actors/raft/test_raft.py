@@ -138,7 +138,7 @@ def test_several_batches_are_on_their_way_to_the_disk_at_once():
     assert [e.data for e in ready.committed] == [b"a", b"b"]
 
 
-def test_the_role_is_told_once_when_it_changes():
+def test_the_role_is_reported_once_when_it_changes():
     raft = single()
     raft.wake(100.0)
     softs = [ready.soft for ready in do(raft) if ready.soft]
@@ -169,7 +169,7 @@ def test_what_is_handed_out_to_be_applied_is_limited():
 # Restarts
 
 
-def test_a_restarted_member_goes_on_where_its_state_machine_is():
+def test_a_restarted_member_continues_where_its_state_machine_is():
     raft = Raft.restore(
         Config(node_id=1),
         random.Random(1),
@@ -326,7 +326,7 @@ def test_a_commit_index_waits_for_no_entries_if_none_followed_the_last_one():
     assert seen[2:] == [(1, first)]
 
 
-def test_a_commit_index_is_told_while_a_follower_is_away():
+def test_a_commit_index_is_sent_while_a_follower_is_away():
     cluster = busy_cluster()
     cluster.run(0.01)
     cluster.crash(3)

@@ -70,7 +70,7 @@ def test_a_message_of_an_earlier_term_changes_nothing(kind: MessageType):
     assert cluster.network == []
 
 
-def test_a_leader_of_an_earlier_term_is_told_the_new_one():
+def test_a_leader_of_an_earlier_term_is_sent_the_new_one():
     """§3.3: current terms are exchanged whenever servers communicate."""
     cluster = Cluster(3)
     cluster.elect(1)
@@ -90,7 +90,7 @@ def test_a_member_starts_as_a_follower_of_no_one():
     assert (raft.role, raft.leader, raft.term) == (Role.FOLLOWER, 0, 0)
 
 
-def test_a_follower_stays_one_while_it_hears_a_leader():
+def test_a_follower_stays_one_while_it_hears_from_a_leader():
     """§3.4: a server remains in follower state as long as it receives valid RPCs."""
     cluster = Cluster(3)
     cluster.elect(1)
@@ -99,7 +99,7 @@ def test_a_follower_stays_one_while_it_hears_a_leader():
     assert cluster[1].term == 1
 
 
-def test_a_follower_that_hears_no_leader_campaigns_within_two_timeouts():
+def test_a_follower_that_hears_from_no_leader_campaigns_within_two_timeouts():
     """§3.4: if a follower receives no communication it begins an election."""
     cluster = Cluster(3, pre_vote=False)
     cluster.run(0.99 * T)
@@ -170,7 +170,7 @@ def test_a_member_votes_for_one_candidate_in_a_term():
     assert replies == [(2, False), (3, True), (2, False)]
 
 
-def test_a_candidate_that_hears_the_leader_of_its_term_follows_it():
+def test_a_candidate_that_hears_from_the_leader_of_its_term_follows_it():
     """§3.4: if the term is at least as large, the candidate recognizes the leader."""
     cluster = Cluster(3, pre_vote=False)
     cluster.act(1, lambda raft: raft.campaign(0.0))

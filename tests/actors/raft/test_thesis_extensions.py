@@ -94,7 +94,7 @@ def test_no_one_takes_proposals_without_a_leader():
         cluster.propose(1, b"x")
 
 
-def test_a_leader_that_hears_no_quorum_steps_down_within_two_timeouts():
+def test_a_leader_that_hears_from_no_quorum_steps_down_within_two_timeouts():
     """§6.2: a leader steps down if an election timeout elapses without a round."""
     cluster = Cluster(5)
     cluster.elect(1)
@@ -103,7 +103,7 @@ def test_a_leader_that_hears_no_quorum_steps_down_within_two_timeouts():
     assert cluster[1].role is not Role.LEADER
 
 
-def test_a_leader_that_hears_a_quorum_stays():
+def test_a_leader_that_hears_from_a_quorum_stays():
     """§6.2: of five it may lose two."""
     cluster = Cluster(5)
     cluster.elect(1)

@@ -230,7 +230,7 @@ def test_a_new_leader_leaves_the_joint_configuration_its_predecessor_entered():
     assert cluster[cluster.leader].configuration.conf_state().voters == (1, 2, 4)
 
 
-def test_a_member_that_hears_a_leader_ignores_candidates():
+def test_a_member_that_hears_from_a_leader_ignores_candidates():
     """§4.2.3: within the minimum election timeout of hearing from a current leader."""
     cluster = Cluster(3)
     cluster.elect(1)

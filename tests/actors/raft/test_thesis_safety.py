@@ -224,7 +224,7 @@ def test_a_transfer_that_does_not_come_about_is_given_up_after_a_timeout():
     assert cluster.applied_data(2) == [b"x"]
 
 
-def test_a_transfer_is_not_held_up_by_leases_or_pre_votes():
+def test_a_transfer_is_not_blocked_by_leases_or_pre_votes():
     """§3.10, §4.2.3: a special flag tells that the leader permits the disruption."""
     cluster = Cluster(5)
     cluster.elect(1)

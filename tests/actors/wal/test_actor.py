@@ -270,7 +270,7 @@ async def test_a_leaders_snapshot_is_saved_before_the_log_speaks_of_it():
     assert [entry.index for entry in recovered.entries] == [51, 52]
 
 
-async def test_a_full_disk_ends_the_actor_by_name_and_the_log_is_good_when_there_is_room():
+async def test_a_full_disk_ends_the_actor_by_name_and_the_log_is_good_when_there_is_space():
     bench = Bench()
     with pytest.RaisesGroup(DiskFull):
         async with trio.open_nursery() as nursery:

@@ -181,7 +181,7 @@ async def test_a_slow_receiver_delays_no_other_and_catches_up(member, autojump_c
         assert revisions == list(range(2, 102))
 
 
-async def test_history_is_read_while_changes_go_on(member, autojump_clock):
+async def test_history_is_read_while_changes_continue(member, autojump_clock):
     member.put(*[b"a"] * 500)
     async with member.running() as hub:
         client = Waiter(hub)

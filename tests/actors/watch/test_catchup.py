@@ -21,7 +21,7 @@ def test_history_is_sent_from_the_requested_revision(world):
     assert world.lines(stream) == ["5 #0 created", "5 #0 +a=2@4 +a=3@5", "6 #0 +a=4@6"]
 
 
-def test_history_without_events_sends_nothing_and_the_watch_goes_on(world):
+def test_history_without_events_sends_nothing_and_the_watch_continues(world):
     world.put(b"a", b"a")
     stream = world.client()
     world.watch(stream, b"b", start_revision=1)
@@ -137,7 +137,7 @@ def test_readers_of_one_history_share_the_reading(world, monkeypatch):
     assert len(reads) < 10
 
 
-def test_a_reader_of_much_history_does_not_hold_up_one_of_little(world, monkeypatch):
+def test_a_reader_of_much_history_does_not_block_one_of_little(world, monkeypatch):
     monkeypatch.setattr("trioetcd.actors.watch.catchup.CHANGES_PER_STEP", 64)
     monkeypatch.setattr("trioetcd.actors.watch.catchup.STEPS_PER_ROUND", 2)
     for _ in range(5000):

@@ -23,7 +23,7 @@ def test_ids_start_at_zero_and_skip_those_in_use(world):
     assert world.lines(stream) == [f"1 #{n} created" for n in (0, 1, 5, 2, 3, -7, 4)]
 
 
-def test_an_id_in_use_is_refused_and_the_watch_that_has_it_goes_on(world):
+def test_an_id_in_use_is_refused_and_the_watch_that_has_it_continues(world):
     stream = world.client()
     world.watch(stream, b"a", watch_id=5)
     world.watch(stream, b"b", watch_id=5)

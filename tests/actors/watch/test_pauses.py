@@ -152,7 +152,7 @@ async def test_progress_requested_during_a_pause_follows_earlier_changes(
         assert len(lines) == len(KEYS) + 2
 
 
-async def test_a_watch_from_now_on_does_not_hold_up_progress_while_changes_wait():
+async def test_a_watch_from_now_on_does_not_block_progress_while_changes_wait():
     world = World()
     stream = world.client()
     world.watch(stream, b"a")

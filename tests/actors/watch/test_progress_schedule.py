@@ -39,7 +39,7 @@ def test_progress_is_not_sent_before_a_future_watch_starts(world):
     assert world.lines(stream) == ["1 #0 created", "3 #-1"]
 
 
-def test_a_watch_that_compaction_ended_does_not_hold_up_progress(world):
+def test_a_watch_that_compaction_ended_does_not_block_progress(world):
     world.put(b"a", b"a")
     world.compact(3)
     stream = world.client()

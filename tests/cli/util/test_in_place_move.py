@@ -152,7 +152,7 @@ def test_a_member_that_was_upgraded_and_has_snapshots_moves(run, member):
 
 
 def test_a_database_that_a_leader_has_just_sent_counts(run, member):
-    """It lies beside the old one until the member takes it over, and there it was killed."""
+    """It lies next to the old one until the member takes it over, and there it was killed."""
     server = member("etcd-3.5.1", "--snapshot-count=5")
     server.stop()
     snap = server.data_dir / "member" / "snap"

@@ -38,7 +38,7 @@ async def test_no_collection_begins_while_a_member_reads_its_keys(monkeypatch: p
     assert was_enabled == [ON_PYPY]
 
 
-def test_a_program_that_collects_by_itself_goes_on_to_do_so():
+def test_a_program_that_collects_by_itself_keeps_doing_so():
     gc.disable()
     try:
         with without_collections():

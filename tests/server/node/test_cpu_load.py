@@ -29,7 +29,7 @@ def test_cpus_are_busy_when_the_thread_had_to_wait_for_them(
     load.close()
 
 
-def test_where_the_system_does_not_tell_no_processor_is_busy(monkeypatch: pytest.MonkeyPatch):
+def test_where_the_system_does_not_tell_no_cpu_is_busy(monkeypatch: pytest.MonkeyPatch):
     def fail(*_: object) -> int:
         raise FileNotFoundError
 

@@ -135,7 +135,7 @@ class Node:
         except (EtcdError, ActorStopped) as error:
             self.log.warning("leadership transfer failed", error=str(error))
         else:
-            # Until other members hear of the new leader, they send proposals here and get them
+            # Until other members learn of the new leader, they send proposals here and get them
             # back.  A member of Go's etcd gets none back, and its clients would time out.
             settings, is_mixed = self.parts.settings, bool(links.etcd_members)
             await trio.sleep(settings.election_timeout if is_mixed else settings.heartbeat_interval)

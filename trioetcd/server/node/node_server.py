@@ -144,10 +144,10 @@ def _client_ports(
         hosts=config.http.host_whitelist,
         names_count=lambda: config.node.client_cert_auth and node.parts.auth.enabled,
     )
-    beside = not_found if places.pages else access.handle
-    refuse_beside = plain_refusal if places.pages else access.refuse_body
+    endpoints = not_found if places.pages else access.handle
+    refuse_body = plain_refusal if places.pages else access.refuse_body
     how = (listen.limits, listen.keep_alive, node.parts.unix_seconds)
-    for_clients = Answers(node.registry, beside, *how, refuse_body=refuse_beside)
+    for_clients = Answers(node.registry, endpoints, *how, refuse_body=refuse_body)
     for_pages = Answers(Registry(), access.handle, *how, refuse_body=access.refuse_body)
     return [
         *_ports(places.clients, for_clients, tls.clients, log),

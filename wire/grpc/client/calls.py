@@ -232,7 +232,7 @@ class ClientStreamingCall(ClientStream[ResponseHeaders]):
         self._connection.send(self, frame(message), end=False)
 
     def done_sending(self) -> None:
-        """End the client's half of the stream; the server may go on sending."""
+        """End the client's half of the stream; the server may continue to send."""
         if not self.ends and not self._is_over:
             self._connection.send(self, b"", end=True)
 

@@ -68,7 +68,7 @@ async def test_a_new_segment_is_named(autojump_clock):
         assert fields == {"path": node.parts.log.path}
 
 
-async def test_a_compaction_is_told_when_its_rows_are_gone(autojump_clock):
+async def test_a_compaction_is_logged_when_its_rows_are_gone(autojump_clock):
     log = LinesLog()
     async with open_node(NodeSettings(), log=log) as node:
         for _ in range(3):
@@ -80,7 +80,7 @@ async def test_a_compaction_is_told_when_its_rows_are_gone(autojump_clock):
     assert fields.keys() == {"compact_revision", "took", *SIZES}
 
 
-async def test_a_defragmentation_is_told_with_what_it_freed(tmp_path):
+async def test_a_defragmentation_is_logged_with_what_it_freed(tmp_path):
     log = LinesLog()
     async with open_node(NodeSettings(data_dir=tmp_path / "n.etcd"), log=log) as node:
         for _ in range(3):
@@ -101,7 +101,7 @@ async def test_a_defragmentation_is_told_with_what_it_freed(tmp_path):
     assert said(log, "starting defragment") == said(log, "finished defragment") == [{}]
 
 
-async def test_a_members_own_snapshot_is_told(autojump_clock):
+async def test_a_members_own_snapshot_is_logged(autojump_clock):
     log = LinesLog()
     retention = Retention(snapshot_count=20, catchup_entries=5)
     async with open_node(NodeSettings(retention=retention), log=log) as node:

@@ -10,7 +10,7 @@ export class Refused extends Error {
   }
 }
 
-/** Hears whether the server answers: `lost` and `back`. */
+/** Is notified whether the server answers: `lost` and `back`. */
 export const server = new EventTarget();
 let isLost = false;
 

@@ -1,6 +1,6 @@
 // Changes as they come.  All that a page watches in a cluster shares one stream, since browsers keep
 // six connections to a server, for all pages together.  A page that cannot be seen gives its stream
-// up, but for one; seen again, it goes on where it was, so that nothing is missed.
+// up, but for one; seen again, it resumes where it was, so that nothing is missed.
 
 import { isAbort, stream } from "./api.js";
 
