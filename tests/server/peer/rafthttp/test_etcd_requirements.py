@@ -37,8 +37,6 @@ from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import raftpb
 from trioetcd.wire.support.log import NullLog
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 
 @dataclass
 class Etcd:
@@ -96,7 +94,7 @@ async def until(condition) -> None:
             await trio.sleep(0.05)
 
 
-async def test_refusals_have_the_status_and_text_that_etcd_looks_for():
+async def test_refusals_have_the_status_and_text_that_etcd_looks_for(autojump_clock):
     async with with_etcd("3.7.1") as etcd:
         own, hashkv = etcd.leader.node.member_id, "/members/hashkv"
         misaddressed = raftpb.Message(type=8, to=own ^ 1, sender=etcd.id).SerializeToString()
@@ -124,7 +122,7 @@ async def test_refusals_have_the_status_and_text_that_etcd_looks_for():
             assert int(answer.headers[b"x-etcd-cluster-id"], 16) == etcd.leader.node.cluster_id
 
 
-async def test_the_time_to_live_has_a_header():
+async def test_the_time_to_live_has_a_header(autojump_clock):
     async with with_etcd("3.7.1") as etcd:
         grant = pb.LeaseGrantRequest(ID=7, TTL=600)
         await etcd.leader.caller.call(
@@ -135,7 +133,7 @@ async def test_the_time_to_live_has_a_header():
         assert (left.HasField("header"), left.ID, left.grantedTTL) == (True, 7, 600)
 
 
-async def test_a_403_for_a_wrong_id_is_not_taken_for_a_removal():
+async def test_a_403_for_a_wrong_id_is_not_taken_for_a_removal(autojump_clock):
     async with with_etcd("3.7.1") as etcd:
         etcd.answers["/raft"] = HTTPResponse(403, b"cannot process message to mismatch member")
         await trio.sleep(1)
@@ -158,7 +156,9 @@ async def log_in_as_root(member: Member) -> str:
 
 
 @pytest.mark.parametrize(("release", "shift"), [("3.5.1", 0), ("3.6.14", -1), ("3.7.1", -1)])
-async def test_simple_tokens_end_in_the_index_that_etcd_expects(release: str, shift: int):
+async def test_simple_tokens_end_in_the_index_that_etcd_expects(
+    release: str, shift: int, autojump_clock
+):
     async with with_etcd(release) as etcd:
         prefix, index = (await log_in_as_root(etcd.leader)).split(".")
         applied = etcd.parts.rows.applied_index
@@ -170,7 +170,9 @@ async def test_simple_tokens_end_in_the_index_that_etcd_expects(release: str, sh
             assert (response != "etcdserver: invalid auth token") is is_valid
 
 
-async def test_a_promotion_is_forwarded_with_the_token(monkeypatch: pytest.MonkeyPatch):
+async def test_a_promotion_is_forwarded_with_the_token(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock
+):
     async with with_etcd("3.6.14") as etcd:
         token = (await log_in_as_root(etcd.leader)).encode()
         etcd.answers["/members/promote/7"] = HTTPResponse(412, LearnerNotReady.text.encode())
@@ -193,7 +195,7 @@ async def enable_downgrade(etcd: Etcd, version: str):
     return await etcd.leader.caller.call(path, request, pb.DowngradeResponse)
 
 
-async def test_a_downgrade_lowers_the_version_before_etcd_members_are_replaced():
+async def test_a_downgrade_lowers_the_version_before_etcd_members_are_replaced(autojump_clock):
     async with with_etcd("3.6.14") as etcd:
         etcd.parts.links.link(etcd.id).active_since = 0.0  # so that its version is known
         await enable_downgrade(etcd, "3.5")
@@ -203,13 +205,15 @@ async def test_a_downgrade_lowers_the_version_before_etcd_members_are_replaced()
             assert etcd.parts.membership.version == "3.5.0"
 
 
-async def test_no_downgrade_to_3_4_is_announced_to_etcd_members():
+async def test_no_downgrade_to_3_4_is_announced_to_etcd_members(autojump_clock):
     async with with_etcd("3.5.1") as etcd:
         etcd.parts.membership.set_version("3.5.0")
         assert await enable_downgrade(etcd, "3.4") == "etcdserver: invalid downgrade target version"
 
 
-async def test_a_snapshot_from_etcd_keeps_the_downgrade(monkeypatch: pytest.MonkeyPatch):
+async def test_a_snapshot_from_etcd_keeps_the_downgrade(
+    monkeypatch: pytest.MonkeyPatch, autojump_clock
+):
     async with with_etcd("3.6.14") as etcd:
         await enable_downgrade(etcd, "3.5")
         parts, kept = etcd.parts, []
