@@ -40,7 +40,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 
 CALLS = 200  # a second
 SETTLE_SECONDS = 0.5  # of measuring before and after
-AGAIN_SECONDS = 4.0  # for what is done again and again
+RETRY_SECONDS = 4.0  # for what is done again and again
 TXN_PUTS = 100
 HELLO = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"  # SETTINGS without any
 FREE_DESCRIPTORS = 100
@@ -109,7 +109,7 @@ class Place:
 
 
 def again(work: Callable[[], object]) -> None:
-    until = time.monotonic() + AGAIN_SECONDS
+    until = time.monotonic() + RETRY_SECONDS
     while time.monotonic() < until:
         work()
 
@@ -141,7 +141,7 @@ def call_again(place: Place, method: str, message: Message) -> None:
     request = message.SerializeToString()
 
     async def call(channel: Channel) -> None:
-        with trio.move_on_after(AGAIN_SECONDS):
+        with trio.move_on_after(RETRY_SECONDS):
             while True:
                 await channel.unary(f"/etcdserverpb.KV/{method}", request)
 

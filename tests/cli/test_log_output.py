@@ -43,13 +43,13 @@ def test_levels_below_the_threshold_are_silent():
 def test_of_a_message_that_floods_the_log_only_some_lines_are_written():
     sampler = Sampler()
     for second in ("2026-01-01T00:00:01", "2026-01-01T00:00:02"):
-        taken = [sampler.takes(f"{second}.{n:06}Z", "warn", "full") for n in range(1, 251)]
+        taken = [sampler.admits(f"{second}.{n:06}Z", "warn", "full") for n in range(1, 251)]
         assert [n for n, is_taken in enumerate(taken, 1) if is_taken] == [
             *range(1, SAMPLED + 1),
             200,
         ]
-        assert sampler.takes(second, "warn", "another")
-        assert sampler.takes(second, "info", "full")
+        assert sampler.admits(second, "warn", "another")
+        assert sampler.admits(second, "info", "full")
 
 
 def test_bound_logs_count_a_message_together():
@@ -75,7 +75,7 @@ def test_console_is_columns():
     )
 
 
-def test_a_log_that_cannot_be_written_stops_nobody():
+def test_an_unwritable_log_does_not_stop_the_member():
     out = io.StringIO()
     out.close()
     LineLog([out]).info("x")
@@ -87,7 +87,7 @@ def test_outputs_are_files_too(tmp_path: Path):
     assert json.loads((tmp_path / "log").read_text())["msg"] == "x"
 
 
-def test_a_bad_output_is_said():
+def test_a_bad_output_is_reported():
     words = (
         'couldn\'t open sink "/no/such/dir/log": open /no/such/dir/log: no such file or directory'
     )
@@ -112,7 +112,7 @@ def test_a_bad_output_is_said():
         ),
     ],
 )
-def test_a_log_that_cannot_be_is_said(arguments: list[str], words: str):
+def test_invalid_log_settings_are_reported(arguments: list[str], words: str):
     with pytest.raises(ConfigError, match=words):
         log_settings(read_command_line(arguments))
 

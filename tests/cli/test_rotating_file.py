@@ -110,7 +110,7 @@ def test_a_file_put_aside_may_be_compressed(tmp_path: Path):
         assert packed.read() == "123456789\n"
 
 
-def test_compressing_is_done_beside_and_loses_nothing_if_it_is_late(tmp_path: Path):
+def test_background_compression_loses_nothing_if_it_is_late(tmp_path: Path):
     later: list[Callable[[], None]] = []
     rotation = Rotation(max_bytes=10, compress=True, max_backups=1)
     log = RotatingFile(tmp_path / "log", rotation, Clock(), later.append)

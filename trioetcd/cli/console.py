@@ -26,7 +26,7 @@ from trioetcd.cli.text_lines import INPUT_BYTES, TextLines, read_limited
 from trioetcd.wire.support.tasks import background_tasks
 
 PASSWORD_BYTES = 64 << 10
-GIVEN_UP = 255  # exit status when a signal comes while a password is typed
+ABORTED = 255  # exit status when a signal comes while a password is typed
 _SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM)
 
 
@@ -39,7 +39,7 @@ def hidden_input(terminal: BinaryIO) -> Iterator[None]:
     import termios  # missing on some systems
 
     def give_up(number: int, frame: object) -> None:
-        raise CommandFailed("", GIVEN_UP)
+        raise CommandFailed("", ABORTED)
 
     before = termios.tcgetattr(terminal)
     silent = [*before]
@@ -218,7 +218,7 @@ WIDTH = 40  # characters of the bar
 
 
 class ProgressBar:
-    """A progress bar in one line, which is drawn again as work goes on; `with` ends the line."""
+    """A progress bar in one line, redrawn as work proceeds; `with` finishes the line."""
 
     def __init__(
         self,
@@ -226,16 +226,16 @@ class ProgressBar:
         total: int,
         *,
         show: Callable[[int], str] = str,
-        beside_output: bool = False,
+        on_stderr: bool = False,
     ) -> None:
         """`total` is 0 while it is unknown.
 
-        With `beside_output` the bar goes to standard error, and only if standard output is no
+        With `on_stderr` the bar goes to standard error, and only if standard output is no
         terminal.
         """
         self._show = show
-        self._stream = console.stderr if beside_output else console.stdout
-        self._is_drawn = self._stream.isatty() and not (beside_output and console.is_terminal)
+        self._stream = console.stderr if on_stderr else console.stdout
+        self._is_drawn = self._stream.isatty() and not (on_stderr and console.is_terminal)
         self._total = total
         self._done = 0
         self._drawn_at = -REDRAW_SECONDS

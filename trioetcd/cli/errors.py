@@ -1,4 +1,4 @@
-"""CommandFailed, which ends a command with a message, and the exit statuses.
+"""CommandFailed, which aborts a command with a message, and the exit statuses.
 
 Source: etcd pkg/cobrautl/error.go.
 """
@@ -15,13 +15,13 @@ class Exit(IntEnum):
     ERROR = 1
     BAD_CONNECTION = 2
     INVALID_INPUT = 3
-    BAD_FEATURE = 4  # a value that a flag does not take
+    BAD_FEATURE = 4  # a value that a flag does not accept
     INTERRUPTED = 5
     BAD_ARGUMENTS = 128
 
 
 class CommandFailed(Exception):
-    """Ends the command; `text` is printed after "Error: ", unless it is empty."""
+    """Aborts the command; `text` is printed after "Error: ", unless it is empty."""
 
     def __init__(self, text: str, status: int = Exit.ERROR) -> None:
         super().__init__(text)
@@ -30,7 +30,7 @@ class CommandFailed(Exception):
 
 
 class Misused(CommandFailed):
-    """The command does not take these arguments."""
+    """The command does not accept these arguments."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text, Exit.BAD_ARGUMENTS)

@@ -58,8 +58,8 @@ class Sampler:
         self._second = ""
         self._counts: dict[tuple[str, str], int] = {}
 
-    def takes(self, moment: str, level: str, message: str) -> bool:
-        """`moment` as it is written, to the second or finer."""
+    def admits(self, moment: str, level: str, message: str) -> bool:
+        """Whether to write this line; `moment` is its formatted time, to the second or finer."""
         second = moment[: len("2026-01-01T00:00:00")]
         if second != self._second:
             self._second = second
@@ -120,7 +120,7 @@ class LineLog:
 
     def _write(self, level: str, message: str, fields: dict[str, object]) -> None:
         now = _moment()
-        if level != "fatal" and not self._sampler.takes(now, level, message):
+        if level != "fatal" and not self._sampler.admits(now, level, message):
             return
         frame = sys._getframe(2)
         path = PurePath(frame.f_code.co_filename)
@@ -209,9 +209,9 @@ class RotatingFile:
         path: Path,
         rotation: Rotation,
         now: Callable[[], datetime.datetime],
-        beside: Callable[[Callable[[], None]], None],
+        in_background: Callable[[Callable[[], None]], None],
     ) -> None:
-        """`now` returns the time in UTC; `beside` runs a function that takes seconds.
+        """`now` returns the time in UTC; `in_background` runs a function that takes seconds.
 
         Raises:
             OSError: the file cannot be written to.
@@ -219,7 +219,7 @@ class RotatingFile:
         self._path = path
         self._rotation = rotation
         self._now = now
-        self._beside = beside
+        self._beside = in_background
         self._file = open(path, "ab")  # noqa: SIM115
         self._size = os.fstat(self._file.fileno()).st_size
 
@@ -244,27 +244,27 @@ class RotatingFile:
 
     def _rotate(self) -> None:
         now = self._now()
-        aside = self._aside(now)
-        replace_file(self._path, aside)
+        rotated = self._rotated_path(now)
+        replace_file(self._path, rotated)
         os.close(create_file(self._path))
-        copy_access(aside, self._path)
+        copy_access(rotated, self._path)
         full, self._file = self._file, open(self._path, "ab")  # noqa: SIM115
         self._size = 0
         full.close()
-        self._beside(lambda: self._tidy(aside, now))
+        self._beside(lambda: self._tidy(rotated, now))
 
-    def _tidy(self, aside: Path, now: datetime.datetime) -> None:
+    def _tidy(self, rotated: Path, now: datetime.datetime) -> None:
         with suppress(OSError):  # perhaps an earlier call has deleted it already
             if self._rotation.compress:
-                _compress(aside)
-            self._forget(now)
+                _compress(rotated)
+            self._delete_old(now)
 
-    def _aside(self, now: datetime.datetime) -> Path:
+    def _rotated_path(self, now: datetime.datetime) -> Path:
         shown = now.astimezone() if self._rotation.local_time else now
         stamp = f"{shown.strftime(_STAMP)}.{shown.microsecond // 1000:03}"
         return self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
 
-    def _forget(self, now: datetime.datetime) -> None:
+    def _delete_old(self, now: datetime.datetime) -> None:
         """Delete rotated files beyond the number or the age allowed; their names sort by time."""
         stem, suffix = re.escape(self._path.stem), re.escape(self._path.suffix)
         ours = re.compile(rf"{stem}-{_STAMPED}{suffix}(\.gz)?")

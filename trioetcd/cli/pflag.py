@@ -71,7 +71,7 @@ class Flag:
         return str(self.default)
 
     def parse(self, text: str) -> Value:
-        """The value that a text stands for.  Raises BadValue."""
+        """Parse a value of this flag.  Raises BadValue."""
         match self.default:
             case bool():
                 return parse_bool(text)

@@ -60,7 +60,7 @@ def test_bash_completes():
     assert dict(zip(TYPED, done.stdout.split("\n"), strict=False)) == TYPED
 
 
-def test_bash_knows_whom_it_completes():
+def test_bash_registers_the_completion():
     done = subprocess.run(
         ["bash", "--norc"],
         input=script("bash") + "\ncomplete -p trioetcd\n",

@@ -78,7 +78,7 @@ async def alarms(client: Client) -> int:
 
 
 @pytest.mark.parametrize("server", ["trioetcd", "3.5"])
-async def test_a_full_database_is_mended_however_its_cluster_was_named(server: str, tmp_path):
+async def test_a_full_database_is_fixed_however_its_cluster_was_named(server: str, tmp_path):
     async with open_server(server, tmp_path) as url, open_client(url) as client:
         await client.put("a", "1")
         for way, words in WAYS.items():
@@ -190,7 +190,7 @@ def test_every_command_that_is_named_exists_with_its_flags():
         shell.runnable(step)
         for facts in facts_of_all_kinds()
         for finding in diagnose(facts, [], NOW)
-        for step in finding.mend
+        for step in finding.fix
     }
     seen = set()
     for step in steps:

@@ -54,7 +54,7 @@ async def test_it_compacts_and_defragments_afterwards_if_told_to(few_writes, aut
         )
 
 
-async def test_the_scale_of_data_is_judged_by_the_members_memory(monkeypatch):
+async def test_datascale_reports_the_members_memory(monkeypatch):
     monkeypatch.setitem(check.SCALE, "s", check.Model(10, 5))
     async with open_terminal() as terminal:
         done = await terminal.run("check", "datascale")
@@ -88,7 +88,7 @@ async def test_a_terminal_is_shown_how_far_it_is(few_writes, autojump_clock):
         ),
     ],
 )
-async def test_what_cannot_be_checked_is_said(words, status: int, err: str, autojump_clock):
+async def test_what_cannot_be_checked_is_reported(words, status: int, err: str, autojump_clock):
     async with open_terminal() as terminal:
         await terminal.run("put", "a/1", "mine")
         assert await terminal.run("check", *words) == (status, "", err)
@@ -138,7 +138,7 @@ async def test_errors_are_counted_by_their_words(autojump_clock):
     assert len(report.seconds) == 6
 
 
-async def test_a_load_that_is_stopped_ends_with_what_was_seen(autojump_clock):
+async def test_a_stopped_load_reports_its_writes_so_far(autojump_clock):
     async def write(number: int) -> None:
         if number == 20:
             load.stop()
@@ -149,7 +149,7 @@ async def test_a_load_that_is_stopped_ends_with_what_was_seen(autojump_clock):
     assert len(report.seconds) == 21
 
 
-async def test_the_last_of_a_thousand_writers_cannot_begin_and_ends_it_all():
+async def test_one_writer_that_cannot_connect_aborts_the_load():
     """Each has a task: were they opened one in the other, Trio would break at so many scopes."""
     opened = 0
 

@@ -59,15 +59,15 @@ def cluster(*others: MemberFacts) -> ClusterFacts:
 
 def said_of(facts: ClusterFacts, *certificates: Certificate) -> str:
     found = diagnose(facts, list(certificates), NOW)
-    for line in [line for finding in found for line in finding.mend]:
+    for line in [line for finding in found for line in finding.fix]:
         assert line.startswith(("trioetcd ctl ", "trioetcd util ", "# ")), "it can be pasted"
         assert line.startswith("# ") or "member remove" not in line
     return "\n".join(
-        f"{f.severity.name} {f.what} ({f.evidence}) {' ; '.join(f.mend)}" for f in found
+        f"{f.severity.name} {f.what} ({f.evidence}) {' ; '.join(f.fix)}" for f in found
     )
 
 
-def test_nothing_is_said_of_the_healthy():
+def test_a_healthy_cluster_has_no_findings():
     good = Certificate("m1", NOW + 400 * DAY, "# anew")
     assert said_of(cluster(), good) == ""
 
@@ -85,7 +85,7 @@ def test_a_member_that_is_lost_is_a_warning_and_a_majority_is_critical():
     assert "member remove" not in two
 
 
-def test_who_must_be_there_is_only_out_of_reach():
+def test_a_silent_member_of_the_majority_is_reported_as_unreachable():
     """As behind a forwarded port, where the members' own URLs lead nowhere."""
     others = said_of(cluster(down(), down()))
     assert others.count("WARNING m3 cannot be reached from here, while the cluster has a lead") == 2
@@ -171,10 +171,10 @@ def test_corrupt_data_come_with_their_cure():
     facts.alarms = [(3, "CORRUPT")]
     [corrupt] = diagnose(facts, [], NOW)
     assert corrupt.what == "the data of m3 are not those of the others"
-    assert "member remove 3" in corrupt.mend[1]
+    assert "member remove 3" in corrupt.fix[1]
     facts.alarms = [(0, "CORRUPT")]  # etcd's, when it cannot tell whose data are wrong
     [corrupt] = diagnose(facts, [], NOW)
-    assert not any("member remove" in step for step in corrupt.mend)
+    assert not any("member remove" in step for step in corrupt.fix)
 
 
 def test_different_hashes_are_critical_only_where_they_can_be_compared():
@@ -216,7 +216,7 @@ def test_a_majority_is_also_lost_by_those_that_never_came():
     assert "member remove" not in found, "nobody would agree"
 
 
-def test_an_open_door_is_an_advice_unless_nobody_is_outside():
+def test_missing_authentication_is_reported_unless_on_loopback():
     facts = cluster()
     facts.auth_enabled = False
     assert said_of(facts) == ""  # loopback
@@ -229,7 +229,7 @@ def test_an_open_door_is_an_advice_unless_nobody_is_outside():
     assert "may do everything" not in said_of(facts)
 
 
-def test_certificates_about_to_end_are_named():
+def test_certificates_about_to_expire_are_named():
     found = said_of(
         cluster(),
         Certificate("m1", NOW + 10 * DAY, "# anew"),
@@ -242,7 +242,7 @@ def test_certificates_about_to_end_are_named():
     assert "m3" not in found
 
 
-def test_a_list_that_cannot_be_had_is_said():
+def test_a_failed_member_list_is_reported():
     assert "the members cannot be listed" in said_of(ClusterFacts(list_error="no"))
 
 
@@ -320,7 +320,7 @@ def test_quantiles_are_those_of_prometheus():
     assert quantile(0.5, Samples().buckets("none")) is None
 
 
-def test_who_made_all_others_wait_is_named():
+def test_the_cause_of_long_steps_is_named():
     steps = """
 trioetcd_long_steps_total{kind="reads"} 12
 trioetcd_longest_step_seconds{kind="reads"} 0.25

@@ -29,24 +29,24 @@ def test_the_past_can_be_compacted_and_given_back():
     facts = all_holding(90, 90, compacted=3)
     [finding] = disk_space.nearly_full(facts)
     assert finding.evidence == ", ".join(f"m{number}: 90 MiB of 100 MiB" for number in (1, 2, 3))
-    assert finding.mend == (disk_space.RECLAIM,)
+    assert finding.fix == (disk_space.RECLAIM,)
 
 
 def test_what_is_compacted_already_is_only_given_back():
     facts = all_holding(20, 20, compacted=500)
     facts.members[1] = holding(2, 90, 40, compacted=500)
     [finding] = disk_space.nearly_full(facts)
-    assert finding.mend == (disk_space.RECLAIM,)
+    assert finding.fix == (disk_space.RECLAIM,)
 
 
 def test_todays_keys_may_be_too_many():
     facts = all_holding(90, 89, compacted=500)
     [finding] = disk_space.nearly_full(facts)
-    assert finding.mend == (disk_space.TOO_MUCH,)
+    assert finding.fix == (disk_space.FULL_OF_KEYS,)
     facts.alarms = [(2, "NOSPACE")]
     assert list(disk_space.nearly_full(facts)) == []
     [finding] = disk_space.full(facts)
-    assert finding.mend == (disk_space.TOO_MUCH, f"# then: {disk_space.RECLAIM}")
+    assert finding.fix == (disk_space.FULL_OF_KEYS, f"# then: {disk_space.RECLAIM}")
     assert "m2: 90 MiB of 100 MiB" in finding.evidence
 
 
@@ -54,17 +54,17 @@ def test_an_alarm_outlives_its_cause_until_it_is_disarmed():
     facts = all_holding(20, 20, compacted=500)
     facts.alarms = [(2, "NOSPACE"), (3, "NOSPACE")]
     [finding] = disk_space.full(facts)
-    assert finding.mend == (disk_space.RECLAIM,)
+    assert finding.fix == (disk_space.RECLAIM,)
 
 
 def test_members_with_wrong_data_compact_nothing():
     facts = all_holding(20, 20, compacted=500)
     facts.alarms = [(2, "NOSPACE"), (3, "CORRUPT")]
     [finding] = disk_space.full(facts)
-    assert finding.mend == (f"# once all data are right: {disk_space.RECLAIM}",)
+    assert finding.fix == (f"# once all data are right: {disk_space.RECLAIM}",)
 
 
 def test_old_revisions_are_left_alone_where_only_free_space_is_given_back():
     facts = all_holding(300, 20, compacted=3)
     [finding] = disk_space.fragmented(facts)
-    assert finding.mend == (f"{disk_space.RECLAIM} --keep-history",)
+    assert finding.fix == (f"{disk_space.RECLAIM} --keep-history",)

@@ -34,7 +34,7 @@ class Follower(BytesIO):
             await run_ctl(["elect", "-l", "chief"], console, self.network)
 
 
-async def test_a_leader_is_followed_past_a_compaction_that_nobody_saw(autojump_clock):
+async def test_a_leader_is_followed_past_a_compaction_during_a_disconnection(autojump_clock):
     follower = Follower()
     async with open_node() as node, node.client() as client, trio.open_nursery() as nursery:
         served = partial(serve_clients, node, URL, network=follower.network)
@@ -60,7 +60,7 @@ async def test_a_leader_is_followed_past_a_compaction_that_nobody_saw(autojump_c
         nursery.cancel_scope.cancel()
 
 
-async def test_a_first_leader_is_awaited_past_a_compaction_that_nobody_saw(autojump_clock):
+async def test_a_first_leader_is_awaited_past_a_compaction_during_a_disconnection(autojump_clock):
     follower = Follower()
     async with open_node() as node, node.client() as client, trio.open_nursery() as nursery:
         served = partial(serve_clients, node, URL, network=follower.network)

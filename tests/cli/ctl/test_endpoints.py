@@ -66,7 +66,7 @@ async def test_a_services_name_may_be_longer(records):
         assert (await terminal.run(*flags, "put", "a", "1")).out == "OK\n"
 
 
-async def test_an_unknown_domain_is_said(records):
+async def test_an_unknown_domain_is_reported(records):
     done = await Terminal(MemoryNetwork()).run("--discovery-srv=example.com", "get", "a")
     assert done == (
         1,
@@ -76,7 +76,7 @@ async def test_an_unknown_domain_is_said(records):
     )
 
 
-async def test_who_wants_secure_endpoints_gets_no_others(records):
+async def test_secure_discovery_ignores_insecure_endpoints(records):
     records["_etcd-client._tcp.example.com"] = [HERE]
     flags = ("--discovery-srv=example.com", "--insecure-discovery=false")
     async with open_terminal() as terminal:

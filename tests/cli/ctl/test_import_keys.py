@@ -45,7 +45,7 @@ async def keys(terminal: Terminal) -> str:
     return " ".join(f"{key}={value}" for key, value in zip(lines[::2], lines[1::2], strict=True))
 
 
-async def test_an_older_file_takes_nothing_back_unless_it_is_told_to(terminal, export):
+async def test_an_older_file_needs_force(terminal, export):
     old, new = export("a=1 b=1", 10), export("a=2 c=2", 20, since=10)
     await imported(terminal, old)
     await imported(terminal, new)
@@ -74,7 +74,7 @@ async def test_changes_may_overlap_but_none_may_be_missing(terminal, export):
     assert await keys(terminal) == "a=3"
 
 
-async def test_keys_that_were_not_imported_are_somebodys(terminal, export):
+async def test_keys_that_were_not_imported_need_force(terminal, export):
     file = export("a=1 b=1 c=1", 10)
     for key, value in (("a", "1"), ("b", "mine"), ("d", "mine")):
         await terminal.run("put", key, value)
@@ -100,7 +100,7 @@ async def test_what_was_broken_off_is_begun_again_and_not_followed(terminal, exp
     assert "which is later" in await imported(terminal, first)
 
 
-async def test_who_may_write_a_prefix_alone_can_import_it(terminal, tmp_path):
+async def test_write_permission_for_the_prefix_suffices_to_import(terminal, tmp_path):
     path = tmp_path / "file"
     path.write_text(FileHeader(b"a/", 10).line() + Item(b"a/1", b"v", 10).line() + tail(1))
     for line in (

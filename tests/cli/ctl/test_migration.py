@@ -11,7 +11,7 @@ from tests.cli.ctl.terminal import Terminal, open_terminal
 from tests.cli.ctl.test_diagnosis import GOOD, cluster, member
 from tests.interop.processes import running
 from trioetcd.cli.ctl.doctor.findings import Severity
-from trioetcd.cli.ctl.doctor.migrate import has_v2_keys, hindrances, order
+from trioetcd.cli.ctl.doctor.migrate import has_v2_keys, obstacles, order
 from trioetcd.cli.util.certificates import authority, issue, new_key
 
 GO = 'etcd_server_go_version{server_go_version="go1.16"} 1\n' + GOOD
@@ -21,10 +21,10 @@ def found(*others, v2_keys=()):
     """All that is said of three members of 3.5.30, but for those in the place of the last ones."""
     facts = cluster(*(member(number, GO, version="3.5.30") for number in (1, 2, 3)))
     facts.members[3 - len(others) :] = others
-    return {one.what: one for one in hindrances(facts, v2_keys)}
+    return {one.what: one for one in obstacles(facts, v2_keys)}
 
 
-def test_a_healthy_cluster_only_needs_room():
+def test_a_healthy_cluster_only_needs_disk_space():
     [(what, advice)] = found().items()
     assert what == "moving takes free space in the data directory"
     assert advice.severity is Severity.ADVICE
@@ -82,7 +82,7 @@ async def test_a_cluster_of_etcd_can_be_moved(tmp_path):
         assert (done.status, "does not take these flags" in done.out) == (2, True)
 
 
-async def test_the_certificates_of_a_member_are_judged_by_its_flags(tmp_path):
+async def test_a_members_certificates_are_validated_with_its_flags(tmp_path):
     now = datetime.datetime.now(datetime.UTC)
     ca = authority("ca", "ecdsa", 100, now)
     pair = issue(ca, "m", ["10.0.0.1"], server=True, key=new_key("ecdsa"), days=50, now=now)

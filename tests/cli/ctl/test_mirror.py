@@ -95,7 +95,7 @@ async def test_only_what_comes_from_a_revision_on_is_mirrored(autojump_clock):
 
 async def test_a_revision_is_one_at_the_destination_too_unless_it_is_too_large(autojump_clock):
     async with two_nodes() as (_, source, copy), trio.open_nursery() as nursery:
-        mirror = Mirror(source, copy, Plan(b"", b"", most_operations=4))
+        mirror = Mirror(source, copy, Plan(b"", b"", max_operations=4))
         nursery.start_soon(mirror.run)
         await until_marked(source, copy, "mark", "mark")
         before = (await copy.get_prefix("")).revision
@@ -107,7 +107,7 @@ async def test_a_revision_is_one_at_the_destination_too_unless_it_is_too_large(a
         nursery.cancel_scope.cancel()
 
 
-async def test_it_ends_when_changes_are_lost(autojump_clock):
+async def test_the_mirror_exits_when_changes_were_compacted(autojump_clock):
     async with two_nodes() as (terminal, source, _):
         for number in range(5):
             await source.put("a", f"{number}")
@@ -117,7 +117,7 @@ async def test_it_ends_when_changes_are_lost(autojump_clock):
         assert done == (1, "", error)
 
 
-async def test_it_says_from_time_to_time_how_much_it_has_written(autojump_clock):
+async def test_the_mirror_reports_its_total_periodically(autojump_clock):
     async with two_nodes() as (terminal, source, _):
         await source.put("a", "1")
         await source.put("b", "1")
@@ -137,12 +137,12 @@ async def test_it_says_from_time_to_time_how_much_it_has_written(autojump_clock)
         ),
     ],
 )
-async def test_misuse_is_said(words: tuple[str, ...], why: str):
+async def test_misuse_is_reported(words: tuple[str, ...], why: str):
     done = await Terminal(MemoryNetwork()).run("make-mirror", *words)
     assert done == (128, "", f"Error: {why}\n")
 
 
-async def test_who_is_not_there_is_named_while_it_is_awaited(autojump_clock):
+async def test_an_unreachable_cluster_is_named_while_the_mirror_retries(autojump_clock):
     async with two_nodes() as (terminal, source, _), trio.open_nursery() as nursery:
         await source.put("a", "1")
         nursery.start_soon(terminal.run, "make-mirror", "http://127.0.0.1:1")

@@ -267,7 +267,7 @@ async def test_the_live_tree_is_shown(terminal):
     assert shown["Actors"]["name"] == "member"
 
 
-async def test_the_trees_of_several_members_say_whose_they_are(tmp_path):
+async def test_actor_trees_are_titled_with_their_endpoints(tmp_path):
     urls = [f"unix://{tmp_path}/{name}" for name in "ab"]
     async with open_node(listen=urls[:1]), open_node(listen=urls[1:]):
         here = Terminal(None)
@@ -286,7 +286,9 @@ async def test_pages_are_read_through_a_unix_socket_too(tmp_path):
         assert "raft" in (await here.run("--endpoints", url, "actors")).out
         done = await here.run("--endpoints", url.replace("://", ":"), "doctor")
         assert (done.status, done.out) == (0, "1 of 1 members answer\nnothing is wrong\n")
-    assert (await here.run("--endpoints", url, "top", "--once")).status == 2
+    assert (
+        await here.run("--endpoints", url, "--command-timeout=50ms", "top", "--once")
+    ).status == 2
 
 
 async def test_members_are_shown_with_their_rates(terminal, autojump_clock):
@@ -319,7 +321,7 @@ async def test_a_healthy_cluster_gets_a_clean_bill(terminal):
         assert "\x1b" not in (await coloured.run("doctor", NO_COLOR="1")).out
 
 
-async def test_a_full_database_is_found_and_mended_as_it_says(terminal):
+async def test_doctors_advice_fixes_a_full_database(terminal):
     await say(terminal, "put", "a", "x")
     assert await say(terminal, "alarm", "list") == ""
     async with terminal.client() as client:
@@ -340,7 +342,7 @@ async def test_a_full_database_is_found_and_mended_as_it_says(terminal):
     assert (await terminal.run("doctor")).status == 0
 
 
-async def test_who_does_not_answer_is_named(terminal, autojump_clock):
+async def test_an_unresponsive_member_is_named(terminal, autojump_clock):
     done = await terminal.run("--endpoints", "http://127.0.0.1:1", "doctor", "-w", "json")
     assert done.status == 2
     assert "does not answer" in json.loads(done.out)[0]["what"]
@@ -354,7 +356,7 @@ async def test_who_does_not_answer_is_named(terminal, autojump_clock):
     [["diff", "a", "1", "0"], ["history", "a"], ["export"], ["import", "-"]],
     ids=lambda words: words[0],
 )
-async def test_nobody_is_waited_for_longer_than_the_limit(terminal, autojump_clock, words):
+async def test_no_member_is_awaited_past_the_timeout(terminal, autojump_clock, words):
     file = "".join([FileHeader(b"", 2).line(), Item(b"a", b"x", 2, 2, 1).line(), tail(1)]).encode()
     with trio.fail_after(10):
         done = await terminal.run("--endpoints", "http://127.0.0.1:1", *words, stdin=file)
@@ -362,7 +364,7 @@ async def test_nobody_is_waited_for_longer_than_the_limit(terminal, autojump_clo
     assert (done.status, done.out, done.err) == (1, "", said)
 
 
-async def test_a_cluster_without_a_leader_is_told_so_at_once(autojump_clock):
+async def test_a_missing_leader_is_reported_at_once(autojump_clock):
     async with open_cluster(3) as cluster:
         for node in (cluster[1], cluster[2]):
             await cluster.stop(node)
@@ -434,7 +436,7 @@ async def _on(kind: str, folder) -> None:
             assert "it is not trioetcd" in late.err
 
 
-async def test_who_may_read_a_prefix_can_export_it_and_strangers_are_told_so(terminal):
+async def test_export_needs_only_read_permission_for_the_prefix(terminal):
     for line in (
         *("user add root:x", "user add joe:x", "role add r", "user grant-role joe r"),
         *("role grant-permission r read a/ --prefix", "put a/1 v", "auth enable"),
@@ -456,5 +458,5 @@ async def test_who_may_read_a_prefix_can_export_it_and_strangers_are_told_so(ter
         (("doctor", "--cert=a"), "KeyFile and CertFile must both be present[key: , cert: a]"),
     ],
 )
-async def test_what_cannot_be_looked_at_so_is_said(terminal, words: tuple[str, ...], why: str):
+async def test_what_cannot_be_looked_at_so_is_reported(terminal, words: tuple[str, ...], why: str):
     assert await terminal.run(*words) == (128, "", f"Error: {why}\n")

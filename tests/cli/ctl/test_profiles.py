@@ -25,7 +25,7 @@ def write(home: Path, text: str) -> dict[str, str]:
     return {"XDG_CONFIG_HOME": str(home)}
 
 
-async def test_a_profile_says_where_every_command_goes(home: Path):
+async def test_a_profile_applies_to_every_command(home: Path):
     environ = write(home, f"here: {{endpoints: ['{URL}']}}\nthere: {{endpoints: 'node:1'}}\n")
     async with open_terminal() as terminal:
         await terminal.run("put", "a", "1", "--endpoints", URL)

@@ -19,6 +19,7 @@ from trioetcd.cli.ctl.doctor import reclaim as prefixes
 from trioetcd.cli.ctl.session import Session
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import NoSpace
+from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb as pb
 
 QUOTA = 3 << 20
@@ -51,7 +52,7 @@ async def fill(client: Client, name: str) -> None:
 
 
 @pytest.mark.parametrize("kind", SERVERS)
-async def test_a_database_full_of_history_takes_writes_again(kind: str, tmp_path: Path):
+async def test_a_database_full_of_history_accepts_writes_again(kind: str, tmp_path: Path):
     async with small_server(kind, tmp_path) as url, open_client(url) as client:
         await fill(client, "a")
         here = Terminal(None)
@@ -134,7 +135,7 @@ async def test_the_alarm_of_a_member_that_cannot_be_asked_stays(autojump_clock):
         assert "NOSPACE" in (await here.run(*there, "alarm", "list")).out
 
 
-def test_it_takes_no_short_form_from_etcdctls_commands():
+def test_etcdctls_abbreviations_keep_their_meaning():
     for short, name in (("r", "role"), ("t", "txn"), ("rec", "reclaim"), ("top", "top")):
         command, _ = find([short])
         assert command is not None
@@ -152,8 +153,8 @@ async def test_history_may_be_kept(tmp_path):
         assert (await here.run(*there, "reclaim", "-w", "table")).status == 4
 
 
-async def test_without_an_answer_nothing_is_done():
-    done = await Terminal(None).run("--endpoints", "http://127.0.0.1:1", "reclaim")
+async def test_without_an_answer_nothing_is_done(autojump_clock):
+    done = await Terminal(MemoryNetwork()).run("--endpoints", "http://127.0.0.1:1", "reclaim")
     assert done.status == 2
     assert done.err == "Error: http://127.0.0.1:1 does not answer: connection refused\n"
 
@@ -167,7 +168,7 @@ async def test_without_an_answer_nothing_is_done():
         (("1", "2"), b""),
     ],
 )
-async def test_prefixes_end_where_people_end_them(keys: tuple[str, ...], largest: bytes):
+async def test_prefixes_are_cut_at_separators(keys: tuple[str, ...], largest: bytes):
     async with open_node(listen=["http://127.0.0.1:0"]) as node, node.client() as client:
         for key in keys:
             await client.put(key, "x" * 100)

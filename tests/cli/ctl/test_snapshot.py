@@ -38,7 +38,7 @@ async def test_a_terminal_is_shown_how_much_is_saved(tmp_path: Path):
         assert said.startswith("Snapshot saved at ")
 
 
-async def test_a_file_that_cannot_be_written_is_said(tmp_path: Path):
+async def test_a_file_that_cannot_be_written_is_reported(tmp_path: Path):
     async with open_terminal() as terminal:
         done = await terminal.run("snapshot", "save", f"{tmp_path}/none/saved")
         part = f"{tmp_path}/none/saved.part"

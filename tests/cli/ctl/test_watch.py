@@ -52,7 +52,7 @@ async def test_how_far_a_server_has_compacted_is_in_the_last_answer_of_a_watch()
         ("watch --nosuch a", "", "unknown flag: --nosuch"),
     ],
 )
-async def test_a_line_that_is_misused_ends_it(line: str, key: str, answer: str):
+async def test_a_line_with_wrong_arguments_exits_the_prompt(line: str, key: str, answer: str):
     async with open_terminal() as terminal:
         typed = f"{line}\nnosuch\n".encode()
         status, _, said = await terminal.run("watch", "-i", stdin=typed, ETCDCTL_WATCH_KEY=key)

@@ -51,7 +51,7 @@ def fate(error: EtcdError) -> EtcdError:
         ),
     ],
 )
-def test_an_error_is_said_as_etcdctl_says_it(error: EtcdError, said: str):
+def test_errors_have_etcdctls_text(error: EtcdError, said: str):
     assert error_text(fate(error)) == said
 
 
@@ -95,7 +95,7 @@ def test_a_comparison_may_be_written_as_go_scans_it(line: str):
         ('mod ("a") > "1"', " (unknown target mod )"),
     ],
 )
-def test_how_far_a_comparison_was_understood_is_said(line: str, why: str):
+def test_the_error_shows_the_parsed_part_of_a_comparison(line: str, why: str):
     with pytest.raises(CommandFailed, match=re.escape(f"malformed comparison: {line}{why}")):
         parse_compare(line)
 
@@ -104,7 +104,7 @@ def test_how_far_a_comparison_was_understood_is_said(line: str, why: str):
     "line",
     ["", "mod", 'mod("a")', 'mod("a" > "0"', 'mod("a") ~ "0"', 'size("a") = "0"', 'mod("a") = "x"'],
 )
-def test_a_comparison_that_is_none_is_refused(line: str):
+def test_a_malformed_comparison_is_rejected(line: str):
     with pytest.raises(CommandFailed) as failed:
         parse_compare(line)
     assert failed.value.status == 3

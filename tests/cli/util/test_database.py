@@ -29,7 +29,7 @@ def etcdutl(*words: object) -> subprocess.CompletedProcess[str]:
     )
 
 
-async def test_a_directory_is_defragmented_and_goes_on(run, life):
+async def test_a_defragmented_directory_can_be_started(run, life):
     data_dir, revision, _ = life
     done = run("defrag", "--data-dir", data_dir)
     assert done.status == 0
@@ -213,3 +213,9 @@ def test_shells_complete_it_as_they_complete_ctl(run):
     assert run("completion", "bash").out == script("bash")
     assert run("completion", "csh").status == 1
     assert run("completion").status == 128
+
+
+@pytest.mark.parametrize("version", ["abc", "3", "3.a", "3.6.0"])
+def test_a_malformed_target_version_is_rejected(version: str, run, tmp_path):
+    done = run("migrate", "--data-dir", tmp_path, "--target-version", version)
+    assert (done.status, "target version" in done.err) == (128, True)

@@ -75,7 +75,7 @@ async def test_backups_hold_them_under_etcds_keys(run, tmp_path):
 
 
 @pytest.mark.parametrize("kind", GO)
-async def test_etcd_takes_them_over_and_gives_them_back(tmp_path, kind):
+async def test_data_converts_to_etcd_and_back(tmp_path, kind):
     async with open_node(settings_of(tmp_path / "ours")) as node, node.client() as client:
         await fill(client)
         await client.maintenance.save_snapshot(tmp_path / "ours.db")

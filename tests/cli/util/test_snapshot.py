@@ -81,7 +81,7 @@ def write_file(path: Path, rows: list[tuple[bytes, bytes]]) -> Path:
     return path
 
 
-def test_a_terminal_is_told_how_far_a_long_restoration_is(
+def test_a_long_restore_shows_its_progress_on_a_terminal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     class Screen(StringIO):
@@ -90,7 +90,7 @@ def test_a_terminal_is_told_how_far_a_long_restoration_is(
 
     rows = [(row_key(at, 0), encode_put(b"key", b"", at, at, 1, 0)) for at in range(2, 1000)]
     words = ["util", "snapshot", "restore", str(write_file(tmp_path / "file", rows))]
-    for least_bytes, is_told in ((read_progress.LEAST_BYTES, False), (0, True)):
+    for least_bytes, is_told in ((read_progress.MIN_BYTES, False), (0, True)):
         monkeypatch.setattr(read_progress, "LEAST_BYTES", least_bytes)
         monkeypatch.setattr("sys.stderr", screen := Screen())
         assert main([*words, f"--data-dir={tmp_path / str(is_told)}"]) == 0
@@ -101,7 +101,7 @@ def test_a_terminal_is_told_how_far_a_long_restoration_is(
     assert screen.getvalue().rpartition(" %")[2].startswith("\r\x1b[K"), "and nothing is left of it"
 
 
-async def test_what_a_restoration_has_left_that_did_not_end_is_named(
+async def test_the_remains_of_an_interrupted_restore_are_named(
     snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ):
     left = tmp_path / "data" / "member.part"
@@ -113,7 +113,7 @@ async def test_what_a_restoration_has_left_that_did_not_end_is_named(
 
 
 @pytest.mark.parametrize("exists", [True, False])
-def test_a_broken_row_leaves_nothing_of_a_restoration(
+def test_a_broken_row_leaves_nothing_of_a_restore(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], exists: bool
 ):
     rows = [(row_key(2, number), encode_put(b"key", b"", 2, 2, 1, 0)) for number in range(100)]
@@ -128,7 +128,7 @@ def test_a_broken_row_leaves_nothing_of_a_restoration(
     assert not exists or not list(data.iterdir())
 
 
-async def test_a_bumped_revision_is_where_the_store_goes_on(snapshot: Path, tmp_path: Path):
+async def test_the_store_continues_from_a_bumped_revision(snapshot: Path, tmp_path: Path):
     data = tmp_path / "data"
     words = ["util", "snapshot", "restore", str(snapshot), f"--data-dir={data}"]
     assert main([*words, "--bump-revision", "500", "--mark-compacted"]) == 0

@@ -45,7 +45,7 @@ async def longer(tmp_path):
     return tmp_path / "data"
 
 
-async def test_a_directory_is_whole_after_a_life(run, data_dir):
+async def test_a_directory_verifies_after_a_clean_stop(run, data_dir):
     done = run("verify", data_dir)
     assert (done.status, done.err) == (0, "")
     assert "replayed from the first entry" in done.out
@@ -55,14 +55,14 @@ async def test_a_directory_is_whole_after_a_life(run, data_dir):
 
 
 @pytest.mark.parametrize("flags", [[], ["--since-snapshot"]])
-async def test_it_is_whole_after_snapshots_too(run, longer, flags):
+async def test_a_directory_verifies_after_snapshots(run, longer, flags):
     done = run("verify", longer, *flags)
     assert (done.status, done.err) == (0, "")
     assert ("replayed from the snapshot on" in done.out) == bool(flags), done.out
 
 
 @pytest.mark.parametrize("commits_after", ["1h", "1s", "1ms"])
-def test_it_is_whole_after_crashes(run, tmp_path, commits_after):
+def test_a_directory_verifies_after_crashes(run, tmp_path, commits_after):
     with running("trioetcd", tmp_path, [f"--backend-batch-interval={commits_after}"]) as server:
         for number in range(3):
             for turn in range(20):
@@ -201,7 +201,7 @@ async def test_a_running_member_is_left_alone(run, tmp_path):
         assert "stop the member first" in run("verify", tmp_path / "data").err
 
 
-async def test_a_restored_member_is_whole_before_and_after_its_first_day(run, data_dir, tmp_path):
+async def test_a_restored_member_verifies_before_and_after_its_first_run(run, data_dir, tmp_path):
     """Its keys stand in no entry of its log."""
     file, restored = tmp_path / "backup.db", tmp_path / "restored"
     assert run("migrate", "--data-dir", data_dir, "--output", file).status == 0

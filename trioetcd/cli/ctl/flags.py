@@ -10,7 +10,7 @@ Source: etcd etcdctl/ctlv3/ctl.go, etcdctl/ctlv3/command/global.go, pkg/flags/fl
       user: alice                          # the password is asked for, or in ETCDCTL_PASSWORD
 
 A profile is a set of flags.  Flags on the command line override it.  Environment variables that
-select a cluster are ignored beside `--profile`, and refused beside the variable ETCDCTL_PROFILE,
+select a cluster are ignored with `--profile`, and rejected together with ETCDCTL_PROFILE,
 since it would not be clear which of them is meant.
 """
 

@@ -21,7 +21,7 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.net.network import Network
 
-INTERRUPTED = 130  # exit status that shells give to a program that SIGINT ended
+INTERRUPTED = 130  # exit status that shells give to a program that SIGINT has killed
 
 
 def ctl(arguments: Sequence[str], program: str = PROGRAM) -> int:

@@ -1,4 +1,4 @@
-"""Reads a member's HTTP pages, at the port and with the certificates that gRPC uses."""
+"""Reads a member's HTTP endpoints, at the port and with the certificates that gRPC uses."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from trioetcd.wire.tls.factory import ClientTLS, TLSError
 from trioetcd.wire.tls.stream import TLSStream
 
 READ_BYTES = 65_536
-MOST_BYTES = 64 << 20  # largest page
+MAX_BYTES = 64 << 20  # of a response body
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,7 @@ async def fetch_page(
     seconds: float = 0,
     access: Access | None = None,
 ) -> Page:
-    """GET a page, within `seconds` or the command's limit; `access` selects another cluster.
+    """GET a path, within `seconds` or the command's limit; `access` selects another cluster.
 
     Raises:
         CommandFailed: the endpoint does not answer, or not in HTTP.
@@ -60,7 +60,7 @@ async def fetch_page(
 async def unreachable_reason(session: Session, endpoint: str, access: Access | None = None) -> str:
     """Why calls cannot reach an endpoint; empty if they can.
 
-    It ends within --dial-timeout, whereas a call goes on trying.
+    Returns within --dial-timeout, whereas a call keeps retrying.
     """
     limit = max(session.parsed.seconds("dial-timeout"), 0)
     network = session.network or RealNetwork()
@@ -134,8 +134,8 @@ async def _exchange(
             status, clock = event.status_code, _clock(event)
         elif isinstance(event, h11.Data):
             body += event.data
-            if len(body) > MOST_BYTES:
-                raise CommandFailed(f"{host}{target} is larger than {MOST_BYTES >> 20} MiB")
+            if len(body) > MAX_BYTES:
+                raise CommandFailed(f"{host}{target} is larger than {MAX_BYTES >> 20} MiB")
         elif isinstance(event, h11.EndOfMessage | h11.ConnectionClosed):
             return Page(status, bytes(body), certificates, clock)
 

@@ -27,7 +27,7 @@ AGO = "-ago"
 
 
 async def revision_at(session: Session, moment: str) -> int:
-    """The revision that `text` stands for; for a time, it is printed on standard error.
+    """Parse a revision or a time; the revision of a time is printed on standard error.
 
     Raises:
         CommandFailed: it is neither a revision nor a time, or no member knows the time.
@@ -93,7 +93,7 @@ class Version:
 async def versions(client: Client, key: bytes, first: int, last: int) -> AsyncIterator[Version]:
     """Changes of a key from revision `first` to `last`, as far as they are not compacted.
 
-    0 stands for the first revision, and for the present one.
+    0 means the first revision for `first`, and the current one for `last`.
     """
     present = (await client.range(key, b"", limit=1)).revision
     end = min(last or present, present)

@@ -41,9 +41,9 @@ if TYPE_CHECKING:
     from google.protobuf.message import Message
 
 # Calls are repeated until the command's deadline.
-PATIENT = Retry(1 << 40, first_pause=0.05, most=0.5, seconds=inf)
+RETRY_FOREVER = Retry(1 << 40, first_pause=0.05, most=0.5, seconds=inf)
 # Seconds, as in Go's client: servers disconnect clients that ping more often.
-LEAST_KEEP_ALIVE = 10.0
+MIN_KEEP_ALIVE = 10.0
 TIMED_OUT = "context deadline exceeded"
 UNCONNECTED = "connection error"  # part of the error of a call that is not repeated
 A = TypeVar("A", bound="Message")
@@ -101,7 +101,7 @@ async def connect(
                     tls=access.tls_for(urls),
                     allow_plain=True,  # each endpoint is used with its own scheme
                     network=network,
-                    retry=PATIENT,
+                    retry=RETRY_FOREVER,
                     options=access.options,
                 )
             )
@@ -347,7 +347,7 @@ def user_of(user: str, password: str, ask: Callable[[str], str]) -> tuple[str, s
 def _options(parsed: Parsed) -> ChannelOptions:
     interval = parsed.seconds("keepalive-time")
     keep_alive = ClientKeepAlive(
-        interval=max(interval, LEAST_KEEP_ALIVE) if interval > 0 else 0.0,
+        interval=max(interval, MIN_KEEP_ALIVE) if interval > 0 else 0.0,
         timeout=parsed.seconds("keepalive-timeout"),
     )
     most = parsed.number("max-recv-bytes") or (1 << 31) - 1

@@ -12,7 +12,7 @@ import trio
 
 from trioetcd.cli.console import Console
 
-KILLED = 255  # exit status of a command whose program a signal has ended
+KILLED = 255  # exit status of a command whose program a signal has killed
 
 
 class ChildFailed(Exception):
@@ -23,10 +23,10 @@ class ChildFailed(Exception):
         self.status = status
 
 
-async def run_child(command: Sequence[str], told: Mapping[str, str], console: Console) -> None:
-    """Run a program with `told` in its environment, no input, and this process's output.
+async def run_child(command: Sequence[str], variables: Mapping[str, str], console: Console) -> None:
+    """Run a program with `variables` in its environment, no input, and this process's output.
 
-    Cancellation ends the program.
+    Cancellation terminates the program.
 
     Raises:
         ChildFailed
@@ -35,7 +35,7 @@ async def run_child(command: Sequence[str], told: Mapping[str, str], console: Co
     try:
         done = await trio.run_process(
             list(command),
-            env={**console.environ, **told},
+            env={**console.environ, **variables},
             capture_stdout=captured,
             capture_stderr=captured,
             check=False,

@@ -1,15 +1,14 @@
 """Converts a stopped member's data between etcd and trioetcd, with the same ids and log.
 
-Its database holds a part of its log: what follows is applied by trioetcd when it starts.  So the
-membership is needed as of the last entry in the database, and there it is in no file: it is that
-of the newest snapshot, and what the log has changed since.
-Source: etcd server/etcdserver/server.go (NewServer, restartNode, recoverSnapshotBackend).
+To trioetcd: the database includes a prefix of the log, and trioetcd applies the rest at startup.
+That needs the membership as of the database's last entry.  No file stores it, so it is computed
+from the newest snapshot and the log entries after it.
 
-Source: see `etcd_member.py`.
+To etcd: the new directory has a snapshot of the applied state, followed by the unapplied entries.
+Entries that the target release would apply differently must precede the snapshot.
 
-etcd gets a snapshot of all that is applied and, behind it, what the log still holds.  Entries that
-its release would not apply as we do must lie before the snapshot.
-Source: etcd server/etcdserver/server.go (restartNode), apply.go; api/membership/store.go.
+Source: etcd server/etcdserver/server.go (NewServer, restartNode, recoverSnapshotBackend), apply.go,
+api/membership/store.go.
 """
 
 from __future__ import annotations
@@ -84,8 +83,8 @@ class StoppedMember:
     entries: list[Entry]
     database: str  # path
     applied: SnapshotMetadata  # what the database includes
-    members: V2Store  # there
-    downgrade: bytes  # the row about one that goes on
+    members: V2Store  # as of `applied`
+    downgrade: bytes  # the row that describes a downgrade in progress
     cluster_version: str  # at the end of the log; empty before the first decision
 
 
@@ -132,7 +131,7 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
 def _database(disk: Disk, snap: str, start: int) -> tuple[str, int]:
     """Return the path of the database that belongs to the log, and the last entry in it.
 
-    One that a leader has sent lies beside the old one until the member has taken it over.
+    A database received from the leader stays next to the old one until the member installs it.
     """
     found = 0
     for name in ("db", f"{start:016x}.snap.db"):
@@ -231,7 +230,7 @@ class _Unstored:
 # To trioetcd
 
 
-def take_over(
+def write_for_trioetcd(
     member: StoppedMember, disk: Disk, snap: str, wal: str, open_engine: Callable[[Path], Engine]
 ) -> None:
     """Write a member's data into two empty places; durable when this returns.
@@ -306,7 +305,7 @@ _APPLY_FIRST = (
 def target_version(asked: str, engine: Engine, *, force: bool) -> str:
     """Return the cluster version for the new directory.
 
-    It is never above the one in use.  One that is lower is for a cluster that is moved as a whole.
+    It never exceeds the current one.  A lower one requires that all members are moved at once.
 
     Raises:
         CannotMove: other members may run with a higher one.
@@ -336,7 +335,7 @@ def _shown(version: Version) -> str:
     return ".".join(map(str, version))
 
 
-def hand_back(
+def write_for_etcd(
     recovered: Recovered, engine: Engine, disk: Disk, snap: str, wal: str, version: str
 ) -> Snapshot:
     """Write a member's data into two empty places; durable when this returns.
@@ -377,7 +376,7 @@ def hand_back(
 
 
 def _rest(recovered: Recovered, applied: SnapshotMetadata, version: Version) -> list[Entry]:
-    """Return the log entries behind the database.  Raises CannotMove."""
+    """Return the log entries that the database does not include.  Raises CannotMove."""
     start = 0 if recovered.snapshot is None else recovered.snapshot.metadata.index
     if not max(start, 1) <= applied.index <= start + len(recovered.entries):
         raise CannotMove(f"the database is at log entry {applied.index}: {_APPLY_FIRST}")

@@ -1,6 +1,6 @@
 """Replaces a member's directories by new ones, in steps that can be repeated after a crash.
 
-What takes the place of directory `D` is made as `D.moving`.  When everything in it is durable, `D`
+The replacement of directory `D` is built as `D.moving`.  When everything in it is durable, `D`
 is renamed to `D.etcd` or `D.trioetcd`, and `D.moving` to `D`.  So if `D` is missing, `D.moving` is
 complete, and an interrupted run is finished by renaming it; if `D` exists, it is in use.
 """

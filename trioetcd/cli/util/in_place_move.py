@@ -1,6 +1,6 @@
 """`migrate --in-place`: converts a stopped member's data directory between etcd and trioetcd.
 
-The new files are written beside the old ones, and replace them at the end; see `directory_swap.py`.
+The new files are written next to the old ones, and replace them last; see `directory_swap.py`.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.util.conversion import (
     CannotMove,
-    hand_back,
     read_member,
-    take_over,
     target_version,
+    write_for_etcd,
+    write_for_trioetcd,
 )
 from trioetcd.cli.util.data_dir import is_go, listed, locked, opened, places
 from trioetcd.cli.util.directory_swap import Exchange
@@ -110,13 +110,13 @@ def _to_trioetcd(
     with locked(disk, database, database):
         with _making(disk, exchange):
             member = read_member(disk, wal, snap)
-            take_over(member, disk, exchange.snap, exchange.wal, open_engine)
+            write_for_trioetcd(member, disk, exchange.snap, exchange.wal, open_engine)
         last = member.log_start.index + len(member.entries)
         words = _summary(member.metadata, member.hard_state, last, member.applied.index)
-        return words + _swap(disk, exchange, ".etcd") + _hold(member.cluster_version)
+        return words + _swap(disk, exchange, ".etcd") + _version_hint(member.cluster_version)
 
 
-def _hold(version: str) -> str:
+def _version_hint(version: str) -> str:
     """Name the flag that holds the cluster's version, and so keeps the way back to etcd."""
     if not version or version == cluster_version_of(ETCD_VERSION):
         return ""
@@ -131,7 +131,7 @@ def _to_etcd(task: Move, disk: Disk, exchange: Exchange, _: object) -> str:
             recovered = recover(disk, found.wal, found.snap, tidy=False)
             engine = found.engine
             version = target_version(task.target_version, engine, force=task.force)
-            begins = hand_back(recovered, engine, disk, exchange.snap, exchange.wal, version)
+            begins = write_for_etcd(recovered, engine, disk, exchange.snap, exchange.wal, version)
             if task.wal_dir:  # it is replaced first, and must fit the old snapshots until then
                 files.save(disk, found.snap, begins)
         start = 0 if recovered.snapshot is None else recovered.snapshot.metadata.index

@@ -6,7 +6,7 @@ import sys
 
 from trioetcd.actors.wal.disk import Disk, RealDisk, RealReader
 
-LEAST_BYTES = 16 << 20  # smaller files are read within about a second
+MIN_BYTES = 16 << 20  # smaller files are read within about a second
 REST_OF_LINE = "\r\x1b[K"  # escape code: clear the line
 
 
@@ -30,7 +30,7 @@ class _ShownReader(RealReader):
     def read(self, offset: int, count: int) -> bytes:
         data = super().read(offset, count)
         self._done += len(data)
-        if self.size >= LEAST_BYTES and self._percent < (now := 100 * self._done // self.size):
+        if self.size >= MIN_BYTES and self._percent < (now := 100 * self._done // self.size):
             self._percent = now
             self._say(f"reading {self._path}: {min(now, 100)} %")
         return data

@@ -20,9 +20,9 @@ Check = Callable[[], None]
 
 @contextmanager
 def begun(check: Check) -> Iterator[Check]:
-    """Begin a check, and yield a function that waits for its end and raises what it has raised.
+    """Start a check, and yield a function that waits for it and re-raises its exception.
 
-    The process ends with the block.  Without fork the check runs when it is waited for.
+    The process is terminated when the block exits.  Without fork, the check runs in that function.
     """
     if not platform.HAS_FORK:
         yield cache(check)

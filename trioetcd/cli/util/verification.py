@@ -3,7 +3,7 @@
 The replay starts from a base, the state before the log's first entry:
 
 - If the log has its first entry, the base is empty, and every bucket is compared.
-- After a restoration that is not so: the restored rows are older than the first entry.
+- After a restore, the base is the restored rows, which are older than the first entry.
 - Otherwise the base is the database at the newest snapshot: the rows of keys up to that revision,
   with the present users, members and leases.  Replaying finds that revision: each entry makes one
   revision or none, so the first guess is too low or too high, and the next one is right.  Rows of
@@ -62,7 +62,7 @@ from trioetcd.wire.pb import etcdserverpb, leasepb, mvccpb
 # Rows
 
 PAGE_ROWS = 2000
-MOST_FAULTS = 20  # faults that are described; the rest is counted
+MAX_FAULTS = 20  # faults that are described; the rest is counted
 USERS = (AUTH, AUTH_USERS, AUTH_ROLES)
 _POSITIONS = (CONSISTENT_INDEX, TERM, FINISHED_COMPACTION, STORAGE_VERSION)
 
@@ -77,7 +77,7 @@ class Verdict:
 
     def fault(self, text: str) -> None:
         self.fault_count += 1
-        if len(self.faults) < MOST_FAULTS:
+        if len(self.faults) < MAX_FAULTS:
             self.faults.append(text)
 
 
@@ -438,7 +438,7 @@ def _read(
     try:
         if since_snapshot:
             raise SegmentsBroken("as asked for")
-        return _since_restoration(disk, wal, read_log(disk, wal, SnapshotRecord(0, 0)))
+        return _since_restore(disk, wal, read_log(disk, wal, SnapshotRecord(0, 0)))
     except LogCorrupt as error:
         verdict.fault(str(error))
         return None
@@ -455,8 +455,8 @@ def _read(
         return None
 
 
-def _since_restoration(disk: Disk, wal: str, whole: LogContents) -> LogContents:
-    """The entries after the restoration, if the member was restored from a snapshot file.
+def _since_restore(disk: Disk, wal: str, whole: LogContents) -> LogContents:
+    """The entries after the restore, if the member was restored from a snapshot file.
 
     Such a log begins with entries that add the members, and a snapshot of them; all other rows of
     the database are older than the first entry.

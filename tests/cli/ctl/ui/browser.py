@@ -83,14 +83,14 @@ class Browser:
 
     def _hear(self, event: dict[str, Any]) -> None:
         """Errors of scripts, and what the content policy forbids."""
-        session, told = event.get("sessionId", ""), event.get("params", {})
+        session, payload = event.get("sessionId", ""), event.get("params", {})
         match event.get("method"):
             case "Runtime.exceptionThrown":
-                details = told["exceptionDetails"]
+                details = payload["exceptionDetails"]
                 text = details.get("exception", {}).get("description", details["text"])
                 self._process.complaints[session].append(text)
-            case "Log.entryAdded" if told["entry"]["source"] in ("security", "javascript"):
-                self._process.complaints[session].append(told["entry"]["text"])
+            case "Log.entryAdded" if payload["entry"]["source"] in ("security", "javascript"):
+                self._process.complaints[session].append(payload["entry"]["text"])
 
     async def call(self, method: str, session: str = "", **parameters: Any) -> dict[str, Any]:
         """Raises BrowserError."""
@@ -176,9 +176,9 @@ class Page:
     async def press(self, key: str) -> None:
         code = {"Enter": 13, "ArrowDown": 40, "ArrowRight": 39, "ArrowLeft": 37}.get(key, 0)
         text = {"text": "\r"} if key == "Enter" else {"text": key} if len(key) == 1 else {}
-        told = {"key": key, "windowsVirtualKeyCode": code}
-        await self.call("Input.dispatchKeyEvent", type="keyDown", **told, **text)
-        await self.call("Input.dispatchKeyEvent", type="keyUp", **told)
+        payload = {"key": key, "windowsVirtualKeyCode": code}
+        await self.call("Input.dispatchKeyEvent", type="keyDown", **payload, **text)
+        await self.call("Input.dispatchKeyEvent", type="keyUp", **payload)
 
     async def resize(self, width: int, height: int) -> None:
         await self.call(

@@ -67,8 +67,8 @@ class Browser:
     async def read(self, target: str) -> dict[str, Any]:
         """With the session's cookie; errors, too, are JSON."""
         response = await self.ask(f"/api/here/{target}", COOKIE)
-        told: dict[str, Any] = json.loads(response.body)
-        return {"status": response.status, **told} if response.status != 200 else told
+        payload: dict[str, Any] = json.loads(response.body)
+        return {"status": response.status, **payload} if response.status != 200 else payload
 
     async def lines(self, target: str, asked: Asked | None = None) -> Asked:
         """All of a stream, which may still be going on: then see what `asked` has."""
@@ -78,14 +78,14 @@ class Browser:
         await response.stream_body(asked)
         return asked
 
-    async def change(self, what: str, **told: Any) -> dict[str, Any]:
+    async def change(self, what: str, **payload: Any) -> dict[str, Any]:
         response = await self.ask(
             f"/api/here/{what}",
             COOKIE,
             (b"content-type", b"application/json"),
             (b"origin", b"http://" + HOST),
             method="POST",
-            body=json.dumps(told).encode(),
+            body=json.dumps(payload).encode(),
         )
         return {"status": response.status, **json.loads(response.body)}
 

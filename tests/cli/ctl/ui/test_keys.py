@@ -83,7 +83,7 @@ async def test_a_page_reads_few_keys(browser: Browser, read: list[int]):
     await fill(browser, *(f"a/{n:05}" for n in range(9000)), *(f"b{n:04}" for n in range(1000)))
     page = await browser.read("folder?prefix=")
     assert page["entries"][0] == {"path": "a/", "folder": True, "keys": 9000}
-    assert len(page["entries"]) < 2 * tree.PAGE_ENTRIES + tree.MOST_KEYS
+    assert len(page["entries"]) < 2 * tree.PAGE_ENTRIES + tree.MAX_KEYS
     assert len(read) < 8
     assert sum(read) < 500
 
@@ -103,9 +103,9 @@ async def test_every_key_comes_back_as_it_went(browser: Browser):
     await browser.client.put(key, b"\xfe")
     [one] = (await browser.read("folder?prefix=odd/"))["entries"]
     assert one["path"].encode(errors="surrogateescape") == key
-    told = await browser.read("key?key=odd/%FF%00%E2%80%AE%2B%26%3D%25")
-    assert (told["key"], told["size"], told["views"][0]) == (one["path"], 1, "hex")
-    done = await browser.change("put", key=one["path"], value="new", revision=told["revision"])
+    payload = await browser.read("key?key=odd/%FF%00%E2%80%AE%2B%26%3D%25")
+    assert (payload["key"], payload["size"], payload["views"][0]) == (one["path"], 1, "hex")
+    done = await browser.change("put", key=one["path"], value="new", revision=payload["revision"])
     assert done["status"] == 200
     found = await browser.client.get(key)
     assert found is not None
@@ -138,9 +138,9 @@ def test_json_keeps_what_was_written():
     assert lines[9:] == ['  "n": 12345678901234567890', "}"]
 
 
-async def test_a_key_that_is_not_there_is_said_to_be_absent(browser: Browser):
-    told = await browser.read("key?key=nothing")
-    assert (told["status"], told["absent"]) == (404, True)
+async def test_a_key_that_is_not_there_is_reported_as_absent(browser: Browser):
+    payload = await browser.read("key?key=nothing")
+    assert (payload["status"], payload["absent"]) == (404, True)
 
 
 # -- Changes
@@ -172,7 +172,7 @@ async def test_a_change_keeps_the_lease(browser: Browser):
 
 
 @pytest.mark.parametrize(
-    "told",
+    "payload",
     [
         {"key": "", "value": "1", "revision": 0},
         {"key": "a", "value": 1, "revision": 0},
@@ -181,8 +181,10 @@ async def test_a_change_keeps_the_lease(browser: Browser):
         {"key": "\ud800", "value": "1", "revision": 0},
     ],
 )
-async def test_a_change_that_makes_no_sense_is_refused(browser: Browser, told: dict[str, object]):
-    assert (await browser.change("put", **told))["status"] == 400
+async def test_a_change_that_makes_no_sense_is_refused(
+    browser: Browser, payload: dict[str, object]
+):
+    assert (await browser.change("put", **payload))["status"] == 400
 
 
 # -- History
@@ -195,13 +197,13 @@ async def test_history_and_differences(browser: Browser):
     lines = await browser.lines("history?key=k")
     assert [line.get("deleted") for line in lines] == [False, False, True, None]
     old, new, gone, _ = (line.get("revision") for line in lines)
-    told = await browser.read(f"differences?key=k&old={old}&new={new}")
-    assert [(kind, text.strip()) for kind, text, _, _ in told["lines"]] == [
+    payload = await browser.read(f"differences?key=k&old={old}&new={new}")
+    assert [(kind, text.strip()) for kind, text, _, _ in payload["lines"]] == [
         *(("same", "{"), ("same", '"a": 1,'), ("removed", '"b": 2'), ("added", '"b": 3')),
         *(("same", "}"), ("same", "")),
     ]
-    told = await browser.read(f"differences?key=k&old={new}&new={gone}")
-    assert next(text for kind, text, _, _ in told["lines"] if kind == "removed") == "{"
+    payload = await browser.read(f"differences?key=k&old={new}&new={gone}")
+    assert next(text for kind, text, _, _ in payload["lines"] if kind == "removed") == "{"
 
 
 def test_long_texts_are_compared_where_they_differ():
@@ -227,7 +229,7 @@ async def test_a_search_tells_how_far_it_is(browser: Browser):
     assert found == [f"k/{number:04}" for number in range(2500) if "77" in f"{number:04}"]
 
 
-async def test_a_watch_goes_on_where_it_was(browser: Browser):
+async def test_a_watch_resumes_at_its_revision(browser: Browser):
     await browser.client.put("a/1", "1")
     asked = Asked()
     async with trio.open_nursery() as nursery:
@@ -246,7 +248,7 @@ async def test_a_watch_goes_on_where_it_was(browser: Browser):
     assert [one["type"] for one in saved] == ["PUT", "DELETE"]
 
 
-async def test_a_watch_says_what_is_missing(browser: Browser):
+async def test_a_watch_reports_compacted_changes(browser: Browser):
     for number in range(5):
         await browser.client.put("a", str(number))
     await browser.client.compact(5)
@@ -261,7 +263,7 @@ async def test_a_watch_says_what_is_missing(browser: Browser):
 # -- Locks
 
 
-async def test_who_holds_a_lock_and_who_waits(browser: Browser):
+async def test_a_lock_is_shown_with_its_holder_and_waiters(browser: Browser):
     async with (
         browser.client.leadership("jobs/chief", "me"),
         browser.client.watch(prefix="jobs/chief/") as places,

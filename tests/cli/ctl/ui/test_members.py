@@ -27,13 +27,13 @@ async def test_the_actors_that_wait_for_each_other_exist():
     assert set(WAITS_ON).union(*WAITS_ON.values()) - running <= {"compactor"}  # off by default
 
 
-async def test_members_are_told_with_their_last_minutes():
+async def test_the_overview_has_members_and_recent_samples():
     async with open_pages() as browser:
-        told = await browser.read("overview")
-        [member] = told["members"]
+        payload = await browser.read("overview")
+        [member] = payload["members"]
         assert (member["role"], member["actors"]) == ("leader", True)
         assert {"index", "behind", "db_bytes", "quota_bytes", "version", "probe"} <= set(member)
-        assert told["samples"][-1]["read_ms"]
+        assert payload["samples"][-1]["read_ms"]
         assert (await browser.read("health"))["actors"]
         tree = await browser.read("actors")
         assert tree["tree"]["name"] == "member"
@@ -56,12 +56,12 @@ async def guarded():
             yield browser
 
 
-async def test_users_and_roles_are_told_and_no_password(guarded: Browser):
-    told = await guarded.read("access")
-    assert told["enabled"]
-    assert {"name": "root", "roles": ["root"]} in told["users"]
+async def test_users_and_roles_are_shown_without_passwords(guarded: Browser):
+    payload = await guarded.read("access")
+    assert payload["enabled"]
+    assert {"name": "root", "roles": ["root"]} in payload["users"]
     app = {"name": "app", "permissions": [{"access": "read", "keys": {"prefix": "app/"}}]}
-    assert app in told["roles"]
+    assert app in payload["roles"]
     await guarded.client.put("a", "1")
     for what in READS:
         response = await guarded.ask(f"/api/here/{what}?key=a&old=1&new=2", COOKIE)
@@ -69,12 +69,15 @@ async def test_users_and_roles_are_told_and_no_password(guarded: Browser):
         assert json.loads(response.body)
 
 
-async def test_a_silent_cluster_is_said_to_be_silent(autojump_clock):
+async def test_a_silent_cluster_is_reported_as_silent(autojump_clock):
     """Nothing waits for it without end."""
     async with open_pages(network=MemoryNetwork()) as browser:
         for what in ("folder", "key?key=a", "leases", "access"):
-            told = await browser.read(what)
-            assert (told["status"], told["error"][:27]) == (504, "The cluster does not answer")
+            payload = await browser.read(what)
+            assert (payload["status"], payload["error"][:27]) == (
+                504,
+                "The cluster does not answer",
+            )
         for what in ("history?key=a", "search?text=a"):
             assert "does not answer" in (await browser.lines(what))[-1]["error"]
         assert (await browser.read("health"))["health"] == "critical"

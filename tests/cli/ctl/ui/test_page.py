@@ -223,7 +223,7 @@ async def test_changes_are_watched_and_announced(page: Page, place: Place):
     assert json.loads(await page.run(saved))["value"] == "Mg=="
 
 
-async def test_a_lost_connection_is_said_and_taken_up_again(page: Page, place: Place):
+async def test_a_lost_connection_is_reported_and_resumed(page: Page, place: Place):
     at, client = place
     await go(page, f"{at}/watch?prefix=lost/")
     await page.shows("Live; 0 changes")

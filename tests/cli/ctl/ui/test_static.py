@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from posixpath import normpath
 
 import pytest
 
@@ -10,16 +11,21 @@ from tests.architecture.source import ROOT
 from trioetcd.cli.ctl.ui.static_files import document_response
 
 STATIC = ROOT / "trioetcd" / "cli" / "ctl" / "ui" / "static"
-FILES = {path.name: path.read_text() for path in sorted(STATIC.iterdir())}
+FILES = {str(path.relative_to(STATIC)): path.read_text() for path in sorted(STATIC.rglob("*.*"))}
 SCRIPTS = sorted(name for name in FILES if name.endswith(".js"))
 MARKUP = ("innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "DOMParser")
-IMPORT = re.compile(r'import \{([^}]*)\} from "\./([\w.]+)"')
+IMPORT = re.compile(r'import \{([^}]*)\} from "(\.[\w./]+)"')
+
+
+def imports(name: str) -> list[tuple[str, str]]:
+    """The imported names, and the file that they come from."""
+    return [(words, normpath(f"{name}/../{path}")) for words, path in IMPORT.findall(FILES[name])]
 
 
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_what_is_imported_is_there_and_used(name: str):
     text = FILES[name]
-    for words, source in IMPORT.findall(text):
+    for words, source in imports(name):
         for word in filter(None, (one.strip() for one in words.split(","))):
             theirs, _, ours = word.partition(" as ")
             found = rf"export (async )?(function\*?|const|class) {theirs}\b"
@@ -36,7 +42,7 @@ def test_nothing_comes_from_elsewhere(name: str):
 
 def needed(*scripts: str) -> set[str]:
     """These, and all that they import."""
-    more = {source for name in scripts for _, source in IMPORT.findall(FILES[name])}
+    more = {source for name in scripts for _, source in imports(name)}
     return set(scripts) if more <= {*scripts} else needed(*{*scripts, *more})
 
 
@@ -44,9 +50,9 @@ def needed(*scripts: str) -> set[str]:
 def test_the_scripts_of_a_view_are_asked_for_at_once(view: str):
     """Each would else be found only when the one before has come, which takes long by a tunnel."""
     text = document_response(f"/c/here/{view}" if view else "/", "new").body.decode()
-    asked = re.findall(r'"/static/new/([\w.]+\.js)"', text)
+    asked = re.findall(r'"/static/new/([\w./]+\.js)"', text)
     assert len(asked) == len(set(asked))
-    assert set(asked) == needed("app.js", f"{view or 'overview'}.js")
+    assert set(asked) == needed("app.js", f"views/{view or 'overview'}.js")
 
 
 def test_a_view_that_is_not_open_is_loaded_later():

@@ -1,8 +1,6 @@
 """check perf, check datascale: test whether a cluster can carry a load.
 
-Source: etcd etcdctl/ctlv3/command/check.go, pkg/report/report.go.
-
-Source: etcd etcdctl/ctlv3/command/check.go, util.go (compact, defrag, endpointMemoryMetrics).
+Source: etcd etcdctl/ctlv3/command/{check,util}.go, pkg/report/report.go.
 """
 
 from __future__ import annotations

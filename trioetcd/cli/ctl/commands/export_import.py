@@ -62,7 +62,7 @@ async def export(invocation: Invocation) -> None:
         total = 0 if since else await client.count(prefix)
     console.print(FileHeader(prefix, revision, since).line())
     count = 0
-    with ProgressBar(console, total, beside_output=True) as bar:
+    with ProgressBar(console, total, on_stderr=True) as bar:
         async for item in items:
             console.print(item.line())
             count += 1
@@ -410,7 +410,7 @@ async def _count(session: Session, prefix: bytes) -> int:
         return await client.count(prefix) - marks
 
 
-# What was done
+# The summary
 
 
 def _show(invocation: Invocation, path: str, head: FileHeader, count: int, tally: Tally) -> None:
@@ -470,12 +470,14 @@ COMMANDS = [
     *_EXPORT,
     Command(
         ("import",),
-        "Reads what export has written",
+        "Writes the keys of a file that export has made",
         import_file,
         "<file or ->",
         flags={
-            "dry-run": Flag(False, "only look whether the file is whole, and what would change"),
-            "force": Flag(False, "overwrite keys that were not imported; take files in any order"),
+            "dry-run": Flag(False, "only validate the file, and report what would change"),
+            "force": Flag(
+                False, "overwrite keys that were not imported; accept files in any order"
+            ),
             "prune": Flag(False, "delete the keys with the file's prefix that are not in it"),
         },
     ),

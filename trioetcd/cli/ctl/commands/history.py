@@ -174,7 +174,7 @@ COMMANDS = [
         history,
         "<key>",
         flags={
-            "limit": Flag(0, "only the last so many"),
+            "limit": Flag(0, "show at most this many of the newest versions"),
             "from-rev": Flag(0, "from this revision on"),
             "to-rev": Flag(0, "up to this revision"),
         },

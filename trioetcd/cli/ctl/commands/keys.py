@@ -294,7 +294,7 @@ DEL_FLAGS = {
 PUT_LONG = """
 Puts the given key into the store.
 
-A <value> that begins with '-' would be taken for a flag.  '--' ends the flags:
+A <value> that begins with '-' would be parsed as a flag.  '--' ends the flags:
 
 $ put <key> -- <value>
 $ put -- <key> <value>

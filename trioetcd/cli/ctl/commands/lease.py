@@ -183,7 +183,7 @@ COMMANDS = [
         keep_alive,
         "[options] <leaseID>",
         "",
-        {"once": Flag(False, "Starts the lease's time over once, and ends")},
+        {"once": Flag(False, "Renews the lease once, and exits")},
     ),
     Command(("lease", "list"), "List all active leases", leases),
     Command(("lease", "revoke"), "Revokes leases", revoke, "<leaseID>"),

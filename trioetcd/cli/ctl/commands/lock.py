@@ -1,8 +1,6 @@
 """lock, elect: hold a lock or a leadership until a signal, or while a command runs.
 
-Source: etcd etcdctl/ctlv3/command/{lock,elect}_command.go.
-
-Source: etcd client/v3/concurrency/election.go (Observe).
+Source: etcd etcdctl/ctlv3/command/{lock,elect}_command.go, client/v3/concurrency/election.go.
 """
 
 from __future__ import annotations
@@ -34,17 +32,17 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM)
 class Interruption:
     """Handles signals: waiting is given up, and a lock that is held is released.
 
-    A second signal ends the process.  A running command is not ended: it gets signals of its own.
+    A second signal aborts the release.  A running command is left alone: it gets its own signals.
     """
 
     def __init__(self) -> None:
         self.scope = trio.CancelScope()
         self.is_holding = False
-        self.is_deaf = False
+        self.ignores_signals = False
         self.asked = trio.Event()
 
     def signalled(self) -> None:
-        if self.is_deaf:
+        if self.ignores_signals:
             return
         if self.is_holding and not self.asked.is_set():
             self.asked.set()
@@ -58,7 +56,7 @@ class Interruption:
 
 
 async def until_signal(work: Callable[[Interruption], Awaitable[None]]) -> None:
-    """Run `work`.  Raises CommandFailed if a signal ended it."""
+    """Run `work`.  Raises CommandFailed if a signal cancelled it."""
     interruption = Interruption()
     with trio.open_signal_receiver(*SIGNALS) as signals:
 
@@ -97,10 +95,10 @@ async def lock(invocation: Invocation) -> None:
 
     async def work(interruption: Interruption) -> None:
         try:
-            # Zero and less stand for the default: client/v3/concurrency/session.go (WithTTL).
+            # Zero or less selects the default: client/v3/concurrency/session.go (WithTTL).
             async with client.lock(encoded(name), ttl=ttl if ttl > 0 else DEFAULT_TTL) as held:
                 if command:
-                    interruption.is_deaf = True
+                    interruption.ignores_signals = True
                     await _run_with(invocation.session, held, command)
                 else:
                     await _show_key(invocation.session, client, held.key)
@@ -113,12 +111,12 @@ async def lock(invocation: Invocation) -> None:
 
 async def _run_with(session: Session, held: Hold, command: Sequence[str]) -> None:
     """Run a command.  Raises CommandFailed, with its exit status, if it fails."""
-    told = {
+    variables = {
         "ETCD_LOCK_KEY": held.key.decode(errors="surrogateescape"),
         "ETCD_LOCK_REV": str(held.token),
     }
     try:
-        await run_child(command, told, session.console)
+        await run_child(command, variables, session.console)
     except ChildFailed as failed:
         raise CommandFailed(str(failed), failed.status) from failed
 
@@ -213,18 +211,18 @@ async def observe(session: Session, name: bytes, show: Show) -> None:
             show(answer)
 
     while True:
-        found = await _first_in_line(session, name)
-        # Changes that were compacted during a disconnection are lost; go on from the present state.
+        found = await _oldest_candidate(session, name)
+        # Changes compacted during a disconnection are lost; continue from the current state.
         with suppress(WatchCompacted):
             if found.kvs:
                 leader = etcdserverpb.RangeResponse(header=found.header, kvs=found.kvs)
             else:
-                leader = await _first_to_come(session, name, found.header.revision)
+                leader = await _next_candidate(session, name, found.header.revision)
             show_news(leader)
             await _until_gone(session, leader, found, show_news)
 
 
-async def _first_in_line(session: Session, name: bytes) -> etcdserverpb.RangeResponse:
+async def _oldest_candidate(session: Session, name: bytes) -> etcdserverpb.RangeResponse:
     start, end = prefix_range(name + b"/")
     request = _Range(
         key=start,
@@ -236,7 +234,7 @@ async def _first_in_line(session: Session, name: bytes) -> etcdserverpb.RangeRes
     return await session.call("/etcdserverpb.KV/Range", request, etcdserverpb.RangeResponse)
 
 
-async def _first_to_come(
+async def _next_candidate(
     session: Session, name: bytes, revision: int
 ) -> etcdserverpb.RangeResponse:
     client = await session.client()

@@ -1,10 +1,8 @@
 """make-mirror: copies this cluster's keys to another cluster, then every change.
 
-Every write may be repeated without harm, because no other program writes these keys and they are
-written in order.  So a write whose connection breaks is tried again.
+A write whose connection breaks is retried.  That is safe, because no other program writes these
+keys and they are written in order.
 Source: etcd client/v3/mirror/syncer.go, etcdctl/ctlv3/command/make_mirror_command.go.
-
-Source: etcd etcdctl/ctlv3/command/make_mirror_command.go.
 """
 
 from __future__ import annotations
@@ -30,7 +28,7 @@ from trioetcd.client.watch import Event
 from trioetcd.wire.support.tasks import background_tasks
 
 PARALLEL_PUTS = 16  # parallel puts of one page
-AGAIN_SECONDS = 0.5  # between two attempts to write
+RETRY_SECONDS = 0.5  # between two attempts to write
 
 
 @dataclass(frozen=True)
@@ -40,14 +38,14 @@ class Plan:
     prefix: bytes
     destination_prefix: bytes
     revision: int = 0  # mirror changes from here on; 0 or 1: first all present keys
-    most_operations: int = 128  # in one transaction; 0: all of a revision
+    max_operations: int = 128  # in one transaction; 0: all of a revision
 
     def renamed(self, key: bytes) -> bytes:
         return self.destination_prefix + key[len(self.prefix) :]
 
     def transactions(self, events: Sequence[Event]) -> Iterator[Sequence[Event]]:
-        """The events of one revision, in groups of at most `most_operations`."""
-        step = self.most_operations or len(events)
+        """The events of one revision, in groups of at most `max_operations`."""
+        step = self.max_operations or len(events)
         for start in range(0, len(events), step):
             yield events[start : start + step]
 
@@ -83,7 +81,7 @@ class Mirror:
             await self._put(first.kv)  # a transaction around it might exceed the limit
             return
         operations = [self._plan.operation(event) for event in events]
-        await _until_known(partial(self._destination.txn, then=operations))
+        await _retry_until_answered(partial(self._destination.txn, then=operations))
         self.total += len(events)
 
     async def _copy(self) -> int:
@@ -100,7 +98,7 @@ class Mirror:
 
     async def _put(self, kv: KeyValue) -> None:
         key = self._plan.renamed(kv.key)
-        await _until_known(partial(self._destination.put, key, kv.value))
+        await _retry_until_answered(partial(self._destination.put, key, kv.value))
         self.total += 1
 
 
@@ -108,19 +106,19 @@ def _describe(item: Event | KeyValue) -> str:
     return describe_key(item.key)
 
 
-async def _until_known(write: Callable[[], Awaitable[object]]) -> None:
+async def _retry_until_answered(write: Callable[[], Awaitable[object]]) -> None:
     """Repeat a call until a server has answered."""
     while True:
         try:
             await write()
             return
         except (NotApplied, MaybeApplied):
-            await trio.sleep(AGAIN_SECONDS)
+            await trio.sleep(RETRY_SECONDS)
 
 
 # The command
 
-TOLD_SECONDS = 30.0  # between two outputs of the total; etcdctl's value
+REPORT_SECONDS = 30.0  # between two outputs of the total; etcdctl's value
 
 
 async def make_mirror(invocation: Invocation) -> None:
@@ -133,9 +131,9 @@ async def make_mirror(invocation: Invocation) -> None:
     copy = await session.client_at(access, destination)
     mirror = Mirror(source, copy, plan)
 
-    async def tell() -> None:
+    async def report() -> None:
         while True:
-            await trio.sleep(TOLD_SECONDS)
+            await trio.sleep(REPORT_SECONDS)
             session.console.print(f"{mirror.total}\n")
 
     async def complain() -> None:
@@ -147,9 +145,9 @@ async def make_mirror(invocation: Invocation) -> None:
                     session.console.complain(f"{endpoint}: {why}")
             if why := await unreachable_reason(session, destination, access):
                 session.console.complain(f"destination {destination}: {why}")
-            await trio.sleep(TOLD_SECONDS)
+            await trio.sleep(REPORT_SECONDS)
 
-    async with background_tasks(tell, complain):
+    async with background_tasks(report, complain):
         await mirror.run()
 
 
@@ -182,8 +180,8 @@ COMMANDS = [
         "Makes a mirror at the destination etcd cluster",
         make_mirror,
         "[options] <destination>",
-        "Ends only when one of the clusters refuses something, such as changes that were\n"
-        "compacted before they were mirrored.  Says every 30 seconds how many keys it has written.",
+        "Exits only when one of the clusters rejects a call, as when changes were\n"
+        "compacted before they were mirrored.  Prints the number of keys written every 30 seconds.",
         {
             "prefix": Flag("", "Key-value prefix to mirror"),
             "rev": Flag(0, "Specify the kv revision to start to mirror", kind="int"),

@@ -37,7 +37,7 @@ _COMPARE = re.compile(rf"\s*{_QUOTED}(?:\)(?:\s+(\S+)(?:\s+{_QUOTED})?)?)?")  # 
 _Compare = etcdserverpb.Compare
 RESULTS = {"=": 0, ">": 1, "<": 2, "!=": 3}
 MAX_LINES = 100_000  # servers accept 128 in each part by default
-UNENDED = "the input must have three parts, and an empty line after each of them"
+INCOMPLETE = "the input must have three parts, and an empty line after each of them"
 T = TypeVar("T")
 
 
@@ -157,7 +157,7 @@ def _section(lines: Iterator[str], parse: Callable[[str], T]) -> list[T]:
     while True:
         line = next(lines, "")
         if not line.endswith("\n"):
-            raise CommandFailed(f"EOF\n{UNENDED}", Exit.INVALID_INPUT)
+            raise CommandFailed(f"EOF\n{INCOMPLETE}", Exit.INVALID_INPUT)
         if not line.strip():
             return found
         try:

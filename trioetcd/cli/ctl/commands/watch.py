@@ -93,37 +93,37 @@ async def watch(invocation: Invocation) -> None:
     if invocation.parsed.is_on("interactive"):
         await Prompt(invocation.session, key, end).run()
         return
-    wish = watch_arguments(
+    watch_spec = watch_arguments(
         invocation.parsed, invocation.parsed.arguments, invocation.parsed.after_dashes, key, end
     )
-    await follow(invocation.session, wish)
+    await follow(invocation.session, watch_spec)
 
 
 async def follow(
-    session: Session, wish: WatchArguments, watching: set[WatchResponses] | None = None
+    session: Session, watch_spec: WatchArguments, watching: set[WatchResponses] | None = None
 ) -> None:
-    """Watch until the server ends it; `watching` has the watch as long as it runs."""
+    """Watch until the server cancels it; the watch is in `watching` as long as it runs."""
     client = await session.client()
     watching = set() if watching is None else watching
-    responses = client.watch_responses(wish.wanted)
+    responses = client.watch_responses(watch_spec.wanted)
     try:
         async with responses:
             watching.add(responses)
             async for response in responses:
                 show(session, response)
-                if wish.command:
-                    await run_for_each(wish.command, response, session)
+                if watch_spec.command:
+                    await run_for_each(watch_spec.command, response, session)
     except EtcdError as error:
         session.console.complain(f"watch was canceled ({_reason(error)})")
-        show(session, _farewell(responses.farewell))
+        show(session, _last_response(responses.farewell))
         text = "watch is canceled by the server"
         raise CommandFailed(text, Exit.INTERRUPTED) from error
     finally:
         watching.discard(responses)
 
 
-def _farewell(said: etcdserverpb.WatchResponse | None) -> etcdserverpb.WatchResponse:
-    """The last response, as from Go's client: for a watch that never began, only its end."""
+def _last_response(said: etcdserverpb.WatchResponse | None) -> etcdserverpb.WatchResponse:
+    """The last response, as from Go's client: a watch that was rejected has an empty one."""
     if said is None or said.created:
         return etcdserverpb.WatchResponse(header=etcdserverpb.ResponseHeader(), canceled=True)
     return etcdserverpb.WatchResponse(
@@ -173,14 +173,14 @@ async def run_for_each(
 ) -> None:
     """Run the command for each event.  Raises CommandFailed if it fails."""
     for event in response.events:
-        told = {
+        variables = {
             "ETCD_WATCH_REVISION": str(response.header.revision),
             "ETCD_WATCH_EVENT_TYPE": go_quote("DELETE" if event.type else "PUT"),
             "ETCD_WATCH_KEY": go_quote(event.kv.key),
             "ETCD_WATCH_VALUE": go_quote(event.kv.value),
         }
         try:
-            await run_child(command, told, session.console)
+            await run_child(command, variables, session.console)
         except ChildFailed as failed:
             shown = " ".join(go_quote(word) for word in command)
             session.console.complain(f"command [{shown}] error ({failed})")
@@ -204,9 +204,9 @@ class Prompt:
         async with trio.open_nursery() as nursery:
             try:
                 while (line := await self._line()) is not None:
-                    wish = self._typed(line)
-                    if wish is not None:
-                        nursery.start_soon(self._follow, wish, failures, nursery.cancel_scope)
+                    watch_spec = self._typed(line)
+                    if watch_spec is not None:
+                        nursery.start_soon(self._follow, watch_spec, failures, nursery.cancel_scope)
             except CommandFailed as failure:
                 failures.append(failure)
             nursery.cancel_scope.cancel()
@@ -223,11 +223,11 @@ class Prompt:
         return line[:-1].removesuffix(b"\r").decode(errors="surrogateescape")
 
     async def _follow(
-        self, wish: WatchArguments, failures: list[Exception], prompt: trio.CancelScope
+        self, watch_spec: WatchArguments, failures: list[Exception], prompt: trio.CancelScope
     ) -> None:
-        """Run one watch; if its server ends it, the others go on."""
+        """Run one watch; if the server cancels it, the others continue."""
         try:
-            await follow(self._session, wish, self._watching)
+            await follow(self._session, watch_spec, self._watching)
         except (CommandFailed, OutputLost) as failure:
             if not isinstance(failure, CommandFailed) or failure.status != Exit.INTERRUPTED:
                 failures.append(failure)
@@ -251,10 +251,10 @@ class Prompt:
         elif len(said) < 2 and not self._key:
             complain(f"Invalid command {text} (command type or key is not provided)")
         else:
-            return self._wish(text, said[1:])
+            return self._parse_watch(text, said[1:])
         return None
 
-    def _wish(self, text: str, said: Sequence[str]) -> WatchArguments | None:
+    def _parse_watch(self, text: str, said: Sequence[str]) -> WatchArguments | None:
         try:
             parsed = parse_flags(FLAGS, said)
         except HelpAsked:

@@ -29,7 +29,7 @@ CERTIFICATE_DAYS = 30
 READY_SHARE = 0.9  # share of the leader's log that a learner needs for promotion; etcd's value
 CLOCK_SECONDS = 3.0  # members report their time in whole seconds
 _WHO_IS_WRONG = (
-    "# who is wrong?  On each member, stopped: trioetcd util verify DATA_DIR",
+    "# to find the corrupt one, on each stopped member: trioetcd util verify DATA_DIR",
     "# remove that one, and add it again without its data",
 )
 _STOP = "# stop it, and keep a copy of its data; then:"
@@ -39,11 +39,11 @@ _LOOPBACK = ("127.", "localhost", "[::1]", "/", "unix", "node:")
 
 @dataclass(frozen=True)
 class Certificate:
-    """A certificate's owner, its end, and the command that renews it."""
+    """A certificate's owner, its expiry, and the command that renews it."""
 
     whose: str
     ends: datetime.datetime
-    renew: str  # a line of `Finding.mend`
+    renew: str  # a line of `Finding.fix`
     deprecation: str = ""  # why etcd 3.6 rejects it
 
 
@@ -75,23 +75,23 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
                 Severity.WARNING,
                 f"{name_of(one)} cannot be reached from here, while the cluster has a leader",
                 f"{one.endpoint}: {one.error}",
-                ("# ask where its URL leads to it, or name all members with --endpoints",),
+                ("# run this where its URL is reachable, or name all members with --endpoints",),
             )
             continue
         severity = Severity.CRITICAL if is_quorum_lost else Severity.WARNING
-        mend: tuple[str, ...] = (f"# look at the log of {name_of(one)}, and start it again",)
+        fix: tuple[str, ...] = (f"# look at the log of {name_of(one)}, and start it again",)
         if "certificate has expired" in one.error:
-            mend = (
+            fix = (
                 "# renew it where the key of its CA is, as by: trioetcd util certs renew NAME",
                 "# and see whether this machine's clock is right",
             )
         elif "tls: " in one.error:
-            mend = ("# it runs, but not for us: look at --cacert, --cert and --key",)
+            fix = ("# it runs, but not for us: look at --cacert, --cert and --key",)
         elif one.error in _STRANGERS:
-            mend = ("# it runs, but not for us: look at --user and --password",)
+            fix = ("# it runs, but not for us: look at --user and --password",)
         elif one.member_id and not is_quorum_lost:
-            mend += ("# if its data are lost:", *_anew(one.member_id, one))
-        yield Finding(severity, f"{name_of(one)} does not answer", one.error, mend)
+            fix += ("# if its data are lost:", *_rejoin_steps(one.member_id, one))
+        yield Finding(severity, f"{name_of(one)} does not answer", one.error, fix)
     if facts.list_error and not lost:
         yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error)
 
@@ -105,7 +105,7 @@ def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
                 f"term {status.raftTerm}",
                 (
                     "# start members until more than half of them run, and reach each other",
-                    "# if most are lost for good: start one that has its data with "
+                    "# if most are lost permanently: start one that has its data with "
                     "--force-new-cluster, once, and add the others anew",
                     "# a configuration file makes flags void: there it is `force-new-cluster: "
                     "true`, to be taken out after that start",
@@ -120,14 +120,14 @@ def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
 def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
     for member, kind in facts.alarms:
         if kind == "NOSPACE":
-            continue  # a check of disk space reports it
+            continue  # reported by `disk_space.full`
         if member:
             sick = next((one for one in facts.members if one.member_id == member), None)
             yield Finding(
                 Severity.CRITICAL,
                 f"the data of {name_of(sick) if sick else 'a member'} are not those of the others",
                 f"alarm {kind} of member {member:x}",
-                (_STOP, *_anew(member, sick), _THEN_DISARM),
+                (_STOP, *_rejoin_steps(member, sick), _THEN_DISARM),
             )
         else:  # without a majority for one hash, etcd cannot tell which member is corrupt
             yield Finding(
@@ -235,8 +235,8 @@ def _hashes(facts: ClusterFacts) -> Iterator[Finding]:
                 yield Finding(Severity.CRITICAL, what, shown, _WHO_IS_WRONG)
             else:
                 what = f"the data of {name_of(wrong[0])} are not those of the others"
-                mend = (_STOP, *_anew(wrong[0].member_id, wrong[0]))
-                yield Finding(Severity.CRITICAL, what, shown, mend)
+                fix = (_STOP, *_rejoin_steps(wrong[0].member_id, wrong[0]))
+                yield Finding(Severity.CRITICAL, what, shown, fix)
 
 
 def _membership(facts: ClusterFacts) -> Iterator[Finding]:
@@ -307,8 +307,8 @@ def _certificates(certificates: list[Certificate], now: datetime.datetime) -> It
     for one in certificates:
         if one.deprecation:
             title = f"the certificate of {one.whose} is deprecated"
-            mend = "# replace it: trioetcd util certs init, node and client make new ones"
-            yield Finding(Severity.WARNING, title, one.deprecation, (mend,))
+            fix = "# replace it: trioetcd util certs init, node and client make new ones"
+            yield Finding(Severity.WARNING, title, one.deprecation, (fix,))
         left = (one.ends - now).days
         if left < CERTIFICATE_DAYS:
             severity = Severity.CRITICAL if left < 0 else Severity.WARNING
@@ -351,8 +351,8 @@ def _add(one: MemberFacts | None) -> str:
     return f"trioetcd ctl member add {shlex.quote(one.name)} --peer-urls={urls}{learner}"
 
 
-def _anew(member_id: int, one: MemberFacts | None) -> tuple[str, ...]:
-    """Steps by which a member gets all data from the others.
+def _rejoin_steps(member_id: int, one: MemberFacts | None) -> tuple[str, ...]:
+    """Steps by which a member rejoins with an empty data directory.
 
     They are comments, because a user who pastes all lines must not run them.
     """
@@ -403,7 +403,7 @@ def long_steps(facts: ClusterFacts) -> Iterator[Finding]:
     for one, _ in answering_members(facts):
         if one.metrics is None:
             continue
-        for kind, (doing, mend) in KINDS.items():
+        for kind, (doing, fix) in KINDS.items():
             count = one.metrics.number(COUNT, kind=kind)
             if count >= MANY:
                 longest = one.metrics.number(LONGEST, kind=kind)
@@ -411,7 +411,7 @@ def long_steps(facts: ClusterFacts) -> Iterator[Finding]:
                     Severity.ADVICE,
                     f"all clients of {name_of(one)} had to wait for {doing}",
                     f"{count:.0f} times since it started, up to {longest * 1000:.0f} ms",
-                    (mend, "# if nothing long was asked for: give the member a processor"),
+                    (fix, "# if nothing long was asked for: give the member a CPU of its own"),
                 )
 
 

@@ -24,7 +24,7 @@ QUOTA_SHARE = 0.80
 FREE_BYTES, FREE_SHARE = 1 << 20, 0.10
 FRAGMENTED_BYTES, FRAGMENTED_SHARE = 100 << 20, 0.5
 RECLAIM = "trioetcd ctl reclaim"
-TOO_MUCH = (
+FULL_OF_KEYS = (
     "# its keys fill it: delete some (trioetcd ctl del PREFIX --prefix), or start members with a "
     "larger --quota-backend-bytes"
 )
@@ -36,31 +36,31 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
         shown = "".join(
             f"; {_of_quota(one)}" for one, _ in answering_members(facts) if quota_of(one)
         )
-        is_lasting = any(is_tight(one) for one, _ in answering_members(facts)) and not _has_room(
-            facts
-        )
-        mend: tuple[str, ...] = (TOO_MUCH, f"# then: {RECLAIM}") if is_lasting else (RECLAIM,)
+        is_lasting = any(
+            is_nearly_full(one) for one, _ in answering_members(facts)
+        ) and not _can_reclaim(facts)
+        fix: tuple[str, ...] = (FULL_OF_KEYS, f"# then: {RECLAIM}") if is_lasting else (RECLAIM,)
         # Members with this alarm do not compact.
         if any(kind == "CORRUPT" for _, kind in facts.alarms):
-            mend = (f"# once all data are right: {RECLAIM}",)
+            fix = (f"# once all data are right: {RECLAIM}",)
         yield Finding(
             Severity.CRITICAL,
             "the database is full: writes are refused",
             f"alarm NOSPACE of {', '.join(f'{member:x}' for member in sick)}{shown}",
-            mend,
+            fix,
         )
 
 
 def nearly_full(facts: ClusterFacts) -> Iterator[Finding]:
     if any(kind == "NOSPACE" for _, kind in facts.alarms):
         return  # further findings would repeat this one
-    tight = [one for one, _ in answering_members(facts) if is_tight(one)]
+    tight = [one for one, _ in answering_members(facts) if is_nearly_full(one)]
     if tight:
         yield Finding(
             Severity.WARNING,
             f"the database of {', '.join(map(name_of, tight))} is nearly full",
             ", ".join(map(_of_quota, tight)),
-            (RECLAIM,) if _has_room(facts) else (TOO_MUCH,),
+            (RECLAIM,) if _can_reclaim(facts) else (FULL_OF_KEYS,),
         )
 
 
@@ -77,11 +77,11 @@ def fragmented(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _has_room(facts: ClusterFacts) -> bool:
+def _can_reclaim(facts: ClusterFacts) -> bool:
     """Whether compaction or defragmentation would free space."""
     latest = max((status.header.revision for _, status in answering_members(facts)), default=0)
     compacted = max(map(_compact_revision, facts.members), default=0)
-    return latest > compacted or any(is_loose(one) for one, _ in answering_members(facts))
+    return latest > compacted or any(is_fragmented(one) for one, _ in answering_members(facts))
 
 
 def _compact_revision(one: MemberFacts) -> int:
@@ -100,16 +100,16 @@ def used_of(one: MemberFacts) -> int:
 
 def quota_of(one: MemberFacts) -> int:
     """The member's quota in bytes; 0: unknown, or none."""
-    told = one.status.dbSizeQuota if one.status is not None else 0
+    reported = one.status.dbSizeQuota if one.status is not None else 0
     shown = one.metrics.number("etcd_server_quota_backend_bytes") if one.metrics else 0.0
-    return max(told or int(shown), 0)
+    return max(reported or int(shown), 0)
 
 
-def is_tight(one: MemberFacts, share: float = QUOTA_SHARE) -> bool:
+def is_nearly_full(one: MemberFacts, share: float = QUOTA_SHARE) -> bool:
     return 0 < share * quota_of(one) < size_of(one)
 
 
-def is_loose(one: MemberFacts) -> bool:
+def is_fragmented(one: MemberFacts) -> bool:
     """Whether defragmentation frees enough to be worth it."""
     return size_of(one) - used_of(one) > max(FREE_BYTES, FREE_SHARE * size_of(one))
 

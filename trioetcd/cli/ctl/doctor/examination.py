@@ -33,7 +33,7 @@ async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Fin
     program = program_name() if console.is_process else NAME
     shell = shell_of(invocation.parsed, console.environ, program)
     return [
-        replace(finding, mend=tuple(map(shell.runnable, finding.mend))) for finding in found
+        replace(finding, fix=tuple(map(shell.runnable, finding.fix))) for finding in found
     ], shell
 
 
@@ -89,13 +89,13 @@ def _here(path: str) -> str:
     folder, _, file = path.rpartition("/")
     folder, name = folder or ".", file.removesuffix(".pem")
     needed = {f"{name}.pem", f"{name}-key.pem", "ca.pem", "ca-key.pem"}
-    if not needed <= set(RealDisk().list(folder)) or not _is_of(path, f"{folder}/ca.pem"):
+    if not needed <= set(RealDisk().list(folder)) or not _is_signed_by(path, f"{folder}/ca.pem"):
         return "# as it was made"
     return f"trioetcd util certs renew {shlex.quote(name)} --dir {shlex.quote(folder)}"
 
 
-def _is_of(path: str, ca: str) -> bool:
-    """Whether that CA signed the certificate; members refuse one that another CA renews."""
+def _is_signed_by(path: str, ca: str) -> bool:
+    """Whether that CA signed the certificate; members reject one that another CA renews."""
     from trioetcd.cli.util.certificates import UnusableCertificate, is_issued_by
 
     try:
@@ -130,7 +130,7 @@ async def doctor(invocation: Invocation) -> None:
 def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: Colours) -> str:
     answering = sum(one.status is not None for one in facts.members)
     lines = [f"{answering} of {len(facts.members)} members answer\n"]
-    if shell.hint and any(" ctl " in step for finding in found for step in finding.mend):
+    if shell.hint and any(" ctl " in step for finding in found for step in finding.fix):
         lines.append(f"{shell.hint}\n")
     for finding in found:
         word = colours.paint(finding.severity.name.lower(), _COLOUR[finding.severity])
@@ -143,7 +143,7 @@ def _in_words(facts: ClusterFacts, found: list[Finding], shell: Shell, colours: 
 COMMANDS = [
     Command(
         ("doctor",),
-        "Says what is wrong with the cluster, and which command mends it",
+        "Reports what is wrong with the cluster, and which command fixes it",
         doctor,
     )
 ]

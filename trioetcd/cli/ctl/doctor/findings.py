@@ -22,18 +22,18 @@ class Severity(IntEnum):
 class Finding:
     """A fault of the cluster, its evidence, and the commands that repair it.
 
-    Users paste `mend` into a shell: its lines are commands that can be run as they are, or comments
+    Users paste `fix` into a shell: its lines are commands that can be run as they are, or comments
     that begin with `#`.  A command that loses data is always a comment.
     """
 
     severity: Severity
     what: str
     evidence: str
-    mend: tuple[str, ...] = ()
+    fix: tuple[str, ...] = ()
 
     def in_words(self, severity: str) -> str:
         """The finding as lines for a terminal; `severity` is the word that they begin with."""
-        lines = (f"{self.what} ({self.evidence})", *(f"    {step}" for step in self.mend))
+        lines = (f"{self.what} ({self.evidence})", *(f"    {step}" for step in self.fix))
         return f"{severity}: " + "".join(f"{one_line(line)}\n" for line in lines)
 
 
@@ -57,5 +57,5 @@ def finding_json(finding: Finding) -> dict[str, object]:
         "severity": finding.severity.name.lower(),
         "what": finding.what,
         "evidence": finding.evidence,
-        "mend": list(finding.mend),
+        "mend": list(finding.fix),
     }

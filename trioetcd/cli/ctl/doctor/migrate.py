@@ -1,9 +1,7 @@
 """migrate check: whether a cluster can move to trioetcd, and what has to be done first.
 
-The findings of `doctor` have to be fixed first; this adds those that only matter for a migration.
-Pure: callers pass the facts.
-
-It changes nothing.  It reads the members' state, their HTTP pages, and the flags that it is given.
+It reports the findings of `doctor`, and adds those that only matter for a migration.  It changes
+nothing: it reads the members' status, their HTTP endpoints, and the flags that it is given.
 """
 
 from __future__ import annotations
@@ -44,7 +42,7 @@ QUOTA = "etcd_server_quota_backend_bytes"
 LOG_BYTES = 64_000_000  # size of a new, empty log
 
 
-def hindrances(facts: ClusterFacts, v2_keys: Iterable[str]) -> list[Finding]:
+def obstacles(facts: ClusterFacts, v2_keys: Iterable[str]) -> list[Finding]:
     """Findings, the worst first.  `v2_keys`: names of members that have keys of the v2 API."""
     found = [
         *_releases(facts),
@@ -58,7 +56,7 @@ def hindrances(facts: ClusterFacts, v2_keys: Iterable[str]) -> list[Finding]:
 
 
 def has_v2_keys(page: bytes) -> bool:
-    """Whether etcd's page /v2/keys lists any keys."""
+    """Whether etcd's endpoint /v2/keys lists any keys."""
     try:
         shown = json.loads(page)
         return bool(shown["node"].get("nodes"))
@@ -122,7 +120,7 @@ def _releases(facts: ClusterFacts) -> Iterator[Finding]:
             Severity.WARNING,
             "the cluster is in the middle of an upgrade",
             ", ".join(f"{major}.{minor}" for major, minor in sorted(minors)),
-            ("# unless this is the migration itself, end the upgrade first",),
+            ("# unless this is the migration itself, finish the upgrade first",),
         )
 
 
@@ -168,7 +166,7 @@ def _quotas(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _sizes(facts: ClusterFacts) -> Iterator[Finding]:
-    """Findings about disk space: the old data stay beside the new data."""
+    """Findings about disk space: the old data stay next to the new data."""
     needed = [
         f"{name_of(one)}: {format_mib(2 * status.dbSize + LOG_BYTES)}"
         for one, status in answering_members(facts)
@@ -209,7 +207,7 @@ async def check(invocation: Invocation) -> None:
     facts = await gather_facts(session, hashes=True)
     ill, _ = await examine(invocation, facts)
     found = [one for one in ill if one.severity > Severity.ADVICE]
-    found += hindrances(facts, await _v2_keys(invocation, facts))
+    found += obstacles(facts, await _v2_keys(invocation, facts))
     found += _flags(invocation.arguments)
     worst = max((finding.severity for finding in found), default=Severity.ADVICE)
     if not any(is_go(one) for one, _ in answering_members(facts)) and answering_members(facts):
@@ -220,7 +218,7 @@ async def check(invocation: Invocation) -> None:
         outcome = _NEXT.format(", ".join(order(facts)))
     session.show(
         own_answer(
-            "".join(map(_in_words, found)) + outcome,
+            "".join(one.in_words(one.severity.name.lower()) for one in found) + outcome,
             lambda: [finding_json(finding) for finding in found],
         )
     )
@@ -234,7 +232,7 @@ async def _v2_keys(invocation: Invocation, facts: ClusterFacts) -> list[str]:
         try:
             shown = await fetch_page(invocation.session, one.endpoint, V2_KEYS)
         except CommandFailed:
-            continue  # the member answers gRPC, but does not have this page
+            continue  # the member serves gRPC, but not this endpoint
         if shown.status == 200 and has_v2_keys(shown.body):
             found.append(name_of(one))
     return found
@@ -248,8 +246,8 @@ def _flags(words: list[str]) -> list[Finding]:
     try:
         config = load(words, {}, partial(read_file, RealDisk()))
     except (ConfigError, UsageError) as error:
-        mend = ("# start trioetcd without it, or with another value: trioetcd serve --help",)
-        return [Finding(Severity.CRITICAL, "trioetcd does not take these flags", str(error), mend)]
+        fix = ("# start trioetcd without it, or with another value: trioetcd serve --help",)
+        return [Finding(Severity.CRITICAL, "trioetcd does not take these flags", str(error), fix)]
     except (HelpAsked, VersionAsked):
         return []
     remarks = [
@@ -262,16 +260,16 @@ def _flags(words: list[str]) -> list[Finding]:
 
 
 def _certificates(config: ServerConfig) -> list[Finding]:
-    """Findings about a member's certificates, from the checks that it makes at its start."""
-    heard = _Heard()
+    """Findings about a member's certificates, from the checks that it makes at startup."""
+    warnings = _WarningLog()
     try:
-        warn_of_certificates(config, datetime.datetime.now(datetime.UTC), heard)
+        warn_of_certificates(config, datetime.datetime.now(datetime.UTC), warnings)
     except (TLSError, OSError) as error:
         return [Finding(Severity.CRITICAL, "a certificate cannot be read", str(error))]
-    return heard.found
+    return warnings.found
 
 
-class _Heard(NullLog):
+class _WarningLog(NullLog):
     """Turns warnings into findings."""
 
     def __init__(self) -> None:
@@ -280,20 +278,15 @@ class _Heard(NullLog):
     def warning(self, message: str, **fields: object) -> None:
         remedy = str(fields.pop("remedy", ""))
         evidence = ", ".join(map(str, fields.values()))
-        mend = (f"# {remedy}",) if remedy else ()
-        self.found.append(Finding(Severity.WARNING, message, evidence, mend))
-
-
-def _in_words(finding: Finding) -> str:
-    lines = [f"{finding.severity.name.lower()}: {finding.what} ({finding.evidence})"]
-    return "".join(f"{line}\n" for line in (*lines, *(f"    {step}" for step in finding.mend)))
+        fix = (f"# {remedy}",) if remedy else ()
+        self.found.append(Finding(Severity.WARNING, message, evidence, fix))
 
 
 COMMANDS = [
     Command(("migrate",), "Migration related commands"),
     Command(
         ("migrate", "check"),
-        "Says whether this cluster of etcd can be moved to trioetcd; changes nothing",
+        "Reports whether this cluster of etcd can be moved to trioetcd; changes nothing",
         check,
         "[-- <flags of a member>]",
     ),

@@ -1,4 +1,4 @@
-"""Mixed operation: tells which members etcd runs and which trioetcd, while a cluster moves.
+"""Reports which members run etcd and which run trioetcd, during a migration.
 
 etcd's API has no field for it, and etcdctl's output is read by scripts.  So `doctor` has a finding,
 and `member list` a remark on standard error, if that is a terminal.
@@ -19,11 +19,11 @@ from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.pb import etcdserverpb
 
 GO = "etcd_server_go_version"  # a metric that only etcd has
-PAGE_SECONDS = 2.0  # for the metrics of one member; who is slower is left out
+PAGE_SECONDS = 2.0  # for the metrics of one member; a slower one is omitted
 
 
 def is_go(one: MemberFacts) -> bool:
-    """Whether etcd runs the member; also true if it cannot be told."""
+    """Whether etcd runs the member; also true if that is unknown."""
     return one.metrics is None or GO in one.metrics.values
 
 
@@ -51,12 +51,12 @@ def mixed(facts: ClusterFacts) -> Iterator[Finding]:
             Severity.ADVICE,
             "the cluster is moving between etcd and trioetcd",
             shown,
-            ("# go on with the next member; which one: trioetcd ctl migrate check",),
+            ("# continue with the next member; which one: trioetcd ctl migrate check",),
         )
 
 
 async def remark(session: Session, members: Iterable[etcdserverpb.Member]) -> None:
-    """Tell a person at a terminal of mixed operation.  Members that do not answer are left out."""
+    """On a terminal, note that the cluster is mixed.  Unresponsive members are omitted."""
     console = session.console
     if not console.stderr.isatty():
         return

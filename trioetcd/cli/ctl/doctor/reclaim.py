@@ -1,7 +1,7 @@
 """reclaim: compacts and defragments a full database, or shows what fills it.
 
 Each step depends on the one before: a database that is still full raises its alarm again at the
-next write, so the alarm is disarmed only when there is room.
+next write, so the alarm is disarmed only when there is free space.
 """
 
 from __future__ import annotations
@@ -12,7 +12,13 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from trioetcd.cli.ctl.command import Command, Invocation
-from trioetcd.cli.ctl.doctor.disk_space import FULL_SHARE, is_loose, is_tight, quota_of, size_of
+from trioetcd.cli.ctl.doctor.disk_space import (
+    FULL_SHARE,
+    is_fragmented,
+    is_nearly_full,
+    quota_of,
+    size_of,
+)
 from trioetcd.cli.ctl.doctor.findings import format_mib, name_of
 from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts, gather_facts
@@ -26,10 +32,10 @@ from trioetcd.wire.errors import Compacted, EtcdError
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
 
-PATIENCE = 3600.0  # limit in seconds for one member; a large database takes minutes
+MEMBER_SECONDS = 3600.0  # limit in seconds for one member; a large database takes minutes
 SHRUNK_SHARE = 0.9  # largest share of the old size that counts as freed, if the quota is unknown
 SHOWN_PREFIXES = 3
-WAYS_OUT = (
+FULL_ADVICE = (
     "writes stay refused: delete keys (trioetcd ctl del PREFIX --prefix), or start members with",
     "a larger --quota-backend-bytes; then run this command again",
 )
@@ -60,9 +66,9 @@ class Report:
             {"member": name, **dict(zip(names, found, strict=True))}
             for name, found in self.sizes.items()
         ]
-        told = {"compacted": self.compacted, "members": sizes, "disarmed": self.disarmed}
+        payload = {"compacted": self.compacted, "members": sizes, "disarmed": self.disarmed}
         self.session.show(
-            own_answer("", lambda: told),
+            own_answer("", lambda: payload),
         )
 
 
@@ -98,7 +104,7 @@ async def reclaim(invocation: Invocation) -> None:
     if unseen:
         raise CommandFailed(
             f"NOSPACE of {', '.join(map(name_of, unseen))} stays, which does not answer: name its "
-            "endpoint with --endpoints, or if it is lost for good, remove it and run `trioetcd ctl "
+            "endpoint with --endpoints, or if it is lost, remove it and run `trioetcd ctl "
             "alarm disarm`"
         )
 
@@ -149,7 +155,7 @@ async def _compact(session: Session, voters: Sequence[MemberFacts], report: Repo
                 "/etcdserverpb.KV/Compact",
                 request,
                 etcdserverpb.CompactionResponse,
-                PATIENCE,
+                MEMBER_SECONDS,
             )
             report.compacted = revision
     if report.compacted:
@@ -158,7 +164,7 @@ async def _compact(session: Session, voters: Sequence[MemberFacts], report: Repo
 
 async def _defragment(session: Session, one: MemberFacts, report: Report) -> None:
     """Defragment the members.  Raises CommandFailed if one fails, as the next steps need it."""
-    if not is_loose(one) and not is_tight(one):
+    if not is_fragmented(one) and not is_nearly_full(one):
         return
     try:
         await session.call_at(
@@ -166,7 +172,7 @@ async def _defragment(session: Session, one: MemberFacts, report: Report) -> Non
             f"{_MAINTENANCE}/Defragment",
             etcdserverpb.DefragmentRequest(),
             etcdserverpb.DefragmentResponse,
-            PATIENCE,
+            MEMBER_SECONDS,
         )
     except (EtcdError, CommandFailed) as error:
         text = f"{name_of(one)} could not be defragmented: {reason_of(error)}"
@@ -176,7 +182,7 @@ async def _defragment(session: Session, one: MemberFacts, report: Report) -> Non
 
 def _is_full(one: MemberFacts, before: dict[int, int]) -> bool:
     if quota_of(one):
-        return is_tight(one, FULL_SHARE)
+        return is_nearly_full(one, FULL_SHARE)
     return size_of(one) > SHRUNK_SHARE * before.get(one.member_id, 0)
 
 
@@ -203,7 +209,7 @@ async def _disarm(
     for name, (_, size, quota) in report.sizes.items():
         of_quota = f" of {format_mib(quota)}" if quota else ""
         report.say(f"{name} has {format_mib(size)}{of_quota}")
-    if any(is_tight(one) for one in members if one.status is not None):
+    if any(is_nearly_full(one) for one in members if one.status is not None):
         report.say("which is nearly full: delete keys, or raise --quota-backend-bytes")
     if report.disarmed:
         again = "" if unseen else ": writes are taken again"
@@ -222,7 +228,7 @@ async def _what_fills(session: Session, full: Sequence[MemberFacts]) -> str:
     """Show the largest prefixes, if nothing can be reclaimed."""
     sizes = ", ".join(
         f"{name_of(one)} has {format_mib(size_of(one))} of "
-        + (format_mib(quota_of(one)) if quota_of(one) else "a quota that it does not tell")
+        + (format_mib(quota_of(one)) if quota_of(one) else "an unknown quota")
         for one in full
     )
     lines = [f"the keys of today fill the database: {sizes}"]
@@ -232,13 +238,13 @@ async def _what_fills(session: Session, full: Sequence[MemberFacts]) -> str:
             f"  {go_quote(one.text)}: {one.keys} keys, about {format_mib(one.size)}"
             for one in found
         ]
-    return "\n".join([*lines, *WAYS_OUT])
+    return "\n".join([*lines, *FULL_ADVICE])
 
 
 COMMANDS = [
     Command(
         ("reclaim",),
-        "Makes room in a full database: compacts, defragments, and disarms the alarm if it helped",
+        "Frees space in a full database: compacts, defragments, and disarms the alarm if it helped",
         reclaim,
         flags={
             "keep-history": Flag(False, "do not compact: old revisions can still be read"),
@@ -249,7 +255,7 @@ COMMANDS = [
 
 # The largest prefixes, by counting keys and sampling values
 
-MOST_PREFIXES = 50  # prefixes on one level; each takes two calls
+MAX_PREFIXES = 50  # prefixes on one level; each takes two calls
 SAMPLE = 10  # keys of each prefix whose values are read
 LEVELS = 3
 # A part ends at a separator, or else before the first number: `/registry/pods/a`, `user:7`,
@@ -283,7 +289,7 @@ async def _parts(session: Session, within: bytes) -> list[Prefix]:
     """The prefixes one part longer than a prefix; empty if there are too many."""
     found: list[Prefix] = []
     start, end = within or ALL, prefix_end(within)
-    while len(found) < MOST_PREFIXES:
+    while len(found) < MAX_PREFIXES:
         sample = await _range(session, start, end, limit=SAMPLE)
         if not sample.kvs:
             return found

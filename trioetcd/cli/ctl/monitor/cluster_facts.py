@@ -1,4 +1,4 @@
-"""Collects facts about a cluster: asks every member over gRPC and over HTTP."""
+"""Collects facts about a cluster: queries every member over gRPC and HTTP."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
 @dataclass
 class MemberFacts:
-    """Answers of one member, reached by one of its client URLs, or of a silent endpoint."""
+    """What is known about one member, or about an endpoint that does not respond."""
 
     endpoint: str
     member_id: int = 0  # 0: unknown
@@ -57,14 +57,14 @@ class ClusterFacts:
 
 
 async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFacts:
-    """Ask all members; those that do not answer are facts, too.
+    """Query all members; one that does not respond is recorded with its error.
 
     Raises:
         CommandFailed: the flags are wrong, so that no member can be asked.
     """
     session.check_access()
     facts = ClusterFacts()
-    places = await _places(session, facts)
+    places = await _member_list(session, facts)
     async with trio.open_nursery() as nursery:
         for one in places:
             nursery.start_soon(_ask, session, one, facts)
@@ -75,7 +75,7 @@ async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFact
     return facts
 
 
-async def _places(session: Session, facts: ClusterFacts) -> list[MemberFacts]:
+async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFacts]:
     """The members as one of them lists them; without a list, the endpoints of the flags."""
     try:
         listed = await members(session, agreed=False)
@@ -100,7 +100,7 @@ async def _named(session: Session, facts: ClusterFacts) -> dict[int, str]:
     found: dict[int, str] = {}
 
     async def ask(endpoint: str) -> None:
-        if await _why_silent(session, endpoint, facts):
+        if await _unreachable_reason(session, endpoint, facts):
             return
         with suppress(EtcdError, CommandFailed):
             status = await status_of(session, endpoint)
@@ -112,7 +112,7 @@ async def _named(session: Session, facts: ClusterFacts) -> dict[int, str]:
     return found
 
 
-async def _why_silent(session: Session, endpoint: str, facts: ClusterFacts) -> str:
+async def _unreachable_reason(session: Session, endpoint: str, facts: ClusterFacts) -> str:
     """The result of `unreachable_reason`, which is called once for each URL."""
     url = session.access.url(endpoint)
     if url not in facts.silent:
@@ -121,7 +121,7 @@ async def _why_silent(session: Session, endpoint: str, facts: ClusterFacts) -> s
 
 
 async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
-    one.error = await _why_silent(session, one.endpoint, facts)
+    one.error = await _unreachable_reason(session, one.endpoint, facts)
     if one.error:
         return
     try:
@@ -175,7 +175,7 @@ async def _hash(session: Session, places: list[MemberFacts]) -> None:
         try:
             try:
                 one.hash = await _hash_at(session, one.endpoint, min(revisions))
-            # Up to 3.5 also the answer for the latest revision, if it is compacted.
+            # etcd up to 3.5 also fails for the latest revision, if that is the compacted one.
             except Compacted:
                 one.hash = await _hash_at(session, one.endpoint, 0)
         except (EtcdError, CommandFailed) as error:

@@ -23,7 +23,7 @@ COLUMNS = (
     *("member", "role", "term", "index", "behind", "db", "in use", "puts/s", "reads/s"),
     *("fsync p99", "commit p99", "rtt p99", "read", "watchers", "leases", "version"),
 )
-_LESSER = (
+_DROPPED_FIRST = (
     *("version", "in use", "leases", "watchers", "index", "read", "term", "rtt p99", "commit p99"),
     *("reads/s", "db", "fsync p99"),
 )
@@ -58,8 +58,8 @@ async def _refresh(invocation: Invocation, interval: float) -> None:
         before = {one.endpoint: one.metrics for one in facts.members if one.metrics is not None}
         looked = now
         if session.style.format == "json":
-            told = {"members": [_json(row) for row in rows], "alarms": _alarms(facts)}
-            console.print(safe_json_line(told))
+            payload = {"members": [_json(row) for row in rows], "alarms": _alarms(facts)}
+            console.print(safe_json_line(payload))
         else:
             shown = _screen(facts, rows, Colours(console), console.width)
             draw = console.print if invocation.parsed.is_on("once") else console.redraw
@@ -86,7 +86,7 @@ def _screen(facts: ClusterFacts, rows: list[MemberStats], colours: Colours, widt
 def fitting(rows: list[dict[str, str]], width: int) -> str:
     """A table that fits the width; the least important columns are left out first."""
     columns = list(COLUMNS)
-    for lesser in ("", *_LESSER):
+    for lesser in ("", *_DROPPED_FIRST):
         columns = [column for column in columns if column != lesser]
         drawn = Table(columns, [[row[column] for column in columns] for row in rows]).draw()
         if drawn.index("\n") <= width:

@@ -29,7 +29,7 @@ async def ui(invocation: Invocation) -> None:
     parsed, session = invocation.parsed, invocation.session
     may_write = parsed.is_on("write")
     if may_write and "read-only" in parsed.given and parsed.is_on("read-only"):
-        raise Misused("--read-only and --write cannot both be")
+        raise Misused("--read-only and --write cannot both be set")
     named = {name: parsed_of(name, parsed, session.console) for name in invocation.arguments}
     named = named or {parsed.text("profile") or "default": parsed}
     async with AsyncExitStack() as clients:
@@ -71,12 +71,12 @@ COMMANDS = [
         "Opens a web page that shows clusters",
         ui,
         "[profile ...]",
-        "The page answers on this machine alone, to the browser that opens the printed address.\n"
+        "The page is served on this machine only, to the browser that opens the printed address.\n"
         "Several profiles are shown side by side.",
         {
             "port": Flag(PORT, "port on 127.0.0.1 (0: any)"),
             "write": Flag(False, "allow the page to change keys"),
-            "read-only": Flag(True, "refuse all changes; --write ends it"),
+            "read-only": Flag(True, "reject all changes, unless --write is given"),
             "browser": Flag(True, "open the page in a browser, where there is a desktop"),
         },
     )

@@ -1,7 +1,7 @@
 """Reads and writes keys for the page: the tree, values, history, search and edits.
 
-One read after its last possible key skips a folder, however many keys it has.  Their number follows
-from the counts in the answers.
+Listing the tree skips a folder by starting the next read after its last possible key.  The number
+of keys in the folder is the difference of the two responses' counts.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import trio
 from trioetcd.cli.ctl.revisions import versions
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.kubernetes import kind_of
-from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, Tell, key_of, text_of
+from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, Send, key_of, text_of
 from trioetcd.cli.ctl.ui.value_views import compare, piece, readable, views_of
 from trioetcd.cli.formatting import printable
 from trioetcd.client import Client, KeyValue, Listing
@@ -26,7 +26,7 @@ from trioetcd.client.values import prefix_end, prefix_range
 from trioetcd.wire.pb import etcdserverpb
 
 SEARCH_KEYS = 1_000  # keys in one read
-MOST_FOUND = 1_000  # the search ends after so many
+MAX_FOUND = 1_000  # matches after which a search stops
 EXCERPT = 160  # characters of a value in a list
 LINE = 2_000  # characters of a line that differs
 EDITED_BYTES = 1 << 20  # largest value that can be edited in the page
@@ -51,12 +51,12 @@ async def key(cluster: Cluster, query: Query) -> JSONObject:
     """A key's revisions and lease, and the first piece of its value."""
     kv = await _read(cluster, query.key("key"), query.number("revision"))
     views = views_of(kv.value)
-    told = {**facts_of(kv), "views": views, "editable": _is_editable(kv.value)}
+    payload = {**facts_of(kv), "views": views, "editable": _is_editable(kv.value)}
     if kv.lease_id:
         with cluster.session.limit():
             left = await cluster.client.time_to_live(kv.lease_id)
-        told |= {"remaining": left.remaining, "ttl": left.granted}
-    return told
+        payload |= {"remaining": left.remaining, "ttl": left.granted}
+    return payload
 
 
 def facts_of(kv: KeyValue) -> JSONObject:
@@ -106,15 +106,15 @@ async def _read(cluster: Cluster, name: bytes, revision: int) -> KeyValue:
     return found.items[0]
 
 
-async def history(cluster: Cluster, query: Query, tell: Tell) -> None:
+async def history(cluster: Cluster, query: Query, send_line: Send) -> None:
     """All versions that are not compacted, the oldest first."""
     found = versions(cluster.client, query.key("key"), 0, 0)
     async for one in cluster.session.each(found):
-        told: JSONObject = {"revision": one.revision, "deleted": one.is_delete}
+        payload: JSONObject = {"revision": one.revision, "deleted": one.is_delete}
         if not one.is_delete:
-            told = {**facts_of(one.kv), **told, "text": excerpt(one.kv.value)}
-        await tell(told)
-    await tell({"complete": True})
+            payload = {**facts_of(one.kv), **payload, "text": excerpt(one.kv.value)}
+        await send_line(payload)
+    await send_line({"complete": True})
 
 
 def excerpt(value: bytes) -> str:
@@ -133,7 +133,7 @@ async def differences(cluster: Cluster, query: Query) -> JSONObject:
         try:
             sides.append((await _read(cluster, query.key("key"), query.number(name))).value)
         except Refusal as refusal:
-            if not refusal.told.get("absent"):
+            if not refusal.payload.get("absent"):
                 raise
             sides.append(b"")
     old, new = sides
@@ -144,7 +144,7 @@ async def differences(cluster: Cluster, query: Query) -> JSONObject:
         return {"lines": [], "note": f"No text: {len(old)} bytes, then {len(new)} bytes."}
     lines = await trio.to_thread.run_sync(compare, texts[0], texts[1])
     if lines is None:
-        return {"lines": [], "note": "Too many lines differ to be shown beside each other."}
+        return {"lines": [], "note": "Too many lines differ to be shown side by side."}
     return {
         "lines": [[one.kind, _line(one.text), one.old, one.new] for one in lines],
         "note": "" if lines else "Only white space differs, which this view leaves out.",
@@ -156,7 +156,7 @@ def _line(text: str) -> str:
     return printable(text[:LINE].encode()) + ("…" if len(text) > LINE else "")
 
 
-async def search(cluster: Cluster, query: Query, tell: Tell) -> None:
+async def search(cluster: Cluster, query: Query, send_line: Send) -> None:
     """Search for keys under a prefix that contain a text, in any case; also reports progress.
 
     It pauses as long as each read has taken, so it causes at most half of the load that one client
@@ -174,10 +174,10 @@ async def search(cluster: Cluster, query: Query, tell: Tell) -> None:
         revision, total = revision or page.revision, total or page.count
         scanned += len(page.items)
         hits = [text_of(kv.key) for kv in page.items if wanted in kv.key.lower()]
-        hits = hits[: MOST_FOUND - found]
+        hits = hits[: MAX_FOUND - found]
         found += len(hits)
-        is_last = not page.more or found >= MOST_FOUND
-        await tell({"found": hits, "scanned": scanned, "total": total, "complete": is_last})
+        is_last = not page.more or found >= MAX_FOUND
+        await send_line({"found": hits, "scanned": scanned, "total": total, "complete": is_last})
         if is_last:
             return
         start = page.items[-1].key + b"\0"
@@ -189,7 +189,7 @@ async def search(cluster: Cluster, query: Query, tell: Tell) -> None:
 PAGE_ENTRIES = 100
 # Keys in one read; the number adapts to how many of them are shown.  Without folders, one read is
 # a page.
-FIRST_KEYS, LEAST_KEYS, MOST_KEYS = PAGE_ENTRIES, 4, 200
+FIRST_KEYS, LEAST_KEYS, MAX_KEYS = PAGE_ENTRIES, 4, 200
 # Slow reads make a page shorter; the first page has the smaller budget, since it shows first.
 BUDGET_SECONDS, LATER_BUDGET_SECONDS = 0.1, 0.5
 _FOLDER = re.compile(rb"/*[^/]+/")  # slashes at the beginning of a key make no level
@@ -226,7 +226,7 @@ async def level(client: Client, prefix: bytes, start: bytes = b"", revision: int
         if not found.more:
             return Level(entries, b"", revision)
         last = entries[-1]
-        if last.is_folder:  # it may go on
+        if last.is_folder:  # it may continue in the next read
             open_folder = last, found.count - taken
             at = prefix_end(last.path)
         else:
@@ -238,7 +238,7 @@ async def level(client: Client, prefix: bytes, start: bytes = b"", revision: int
                 at = at if rest.items else b""
             return Level(entries, at, revision)
         few = last.is_folder and taken == 0  # all of them were in one folder
-        keys = max(keys // 4, LEAST_KEYS) if few else min(keys * 2, MOST_KEYS)
+        keys = max(keys // 4, LEAST_KEYS) if few else min(keys * 2, MAX_KEYS)
 
 
 def _take(found: Listing, prefix: bytes, entries: list[Entry]) -> int:

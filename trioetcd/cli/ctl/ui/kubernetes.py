@@ -58,7 +58,6 @@ def kind_of(value: bytes) -> str:
 
 def to_yaml(value: bytes) -> str:
     """Raises Undecodable."""
-    from trioetcd.cli.ctl.ui.kubernetes import dump  # a slow import that only these objects need
 
     found = decoded(value)
     try:

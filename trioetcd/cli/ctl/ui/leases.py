@@ -15,9 +15,9 @@ from trioetcd.cli.ctl.ui.keys import excerpt
 from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, text_of
 from trioetcd.client import TimeToLive
 
-MOST_LEASES = 1_000  # leases that are read: those with the lowest ids
-MOST_KEYS = 20  # keys of a lease that are shown
-MOST_WAITING = 100  # waiters of a lock that are shown
+MAX_LEASES = 1_000  # leases that are read: those with the lowest ids
+MAX_KEYS = 20  # keys of a lease that are shown
+MAX_WAITERS = 100  # waiters of a lock that are shown
 LANES = 8
 
 
@@ -31,7 +31,7 @@ async def leases(cluster: Cluster, query: Query) -> JSONObject:
         if left.remaining >= 0:  # else the lease has expired meanwhile
             found[lease_id] = left
 
-    await run_parallel(LANES, ids[:MOST_LEASES], ask)
+    await run_parallel(LANES, ids[:MAX_LEASES], ask)
     return {
         "count": len(ids),
         "leases": [_lease(one, found[one]) for one in sorted(found, key=lambda i: found[i])],
@@ -50,7 +50,7 @@ def _lease(lease_id: int, left: TimeToLive) -> JSONObject:
         "remaining": left.remaining,
         "ttl": left.granted,
         "count": len(left.keys),
-        "keys": [text_of(key) for key in left.keys[:MOST_KEYS]],
+        "keys": [text_of(key) for key in left.keys[:MAX_KEYS]],
     }
 
 
@@ -66,7 +66,7 @@ async def _locks(cluster: Cluster, found: dict[int, TimeToLive]) -> list[JSONObj
     async def ask(name: bytes) -> None:
         with cluster.session.limit():
             line = await cluster.client.get_prefix(
-                name + b"/", limit=MOST_WAITING, order_by="create"
+                name + b"/", limit=MAX_WAITERS, order_by="create"
             )
         places = [
             {

@@ -18,7 +18,7 @@ from trioetcd.client.values import ALL, prefix_end
 from trioetcd.wire.errors import Status
 
 PARALLEL_CALLS = 8
-# The actors whose answers an actor waits for, as in the `Waits on` lines of their modules.
+# For each actor, the actors whose replies it waits for.
 WAITS_ON = {
     "lessor": ("raft",),
     "snapshotter": ("backend", "wal"),
@@ -31,12 +31,12 @@ WAITS_ON = {
 
 async def health(cluster: Cluster, query: Query) -> JSONObject:
     """The cluster's health in one word, and whether a member has actors to show."""
-    found = (await cluster.monitor.told())["health"]
+    found = (await cluster.monitor.latest())["health"]
     return {"health": found, "actors": bool(cluster.monitor.actor_endpoints)}
 
 
 async def overview(cluster: Cluster, query: Query) -> JSONObject:
-    return await cluster.monitor.told()
+    return await cluster.monitor.latest()
 
 
 async def actors(cluster: Cluster, query: Query) -> JSONObject:
@@ -82,7 +82,7 @@ async def access(cluster: Cluster, query: Query) -> JSONObject:
 
 
 async def _is_enabled(auth: Auth) -> bool | None:
-    """Whether authentication is on; None for etcd 3.4, which does not tell."""
+    """Whether authentication is on; None for etcd 3.4, which does not report it."""
     try:
         return (await auth.status()).enabled
     except EtcdError as error:
@@ -104,7 +104,7 @@ def _range_words(key: bytes, end: bytes) -> JSONObject:
 
 # Times of revisions
 
-MOST_REVISIONS = 20  # revisions in one request: each takes about ten reads, once
+MAX_REVISIONS = 20  # revisions in one request: each takes about ten reads, once
 LANES = 4
 
 
@@ -113,7 +113,7 @@ async def times(cluster: Cluster, query: Query) -> JSONObject:
     endpoints = cluster.monitor.actor_endpoints
     if not endpoints:
         return {"times": {}}
-    wanted = [number_of(text) for text in query.all("revision")][:MOST_REVISIONS]
+    wanted = [number_of(text) for text in query.all("revision")][:MAX_REVISIONS]
 
     async def find(revision: int) -> None:
         cluster.times[revision] = await _second_of(cluster, endpoints[0], revision)
@@ -141,5 +141,5 @@ async def _second_of(cluster: Cluster, endpoint: str, revision: int) -> int:
 
 async def _ask(cluster: Cluster, endpoint: str, query: str) -> dict[str, int]:
     found = await fetch_page(cluster.session, endpoint, f"/debug/revisions?{query}")
-    told: dict[str, int] = json.loads(found.body) if found.status == 200 else {}
-    return told
+    payload: dict[str, int] = json.loads(found.body) if found.status == 200 else {}
+    return payload

@@ -25,37 +25,37 @@ if TYPE_CHECKING:
     from trioetcd.cli.ctl.command import Invocation
 
 # Between two polls, while a page is open and while none is.  A poll takes tens of milliseconds of a
-# member's processor time, which other clients wait for.
+# member's CPU time, which other clients wait for.
 SECONDS, IDLE_SECONDS = 5.0, 30.0
-OPEN_SECONDS = 10.0  # a page counts as open for so long after its last request
-WAKE_SECONDS = 1.0  # pause after a page was opened, since the browser needs the processor first
+OPEN_SECONDS = 10.0  # a page counts as open for this long after its last request
+WAKE_SECONDS = 1.0  # pause after a page was opened, since the browser needs the CPU first
 SAMPLES = 120  # polls of ten minutes
 
 
 class Monitor:
-    """Polls a cluster in `run`; `told` returns the last result, and waits for the first."""
+    """Polls a cluster in `run`; `latest` returns the last result, and waits for the first."""
 
     def __init__(self, invocation: Invocation) -> None:
         self._invocation = invocation
         self._samples: deque[JSONObject] = deque(maxlen=SAMPLES)
-        self._told: JSONObject = {}
+        self._event_json: JSONObject = {}
         self._has_looked = trio.Event()
         self._asked_at = -OPEN_SECONDS
         self._pause = trio.CancelScope()
         self._has_actors: dict[str, bool] = {}  # by endpoint: whether trioetcd answers there
 
-    async def told(self) -> JSONObject:
-        while not (found := self.at_hand()):
+    async def latest(self) -> JSONObject:
+        while not (found := self.cached()):
             await self._has_looked.wait()
         return found
 
-    def at_hand(self) -> JSONObject:
+    def cached(self) -> JSONObject:
         """The last result, without waiting; empty before the first poll."""
         now = trio.current_time()
         if now - self._asked_at > OPEN_SECONDS:  # the last result may be old
             self._pause.deadline = min(self._pause.deadline, now + WAKE_SECONDS)
         self._asked_at = now
-        return {**self._told, "samples": list(self._samples)} if self._told else {}
+        return {**self._event_json, "samples": list(self._samples)} if self._event_json else {}
 
     @property
     def actor_endpoints(self) -> list[str]:
@@ -75,9 +75,13 @@ class Monitor:
                 CommandFailed,
                 OSError,
                 ValueError,
-            ) as error:  # as of a certificate that is gone
+            ) as error:  # for example, a certificate file was deleted
                 what = Finding(Severity.CRITICAL, "the cluster cannot be looked at", str(error))
-                self._told = {"members": [], "findings": [_finding(what)], "health": "critical"}
+                self._event_json = {
+                    "members": [],
+                    "findings": [_finding(what)],
+                    "health": "critical",
+                }
             self._has_looked.set()
             with trio.CancelScope() as self._pause:
                 is_open = trio.current_time() - self._asked_at < OPEN_SECONDS
@@ -88,10 +92,10 @@ class Monitor:
         scrapes = {at: metrics for at, metrics in older.items() if metrics is not None}
         rows = stats_of(facts, scrapes, seconds)
         found, _ = await examine(self._invocation, facts)
-        await self._look_for_actors(facts)
+        await self._probe_actors(facts)
         by_name = {one.name or one.endpoint: one for one in facts.members}
         self._samples.append(_sample(rows, trio.current_time()))
-        self._told = {
+        self._event_json = {
             "members": [self._member(row, by_name.get(row.name)) for row in rows],
             "findings": [_finding(one) for one in found],
             "health": _health(facts, found),
@@ -101,16 +105,16 @@ class Monitor:
         }
 
     def _member(self, row: MemberStats, one: MemberFacts | None) -> JSONObject:
-        told = {name: value for name, value in asdict(row).items() if value not in (None, "")}
+        payload = {name: value for name, value in asdict(row).items() if value not in (None, "")}
         if one is not None:
-            told |= {"quota_bytes": quota_of(one), "endpoint": one.endpoint}
-            told |= {
+            payload |= {"quota_bytes": quota_of(one), "endpoint": one.endpoint}
+            payload |= {
                 "id": f"{one.member_id:x}",
                 "actors": self._has_actors.get(one.endpoint, False),
             }
-        return told
+        return payload
 
-    async def _look_for_actors(self, facts: ClusterFacts) -> None:
+    async def _probe_actors(self, facts: ClusterFacts) -> None:
         """Ask each member for actors, once after it appears or returns."""
         answering = {one.endpoint for one, _ in answering_members(facts)}
         for endpoint in self._has_actors.keys() - answering:

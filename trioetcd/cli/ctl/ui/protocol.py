@@ -23,16 +23,16 @@ from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
 JSON = (b"content-type", b"application/json")
 LINES = (b"content-type", b"application/x-ndjson")
 JSONObject = dict[str, Any]  # is sent as JSON
-Tell = Callable[[JSONObject], Awaitable[None]]
+Send = Callable[[JSONObject], Awaitable[None]]
 
 
 class Refusal(Exception):
-    """The request is refused; the page shows the text, and uses `details` to go on."""
+    """The request is refused; the page shows the text, and uses `details` to recover."""
 
     def __init__(self, status: int, text: str, details: JSONObject | None = None) -> None:
         super().__init__(text)
         self.status = status
-        self.told = {"error": text, **(details or {})}
+        self.payload = {"error": text, **(details or {})}
 
 
 @dataclass(frozen=True)
@@ -90,27 +90,27 @@ def body_of(request: HTTPRequest) -> JSONObject:
     return found
 
 
-def answer(told: Mapping[str, Any], status: int = HTTPStatus.OK) -> HTTPResponse:
-    return HTTPResponse(status, _encoded(told), [JSON])
+def answer(payload: Mapping[str, Any], status: int = HTTPStatus.OK) -> HTTPResponse:
+    return HTTPResponse(status, _encoded(payload), [JSON])
 
 
 def stream(
-    work: Callable[[Tell], Awaitable[None]], headers: Sequence[tuple[bytes, bytes]] = ()
+    work: Callable[[Send], Awaitable[None]], headers: Sequence[tuple[bytes, bytes]] = ()
 ) -> HTTPResponse:
     """Send each result of `work` as a line, at once; an error is the last line."""
 
-    async def play(sender: BodySender) -> None:
-        async def tell(told: JSONObject) -> None:
-            await sender.send(_encoded(told) + b"\n")
+    async def produce(sender: BodySender) -> None:
+        async def send_line(payload: JSONObject) -> None:
+            await sender.send(_encoded(payload) + b"\n")
 
         await sender.begin(HTTPStatus.OK, [LINES, *headers])
         await sender.send(b"\n")  # so that the page sees at once that the stream is open
         try:
-            await work(tell)
+            await work(send_line)
         except (EtcdError, CommandFailed, Refusal) as error:
-            await tell(refusal_of(error).told)
+            await send_line(refusal_of(error).payload)
 
-    return HTTPResponse(stream_body=play, long_lived=True)
+    return HTTPResponse(stream_body=produce, long_lived=True)
 
 
 def refusal_of(error: EtcdError | CommandFailed | Refusal) -> Refusal:
@@ -128,5 +128,5 @@ def refusal_of(error: EtcdError | CommandFailed | Refusal) -> Refusal:
             return Refusal(HTTPStatus.BAD_GATEWAY, error_text(error))
 
 
-def _encoded(told: Mapping[str, Any]) -> bytes:
-    return json.dumps(told, separators=(",", ":")).encode()
+def _encoded(payload: Mapping[str, Any]) -> bytes:
+    return json.dumps(payload, separators=(",", ":")).encode()

@@ -16,7 +16,7 @@ from trioetcd.cli.ctl.ui.protocol import (
     JSONObject,
     Query,
     Refusal,
-    Tell,
+    Send,
     answer,
     body_of,
     query_of,
@@ -49,7 +49,7 @@ READS: Mapping[str, Callable[[Cluster, Query], Awaitable[JSONObject]]] = {
     "access": members.access,
     "times": members.times,
 }
-STREAMS: Mapping[str, Callable[[Cluster, Query, Tell], Awaitable[None]]] = {
+STREAMS: Mapping[str, Callable[[Cluster, Query, Send], Awaitable[None]]] = {
     "history": keys.history,
     "search": keys.search,
     "watch": watch_stream.watch,
@@ -63,7 +63,7 @@ _ATTACHMENT = (b"content-disposition", b'attachment; filename="changes.jsonl"')
 
 
 class Pages:
-    """Answers requests; `may_write` applies to all clusters."""
+    """Handles requests; `may_write` applies to all clusters."""
 
     def __init__(self, clusters: Sequence[Cluster], guard: Guard, *, may_write: bool) -> None:
         self._clusters = {cluster.name: cluster for cluster in clusters}
@@ -75,7 +75,7 @@ class Pages:
             response = await self._answer(request)
         except (EtcdError, CommandFailed, Refusal) as error:
             refusal = refusal_of(error)
-            response = answer(refusal.told, refusal.status)
+            response = answer(refusal.payload, refusal.status)
         is_kept = static_files.KEPT in response.headers
         response.add_headers([one for one in HEADERS if not (is_kept and one == NO_STORE)])
         return response
@@ -139,9 +139,9 @@ class Pages:
 
     def _about(self) -> JSONObject:
         """Data that every view needs, and the last known overview of each cluster."""
-        known = {name: one.monitor.at_hand() for name, one in self._clusters.items()}
-        told = {"clusters": list(self._clusters), "write": self._may_write}
-        return {**told, "version": ETCD_VERSION, "overviews": known}
+        known = {name: one.monitor.cached() for name, one in self._clusters.items()}
+        payload = {"clusters": list(self._clusters), "write": self._may_write}
+        return {**payload, "version": ETCD_VERSION, "overviews": known}
 
     def _check_change(self, request: HTTPRequest) -> None:
         """Raises Refusal unless the body is JSON, which forms of other pages cannot send."""

@@ -8,6 +8,7 @@ So browsers may cache the files, and never use those of another server at the sa
 from __future__ import annotations
 
 import os.path
+import posixpath
 import re
 from functools import cache
 from http import HTTPStatus
@@ -24,8 +25,9 @@ TYPES = {
     "svg": b"image/svg+xml",
 }
 KEPT = (b"cache-control", b"private, max-age=86400, immutable")
-_IMPORT = re.compile(rb'^import .* from "\./([\w.]+)";$', re.MULTILINE)
+_IMPORT = re.compile(rb'^import .* from "(\.[\w./]+)";$', re.MULTILINE)
 _FIRST_SCRIPT = "app.js"
+_VIEWS = "views"  # the folder of scripts that draw one view, or a part of one
 
 
 def file_response(name: str, *, is_kept: bool) -> HTTPResponse:
@@ -38,7 +40,7 @@ def file_response(name: str, *, is_kept: bool) -> HTTPResponse:
 
 def document_response(path: str, edition: str) -> HTTPResponse:
     """The document for an address such as `/c/CLUSTER/VIEW`."""
-    script = path.rpartition("/")[2] + ".js"
+    script = f"{_VIEWS}/{path.rpartition('/')[2]}.js"
     known = script if script in _names() else _FIRST_SCRIPT
     return HTTPResponse(body=_document(known, edition), headers=[(b"content-type", TYPES["html"])])
 
@@ -56,7 +58,9 @@ def imported(name: str) -> set[str]:
     found: set[str] = set()
     todo = [name]
     while todo:
-        fresh = {one.decode() for one in _IMPORT.findall(_contents(todo.pop()))} - found
+        script = todo.pop()
+        paths = (f"{script}/../{one.decode()}" for one in _IMPORT.findall(_contents(script)))
+        fresh = set(map(posixpath.normpath, paths)) - found
         found |= fresh
         todo += fresh
     return found
@@ -65,7 +69,10 @@ def imported(name: str) -> set[str]:
 @cache
 def _names() -> frozenset[str]:
     """Names of the files that may be served; other paths are refused."""
-    return frozenset(name for name in RealDisk().list(STATIC) if name.rpartition(".")[2] in TYPES)
+    views = (f"{_VIEWS}/{name}" for name in RealDisk().list(os.path.join(STATIC, _VIEWS)))
+    return frozenset(
+        name for name in (*RealDisk().list(STATIC), *views) if name.rpartition(".")[2] in TYPES
+    )
 
 
 @cache

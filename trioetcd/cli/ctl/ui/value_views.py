@@ -120,7 +120,7 @@ def indented(text: str) -> str:
 
 # Differences, by lines
 
-MOST_LINES = 4_000  # differing lines on each side; the time to compare grows with their square
+MAX_LINES = 4_000  # differing lines on each side; the time to compare grows with their square
 CONTEXT = 3  # equal lines that are shown around a difference
 
 
@@ -138,7 +138,7 @@ def compare(old: str, new: str) -> list[Line] | None:
     start = _common(before, after)
     end = _common(before[start:][::-1], after[start:][::-1])
     middle = before[start : len(before) - end], after[start : len(after) - end]
-    if max(map(len, middle)) > MOST_LINES:
+    if max(map(len, middle)) > MAX_LINES:
         return None
     return list(_lines(before, after, start, end))
 

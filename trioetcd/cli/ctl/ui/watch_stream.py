@@ -14,7 +14,7 @@ from trioetcd.cli.ctl.ui.protocol import (
     JSONObject,
     Query,
     Refusal,
-    Tell,
+    Send,
     key_of,
     number_of,
     text_of,
@@ -23,8 +23,8 @@ from trioetcd.client import Event, WatchCompacted
 from trioetcd.client.values import prefix_range
 from trioetcd.wire.errors import EtcdError
 
-MOST_WATCHES = 100  # watches of one page
-MOST_EVENTS = 200  # events in one line, which the page shows in one step
+MAX_WATCHES = 100  # watches of one page
+MAX_EVENTS = 200  # events in one line, which the page shows in one step
 
 
 @dataclass(frozen=True)
@@ -47,27 +47,27 @@ class Wanted:
         return cls(number, start, end, number_of(revision or "0"))
 
 
-async def watch(cluster: Cluster, query: Query, tell: Tell) -> None:
+async def watch(cluster: Cluster, query: Query, send_line: Send) -> None:
     """Run all watches of a page; each line has its watch's number and the revision it has reached.
 
     Raises:
         EtcdError: one of the watches is not allowed.
     """
     wanted = [Wanted.parse(number, text) for number, text in enumerate(query.all("watch"))]
-    if not 0 < len(wanted) <= MOST_WATCHES:
-        raise Refusal(HTTPStatus.BAD_REQUEST, f"a page watches 1 to {MOST_WATCHES} things")
+    if not 0 < len(wanted) <= MAX_WATCHES:
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"a page watches 1 to {MAX_WATCHES} things")
     sending, receiving = trio.open_memory_channel[JSONObject | EtcdError](0)
     failure: EtcdError | None = None
     async with trio.open_nursery() as nursery:
         for one in wanted:
             nursery.start_soon(_follow, cluster, one, sending.clone())
         sending.close()
-        async for told in receiving:
-            if isinstance(told, EtcdError):
-                failure = told
+        async for payload in receiving:
+            if isinstance(payload, EtcdError):
+                failure = payload
                 nursery.cancel_scope.cancel()
                 break
-            await tell(told)
+            await send_line(payload)
     if failure is not None:
         raise failure
 
@@ -75,11 +75,11 @@ async def watch(cluster: Cluster, query: Query, tell: Tell) -> None:
 async def _follow(
     cluster: Cluster, wanted: Wanted, sending: trio.MemorySendChannel[JSONObject | EtcdError]
 ) -> None:
-    """Run one watch; compacted changes are reported as a gap, and the watch goes on after it."""
+    """Run one watch; compacted changes are reported as a gap, and the watch resumes after it."""
     async with sending:
         while True:
             try:
-                await _tell(cluster, wanted, sending)
+                await _send_events(cluster, wanted, sending)
             except WatchCompacted as gap:
                 await sending.send({"watch": wanted.number, "gap": gap.compact_revision})
                 wanted = replace(wanted, revision=gap.compact_revision)
@@ -88,7 +88,7 @@ async def _follow(
                 return
 
 
-async def _tell(
+async def _send_events(
     cluster: Cluster, wanted: Wanted, sending: trio.MemorySendChannel[JSONObject | EtcdError]
 ) -> None:
     watching = cluster.client.watch(
@@ -98,22 +98,26 @@ async def _tell(
         started = {"watch": wanted.number, "revision": max(batches.next_revision - 1, 0)}
         await sending.send(started)
         async for batch in batches:
-            for first in range(0, len(batch.events), MOST_EVENTS):
-                last = first + MOST_EVENTS
-                told: JSONObject = {"watch": wanted.number, "revision": batch.revision}
-                told |= {"events": [_told(event) for event in batch.events[first:last]]}
-                await sending.send({**told, "more": last < len(batch.events)})
+            for first in range(0, len(batch.events), MAX_EVENTS):
+                last = first + MAX_EVENTS
+                payload: JSONObject = {"watch": wanted.number, "revision": batch.revision}
+                payload |= {"events": [_event_json(event) for event in batch.events[first:last]]}
+                await sending.send({**payload, "more": last < len(batch.events)})
 
 
-def _told(event: Event) -> JSONObject:
-    told: JSONObject = {"key": text_of(event.key), "revision": event.revision, "kind": event.kind}
+def _event_json(event: Event) -> JSONObject:
+    payload: JSONObject = {
+        "key": text_of(event.key),
+        "revision": event.revision,
+        "kind": event.kind,
+    }
     if not event.is_delete:
-        told |= {"version": event.kv.version, "size": len(event.value)}
-        told |= {"text": excerpt(event.value)}
-    return told
+        payload |= {"version": event.kv.version, "size": len(event.value)}
+        payload |= {"text": excerpt(event.value)}
+    return payload
 
 
-async def save(cluster: Cluster, query: Query, tell: Tell) -> None:
+async def save(cluster: Cluster, query: Query, send_line: Send) -> None:
     """Send the changes of a prefix between two revisions, with whole values.
 
     `to` must be a revision that changed the prefix.  With `text`, only keys that contain it are
@@ -128,6 +132,6 @@ async def save(cluster: Cluster, query: Query, tell: Tell) -> None:
         async for batch in cluster.session.each(batches):
             for event in batch.events:
                 if event.revision <= last and wanted in event.key.lower():
-                    await tell({"type": event.kind.upper(), **kv_json(event.kv)})
+                    await send_line({"type": event.kind.upper(), **kv_json(event.kv)})
             if batch.revision >= last:
                 return

@@ -21,7 +21,7 @@ from trioetcd.actors.cluster.initial_cluster import BadInitialCluster
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.wal.disk import write_file
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
-from trioetcd.cli.errors import CommandFailed, Exit
+from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.log_output import LineLog
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
@@ -32,6 +32,7 @@ from trioetcd.cli.util.in_place_move import Move, move
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
 from trioetcd.server.node.storage.restore import Restoration, restore
+from trioetcd.wire.go import go_quote
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.durable_files import copy_owner
 from trioetcd.wire.version import STORAGE_VERSION
@@ -56,6 +57,7 @@ def migrate(invocation: Invocation) -> None:
         return
     if invocation.parsed.is_on("back"):
         raise CommandFailed("--back goes with --in-place {data dir}", Exit.BAD_ARGUMENTS)
+    _validate_target(invocation.parsed.text("target-version"))
     path, output = invocation.required("data-dir"), invocation.parsed.text("output")
     if is_go(invocation.disk, path):
         needed = invocation.required("output")
@@ -69,6 +71,18 @@ def migrate(invocation: Invocation) -> None:
             _to_go(invocation, found, output)
         else:
             invocation.print(f"storage version {STORAGE_VERSION} needs no migration\n")
+
+
+def _validate_target(version: str) -> None:
+    """Reject a --target-version that etcdutl rejects, with its messages."""
+    if not version:
+        return
+    if version.count(".") != 1:
+        raise Misused(f'wrong target version format, expected "X.Y", got {go_quote(version)}')
+    for part in version.split("."):
+        if not part.isdecimal():
+            why = f"strconv.ParseInt: parsing {go_quote(part)}: invalid syntax"
+            raise Misused(f"failed to parse target version: {why}")
 
 
 def _move(invocation: Invocation) -> Move:
@@ -157,7 +171,7 @@ def _with_digest(pages: Iterable[bytes]) -> Iterator[bytes]:
 COMMANDS = [
     Command(
         ("migrate",),
-        "Takes over the data of a member of Go's etcd, or gives it trioetcd's",
+        "Converts a stopped member's data from etcd to trioetcd, or back",
         migrate,
         "--in-place {data dir} [--back] | --data-dir {data dir} --output {data dir or file}",
         flags=MIGRATE,

@@ -45,7 +45,7 @@ RESTORE = {
     "skip-hash-check": Flag(
         False, "Ignore snapshot integrity hash value (required if copied from data directory)"
     ),
-    "initial-memory-map-size": Flag(0, "Taken for etcdutl's sake; the database here needs none"),
+    "initial-memory-map-size": Flag(0, "Ignored; accepted for compatibility with etcdutl"),
     "bump-revision": Flag(0, "How much to increase the latest revision after restore"),
     "mark-compacted": Flag(
         False,

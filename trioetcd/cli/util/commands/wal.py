@@ -93,7 +93,7 @@ def _is_wanted(invocation: Invocation, line: LogRecord) -> bool:
 COMMANDS = [
     Command(
         ("wal", "dump"),
-        "Shows what stands in a member's log, an entry a line",
+        "Prints a member's log, one entry per line",
         dump,
         "<data dir or log dir>",
         flags=DUMP,

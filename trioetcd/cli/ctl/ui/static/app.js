@@ -3,17 +3,17 @@
 import { Refused, clusters as askClusters, server } from "./api.js";
 import { el, fill, icon, notice } from "./dom.js";
 import { marksPanel, watchMarks } from "./marks.js";
-import { allClusters, followHealth, health, overview, take } from "./overview.js";
+import { allClusters, followHealth, health, overview, take } from "./views/overview.js";
 import { address, go, here, places } from "./places.js";
 
 // Each view's script is loaded when it is opened first, or when there is time.
 const VIEWS = {
   overview: ["Overview", async () => overview],
-  keys: ["Keys", async () => (await import("./keys.js")).keys],
-  watch: ["Watch", async () => (await import("./watch.js")).watch],
-  leases: ["Leases & locks", async () => (await import("./leases.js")).leases],
-  actors: ["Actors", async () => (await import("./actors.js")).actors],
-  access: ["Users & roles", async () => (await import("./access.js")).access],
+  keys: ["Keys", async () => (await import("./views/keys.js")).keys],
+  watch: ["Watch", async () => (await import("./views/watch.js")).watch],
+  leases: ["Leases & locks", async () => (await import("./views/leases.js")).leases],
+  actors: ["Actors", async () => (await import("./views/actors.js")).actors],
+  access: ["Users & roles", async () => (await import("./views/access.js")).access],
 };
 const SPARE_MS = 3000; // after the start: then the other views are loaded
 const THEMES = ["light dark", "light", "dark"];

@@ -1,10 +1,10 @@
 // Who holds what, for how long, and who waits.
 
-import { isAbort, read } from "./api.js";
-import { el, fill, notice } from "./dom.js";
+import { isAbort, read } from "../api.js";
+import { el, fill, notice } from "../dom.js";
 import { follow } from "./overview.js";
-import { address } from "./places.js";
-import { brief, duration, number, plural, since, visible } from "./text.js";
+import { address } from "../places.js";
+import { brief, duration, number, plural, since, visible } from "../text.js";
 
 const LOOK_MS = 3000;
 

@@ -2,10 +2,10 @@
 // as the top of the tree by their name.
 // Source: WAI-ARIA Authoring Practices, tree view.
 
-import { Refused, isAbort, read } from "./api.js";
-import { el, fill, icon, notice } from "./dom.js";
-import { address } from "./places.js";
-import { brief, number, visible } from "./text.js";
+import { Refused, isAbort, read } from "../api.js";
+import { el, fill, icon, notice } from "../dom.js";
+import { address } from "../places.js";
+import { brief, number, visible } from "../text.js";
 
 export function makeTree({ cluster, prefix, signal }) {
   const root = el("ul", { class: "tree", role: "tree", "aria-label": `Keys under ${visible(prefix) || "the top"}` });

@@ -1,9 +1,9 @@
 // Users, roles, and what they may do.  Changes are made on the command line.
 
-import { isAbort, read } from "./api.js";
-import { el, fill, notice } from "./dom.js";
-import { address } from "./places.js";
-import { visible } from "./text.js";
+import { isAbort, read } from "../api.js";
+import { el, fill, notice } from "../dom.js";
+import { address } from "../places.js";
+import { visible } from "../text.js";
 
 const WORDS = { read: "read", write: "write", readwrite: "read and write" };
 

@@ -1,11 +1,11 @@
 // Changes under a prefix as they come: paused, filtered, saved.
 
-import { saveAddress } from "./api.js";
-import { el, fill, icon, notice } from "./dom.js";
-import { follow } from "./live.js";
-import { markButton } from "./marks.js";
-import { address, go } from "./places.js";
-import { brief, number, plural, size } from "./text.js";
+import { saveAddress } from "../api.js";
+import { el, fill, icon, notice } from "../dom.js";
+import { follow } from "../live.js";
+import { markButton } from "../marks.js";
+import { address, go } from "../places.js";
+import { brief, number, plural, size } from "../text.js";
 
 const MOST_ROWS = 1000;
 

@@ -1,12 +1,12 @@
 // One key: its value in several views, what is known of it, and changes that overwrite nothing unseen.
 
-import { Refused, change, isAbort, read } from "./api.js";
-import { announce, copyable, el, fill, icon, notice } from "./dom.js";
+import { Refused, change, isAbort, read } from "../api.js";
+import { announce, copyable, el, fill, icon, notice } from "../dom.js";
 import { showHistory } from "./history.js";
-import { follow } from "./live.js";
-import { markButton } from "./marks.js";
-import { address, go } from "./places.js";
-import { duration, number, size, visible } from "./text.js";
+import { follow } from "../live.js";
+import { markButton } from "../marks.js";
+import { address, go } from "../places.js";
+import { duration, number, size, visible } from "../text.js";
 
 const VIEWS = { text: "Text", json: "JSON", yaml: "YAML", hex: "Hex" };
 

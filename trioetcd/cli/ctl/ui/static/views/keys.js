@@ -1,10 +1,10 @@
 // Keys: a tree on the left, the chosen key on the right.
 
-import { Refused, isAbort, stream } from "./api.js";
-import { el, fill, icon, notice } from "./dom.js";
-import { markButton } from "./marks.js";
-import { address, go } from "./places.js";
-import { brief, number, plural, visible } from "./text.js";
+import { Refused, isAbort, stream } from "../api.js";
+import { el, fill, icon, notice } from "../dom.js";
+import { markButton } from "../marks.js";
+import { address, go } from "../places.js";
+import { brief, number, plural, visible } from "../text.js";
 import { makeTree } from "./tree.js";
 import { newKey, showKey } from "./value.js";
 

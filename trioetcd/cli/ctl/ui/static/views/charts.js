@@ -1,6 +1,6 @@
 // Small charts of the last ten minutes: a line for each series, and what it is at.
 
-import { el } from "./dom.js";
+import { el } from "../dom.js";
 
 const SECONDS = 600; // at most
 const LEAST_SECONDS = 60;

@@ -1,10 +1,10 @@
 // How clusters are: members, what to do about what is wrong, and the last ten minutes.
 
-import { Refused, isAbort, read } from "./api.js";
+import { Refused, isAbort, read } from "../api.js";
 import { chart } from "./charts.js";
-import { copyable, el, fill, notice } from "./dom.js";
-import { address } from "./places.js";
-import { milliseconds, number, size } from "./text.js";
+import { copyable, el, fill, notice } from "../dom.js";
+import { address } from "../places.js";
+import { milliseconds, number, size } from "../text.js";
 
 const LOOK_MS = 2500; // the server looks every 5 s
 const HEALTH_MS = 5000;

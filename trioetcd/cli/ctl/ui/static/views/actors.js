@@ -1,10 +1,10 @@
 // The live tree of a member's actors; only trioetcd has one.
 
-import { Refused, isAbort, read } from "./api.js";
-import { el, fill, notice } from "./dom.js";
+import { Refused, isAbort, read } from "../api.js";
+import { el, fill, notice } from "../dom.js";
 import { follow } from "./overview.js";
-import { address } from "./places.js";
-import { number, plural } from "./text.js";
+import { address } from "../places.js";
+import { number, plural } from "../text.js";
 
 const LOOK_MS = 1000;
 

@@ -1,9 +1,9 @@
 // The versions of a key, and what differs between two of them.
 
-import { isAbort, read, stream } from "./api.js";
-import { el, fill, notice } from "./dom.js";
-import { go } from "./places.js";
-import { moment, number, since, size } from "./text.js";
+import { isAbort, read, stream } from "../api.js";
+import { el, fill, notice } from "../dom.js";
+import { go } from "../places.js";
+import { moment, number, since, size } from "../text.js";
 
 const TIMES = 20;
 
