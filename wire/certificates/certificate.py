@@ -28,6 +28,7 @@ from trioetcd.wire.certificates.names import (
 from trioetcd.wire.certificates.pem import certificate_blocks
 
 CACHED_CERTIFICATES = 512  # parsing takes milliseconds, longer than the rest of a handshake
+MAX_CACHED_BYTES = 8192  # of one certificate, because strangers can fill the cache
 
 DIGITAL_SIGNATURE, KEY_CERT_SIGN = 0, 5  # bits of the key usage
 _KEY_USAGE_BITS = 9
@@ -119,10 +120,12 @@ class Certificate:
         )
 
 
-@lru_cache(maxsize=CACHED_CERTIFICATES)
+_cached_certificate = lru_cache(maxsize=CACHED_CERTIFICATES)(Certificate)
+
+
 def parse_certificate(der: bytes) -> Certificate:
     """Like `Certificate`, with a cache: the same peers connect again and again."""
-    return Certificate(der)
+    return _cached_certificate(der) if len(der) <= MAX_CACHED_BYTES else Certificate(der)
 
 
 def certificates_in(data: bytes) -> list[Certificate]:

@@ -193,7 +193,7 @@ class _ChainSearch:
             if not child.is_signed_by(issuer):
                 return False
         except Malformed as error:
-            self._error = f"{UNKNOWN_AUTHORITY} ({issuer.display_name}: {error})"
+            self._error = f"{UNKNOWN_AUTHORITY} (its key is malformed: {error})"
             return False
         if not issuer.is_valid_at(self._now):
             self._error = EXPIRED

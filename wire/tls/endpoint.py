@@ -79,7 +79,7 @@ class Endpoint:
         self._roots: Reloading[Roots] | None = None
         self._revoked: Reloading[frozenset[int]] | None = None
         own = (settings.cert_file, settings.key_file) if is_server else settings.shown_to_servers
-        if any(own) and not all(own):
+        if (is_server or any(own)) and not all(own):
             given = f"[key: {own[1]}, cert: {own[0]}]"
             raise TLSError(f"KeyFile and CertFile must both be present{given}")
         if any(own):

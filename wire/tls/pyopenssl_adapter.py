@@ -1,8 +1,8 @@
 """Encrypts and decrypts through private attributes of pyOpenSSL; no other module uses them.
 
 pyOpenSSL's public methods convert their arguments, allocate a buffer per call and raise an
-exception when there is nothing to read.  That costs more CPU time than the cryptography of a small
-request, and over a tenth of a whole call.  pyproject.toml allows only tested minor releases.
+exception when there is nothing to read.  With them a put over TLS needs a tenth more CPU time for a
+lone client, and a quarter more for ten.  pyproject.toml allows only tested minor releases.
 """
 
 from __future__ import annotations

@@ -12,7 +12,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from tests.wire.ca_files import Authority
-from tests.wire.certificates.forge import authority
+from tests.wire.certificates.forge import authority, key_pem
+from trioetcd.actors.auth.jwt_tokens import JWTTokens
+from trioetcd.actors.auth.tokens import JWTSettings
 from trioetcd.wire.certificates.certificate import certificates_in
 from trioetcd.wire.certificates.pem import flaw_of
 from trioetcd.wire.support.log import NullLog
@@ -137,6 +139,14 @@ def test_the_error_names_the_file_and_its_flaw(
     assert f"{copy} {flaw}" in str(refusal.value)
     if "converts it" in str(refusal.value):
         assert f" {copy} " in str(refusal.value).split("`")[1]
+
+
+@pytest.mark.parametrize("change", READABLE.values(), ids=READABLE)
+def test_the_keys_of_jwt_tokens_are_read_the_same_way(change: Callable[[str], bytes]):
+    own = authority("own")
+    public, private = change(own.pem.decode()), change(key_pem(own.key).decode())
+    token = JWTTokens(JWTSettings("ES256", private_key=private), lambda: 0).assign("a", "", 1, 1)
+    assert JWTTokens(JWTSettings("ES256", public_key=public), lambda: 0).identify(token, 1)
 
 
 def test_a_client_gets_the_same_error(tmp_path, settings: TLSSettings):

@@ -80,7 +80,8 @@ def test_the_extensions_of_a_stranger_are_not_parsed(monkeypatch: pytest.MonkeyP
     monkeypatch.delattr(asn1, "EXTENSIONS")
     monkeypatch.delattr(asn1, "NAME")
     stranger = f.authority("stranger")
-    sent = f.make("leaf", stranger, f.names()).with_others(stranger)
+    namesake = f.authority("stranger", key="secp256k1")
+    sent = f.make("leaf", stranger, f.names()).with_others(stranger, namesake)
     with pytest.raises(CertificateRejected, match="unknown authority"):
         verify(Sample(sent, [f.authority("root")]))
 

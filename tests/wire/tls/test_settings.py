@@ -189,6 +189,7 @@ def encrypted_key(settings: TLSSettings) -> TLSSettings:
         (lambda s: replace(s, trusted_ca_file=s.key_file), "tls: no certificate found in "),
         (lambda s: replace(s, crl_file=s.key_file), "x509: malformed crl "),
         (lambda s: replace(s, key_file=""), "KeyFile and CertFile must both be present"),
+        (lambda s: replace(s, cert_file="", key_file=""), "KeyFile and CertFile must both be"),
         (broken_key, "tls: failed to find any PEM data in key input"),
         (broken_certificate, "tls: failed to find any PEM data in certificate input"),
         (encrypted_key, "tls: cannot use "),
