@@ -41,6 +41,7 @@ from trioetcd.wire.tls.files import (
     parse_roots,
     system_roots,
 )
+from trioetcd.wire.tls.pyopenssl_adapter import clear_errors
 from trioetcd.wire.tls.settings import (
     ALPN,
     DEFAULT_SUITES,
@@ -136,6 +137,7 @@ class Endpoint:
             context.set_alpn_select_callback(_choose_protocol)
             if roots is not None:
                 _name_acceptable_cas(context, roots)
+        clear_errors()
         return context
 
     # -- The peer

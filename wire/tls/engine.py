@@ -20,7 +20,7 @@ from OpenSSL import SSL, crypto
 
 from trioetcd.wire.certificates.names import Identity, parse_ip
 from trioetcd.wire.tls.errors import PeerRefused, TLSFailure, go_message
-from trioetcd.wire.tls.pyopenssl_adapter import RecordBuffers
+from trioetcd.wire.tls.pyopenssl_adapter import RecordBuffers, clear_errors
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
 PeerVerifier = Callable[[list[bytes]], Identity]
@@ -80,19 +80,27 @@ class TLSEngine:
         """
         if self._failure is not None:
             raise self._failure
-        try:
-            self._ssl.do_handshake()
-            is_done = True
-        except SSL.WantReadError:
-            is_done = False
-        except SSL.Error as error:
-            raise _failure_of(error) from error
+        is_done = self._continue_handshake()
         if self._verify is not None and (is_done or self._has_early_certificate()):
             self._verify_peer(self._verify)
         if is_done:
             self._ssl.set_app_data(None)  # the secret for an alert
             self._is_open = True
         return is_done
+
+    def _continue_handshake(self) -> bool:
+        """Raises TLSFailure."""
+        try:
+            self._ssl.do_handshake()
+        except SSL.WantReadError:
+            return False
+        except SSL.Error as error:
+            # A complaint about a certificate hides the fact that OpenSSL only waits for input.
+            if self._ssl.want_read() and not _protocol_errors(error):
+                return False
+            raise _failure_of(error) from error
+        clear_errors()
+        return True
 
     def _has_early_certificate(self) -> bool:
         """With TLS 1.2 a client has the server's certificate a round trip before the end."""
@@ -224,8 +232,13 @@ def _sni(host: str) -> bytes:
 def _failure_of(error: SSL.Error) -> TLSFailure:
     if isinstance(error, SSL.SysCallError):
         return TLSFailure("EOF")
+    return TLSFailure(go_message(next(iter(_protocol_errors(error)), "")))
+
+
+def _protocol_errors(error: SSL.Error) -> list[str]:
+    """Return the reasons that OpenSSL's TLS layer gives; every fatal error has one."""
     stack = error.args[0] if error.args and isinstance(error.args[0], list) else []
-    return TLSFailure(go_message(stack[0][-1] if stack else ""))
+    return [reason for library, _, reason in stack if library == "SSL routines"]
 
 
 # -- Alerts

@@ -21,6 +21,15 @@ _ffi: Any = SSL._ffi  # type: ignore[attr-defined]
 _thread = threading.local()
 
 
+def clear_errors() -> None:
+    """Empty this thread's queue of OpenSSL errors.
+
+    A call that succeeds may leave errors there, for example about an extension that OpenSSL cannot
+    parse.  The next read of any connection would report them as its own failure.
+    """
+    _lib.ERR_clear_error()
+
+
 class RecordBuffers:
     """The memory buffers of one connection.
 

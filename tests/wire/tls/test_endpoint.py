@@ -162,6 +162,27 @@ def test_a_bug_in_the_verification_rejects_the_peer(
     assert alert == BAD_CERTIFICATE
 
 
+@pytest.mark.parametrize("version", VERSIONS)
+def test_an_extension_that_openssl_cannot_parse_breaks_no_connection(
+    settings: TLSSettings, version: str
+):
+    """OpenSSL leaves an error in the thread's queue, which all connections share."""
+    port = ServerTLS(replace(settings, max_version=version), NullLog())
+    client, server = ClientTLS(settings, NullLog()).engine("localhost"), port.engine()
+    join(client, server)
+    client.write(b"request")
+    record = client.drain()
+    middle = f.authority("middle", CA, f.extension("2.16.840.1.113730.1.1", b"no ASN.1"))
+    odd = presenting(settings, f.make("odd", middle, f.names()).with_others(middle))
+    for side in ("port", "dialer"):
+        assert not Checker(side, replace(settings, max_version=version)).error(odd)
+        server.feed(record[:1])
+        record = record[1:]
+        assert server.read(100) is None
+    server.feed(record)
+    assert server.read(100) == b"request"
+
+
 def test_the_number_of_a_peers_certificates_is_limited(settings: TLSSettings):
     many = f.make("leaf", CA).with_others(*[CA] * endpoint.MAX_PEER_CERTIFICATES)
     assert Checker("port", settings).error(presenting(settings, many)).endswith("the limit is 128")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 import socket
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
@@ -86,6 +87,11 @@ class Talker:
         self.said = self.rng.randbytes(size)
         self.heard = bytearray()
 
+    async def run(self) -> None:
+        # Older OpenSSL servers send session tickets, which a small pipe holds only if it is read.
+        await self.stream.do_handshake()
+        await both(self.speak, self.hear)
+
     async def speak(self) -> None:
         send_now = sender_of(self.stream)
         rest = self.said
@@ -109,10 +115,10 @@ class Talker:
 async def test_data_sent_both_ways_at_once_arrives_intact(makers: Makers, seed: int):
     rng = random.Random(seed)
     pipe_bytes = rng.choice((100, 2_000, 65_536))
-    client, server = await makers.joined(pipe_bytes)
+    client, server = makers.ends(*memory_stream_pair(pipe_bytes))
     size = min(1000 * pipe_bytes, 400_000)
     one, other = Talker(client, seed + 1, size), Talker(server, seed + 2, size)
-    await both(one.speak, one.hear, other.speak, other.hear)
+    await both(one.run, other.run)
     assert other.heard == one.said
     assert one.heard == other.said
 
@@ -192,8 +198,12 @@ async def test_the_engine_never_holds_more_than_a_record_to_be_sent(makers: Make
 
 @pytest.mark.parametrize("version", VERSIONS)
 async def test_a_closing_alert_is_eof_and_a_disconnect_is_an_error(makers: Makers, version: str):
+    makers.server = ServerTLS(replace(makers.settings, max_version=version), NullLog())
     for is_cut in (False, True):
         client, server = await makers.joined()
+        # Closing with unread input, such as an older OpenSSL's tickets, would be a reset.
+        await server.send_all(b"hello")
+        assert await client.receive_some() == b"hello"
         await client.send_all(b"half an answ")
         if is_cut:
             await transport_of(client).aclose()
