@@ -62,3 +62,10 @@ def test_completion_is_for_the_name(name: str, word: str, capsys):
     script = f"{capsys.readouterr().out}\n{ask}"
     out = subprocess.check_output(["bash"], input=script, text=True)
     assert out == f"{word}\ncomplete -o default -F __{name} {name}\n"
+
+
+@pytest.mark.parametrize(("name", "words"), [("etcd", []), ("trioetcd", ["serve"])])
+def test_only_etcd_logs_json_on_a_terminal(name: str, words: list[str], capsys, monkeypatch):
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    assert main([*words, "--data-dir=/dev/null"], name) == 1
+    assert capsys.readouterr().err.startswith('{"level":') == (name == "etcd")

@@ -11,6 +11,7 @@ from trioetcd.cli import text_lines
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.main import run_ctl
 from trioetcd.cli.main import main
+from trioetcd.server.config import tokens
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
@@ -97,3 +98,10 @@ async def test_an_oversized_profile_is_rejected(text: str, said: str, tmp_path):
     terminal = Terminal(MemoryNetwork())
     done = await terminal.run("--profile=p", "get", "a", XDG_CONFIG_HOME=str(tmp_path))
     assert (done.status, said in done.err) == (1, True)
+
+
+def test_endless_keys_and_certificates_are_rejected(capsys):
+    assert main(["util", "certs", "check", "/dev/zero"]) == 1
+    assert "/dev/zero is larger than" in capsys.readouterr().err
+    with pytest.raises(tokens.BadTokenOptions, match="/dev/zero is larger than"):
+        tokens._read("/dev/zero")

@@ -171,11 +171,15 @@ def _in_a_thread(function: Callable[[], None]) -> None:
     threading.Thread(target=function, name="log rotation", daemon=True).start()
 
 
-def open_log(settings: LogSettings) -> LineLog:
-    """Raises BadOutput."""
+def open_log(settings: LogSettings, *, json_on_terminal: bool = False) -> LineLog:
+    """Open the outputs.  Raises BadOutput.
+
+    Without --log-format a terminal gets columns, unless `json_on_terminal` asks for etcd's JSON.
+    """
     outputs = [_open(name, settings.rotation) for name in settings.outputs if name != "/dev/null"]
     on_terminal = bool(outputs) and all(output.isatty() for output in outputs)
-    as_json = not on_terminal if settings.format is None else settings.format == "json"
+    default = "console" if on_terminal and not json_on_terminal else "json"
+    as_json = (settings.format or default) == "json"
     return LineLog(outputs, level=settings.level, as_json=as_json)
 
 

@@ -92,7 +92,7 @@ def _start(command: str, arguments: Sequence[str], program: str) -> int:
             from trioetcd.cli.serve.main import serve
 
         set_compiler(NO_DECAY)
-        return serve(arguments)
+        return serve(arguments, program)
     with loading():
         run = getattr(import_module(f"trioetcd.cli.{command}.main"), command)
     return int(run(arguments, program))

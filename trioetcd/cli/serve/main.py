@@ -58,11 +58,11 @@ HTTP1 = (
 WORDS = {signal.SIGTERM: "terminated", signal.SIGINT: "interrupt"}  # Go's names of signals
 
 
-def serve(arguments: Sequence[str]) -> int:
+def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
     """Run a member until a signal; return the exit status, or die of that signal as etcd does."""
     try:
         config = load(arguments, os.environ, read_configuration)
-        log = open_log(config.log)
+        log = open_log(config.log, json_on_terminal=program == "etcd")
     except HelpAsked:
         say(full_help())
         return 0

@@ -5,14 +5,13 @@ Source: etcd server/auth/store.go (decomposeOpts, NewTokenProvider), options.go.
 
 from __future__ import annotations
 
-from pathlib import Path
-
 from trioetcd.actors.auth.tokens import DEFAULT_TTL, BadTokenOptions, JWTSettings
 from trioetcd.server.config.node_settings import SimpleTokenSettings, TokenSettings
 from trioetcd.wire.go import BadValue, read_duration
 from trioetcd.wire.net.network import reason
 
 INVALID = "auth: invalid auth options"
+MAX_KEY_BYTES = 1 << 20
 
 
 def token_settings(option: str, ttl: float) -> TokenSettings:
@@ -57,6 +56,10 @@ def _read(path: str) -> bytes:
     if not path:
         return b""
     try:
-        return Path(path).read_bytes()
+        with open(path, "rb") as file:
+            key = file.read(MAX_KEY_BYTES + 1)
     except OSError as error:
         raise BadTokenOptions(f"{INVALID}: open {path}: {reason(error)}") from error
+    if len(key) > MAX_KEY_BYTES:
+        raise BadTokenOptions(f"{INVALID}: {path} is larger than {MAX_KEY_BYTES} bytes")
+    return key

@@ -26,6 +26,8 @@ from trioetcd.cli.util.certificates import (
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.durable_files import write_files
+from trioetcd.wire.tls.errors import TLSError
+from trioetcd.wire.tls.files import read_file
 
 CA = "ca"
 CA_DAYS, DAYS = 3650, 365
@@ -235,9 +237,9 @@ def _read_file(invocation: Invocation, name: str) -> bytes:
 def _read_path(path: Path) -> bytes:
     """Raises CommandFailed."""
     try:
-        return path.read_bytes()
-    except OSError as error:
-        raise CommandFailed(f"open {path}: {reason(error)}") from error
+        return read_file(str(path)).data
+    except TLSError as error:
+        raise CommandFailed(str(error)) from error
 
 
 def _write(invocation: Invocation, name: str, pair: KeyPair, *, overwrite: bool) -> None:
