@@ -116,7 +116,6 @@ class Applier:
             for name, checked in {
                 "range": self._range_for,
                 "delete_range": self._delete_range_for,
-                "txn": self._txn_for,
                 "lease_revoke": self._lease_revoke_for,
             }.items()
         }
@@ -138,7 +137,7 @@ class Applier:
                 return self._put(data, start, end)
             payload = data[start:end]
             if number == TXN:
-                answer = self._txn(payload, self.checked_txns.take(data) or decode_txn(payload))
+                answer = self._txn(payload, data)
                 self.times.count(TXN)
                 return answer
             step = self._apply.get(number)
@@ -214,15 +213,21 @@ class Applier:
         self._refuse_write()
         return self.store.apply_delete_range(etcdserverpb.DeleteRangeRequest.FromString(payload))
 
-    def _txn(self, payload: bytes, flat: FlatTxn | None) -> tuple[int, bytes]:
-        """`flat`: the transaction as `decode_txn` returns it."""
+    def _txn(self, payload: bytes, data: bytes) -> tuple[int, bytes]:
+        """Apply the TxnRequest `payload` of the entry `data`."""
+        user = Identity(*user_of(data)) if self.auth.enabled else None
+        flat = self.checked_txns.take(data) or decode_txn(payload)
         if flat and not self.alarms.active:
+            if user is not None:
+                self.checks.flat_txn(user, flat, leases=not self._has_rules_of_3_5())
             answer = run_flat_txn(self.store, flat)
             if answer is not None:
                 return answer
         request = parse(etcdserverpb.TxnRequest, payload)
         if self.alarms.active:
             self._refuse_txn(request)
+        if user is not None:
+            self.checks.txn(user, request, leases=not self._has_rules_of_3_5())
         return self._do_txn(request)
 
     def _do_txn(self, request: etcdserverpb.TxnRequest) -> tuple[int, bytes]:
@@ -324,13 +329,6 @@ class Applier:
         request = etcdserverpb.DeleteRangeRequest.FromString(payload)
         self.checks.delete_range(user, request)
         return self.store.apply_delete_range(request)
-
-    def _txn_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
-        request = parse(etcdserverpb.TxnRequest, payload)
-        if self.alarms.active:
-            self._refuse_txn(request)
-        self.checks.txn(user, request, leases=not self._has_rules_of_3_5())
-        return self._do_txn(request)
 
     def _lease_revoke_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
         self._refuse_write()

@@ -7,10 +7,12 @@ Pure.  Source: etcd server/etcdserver/apply/auth.go; v3_server.go (checkLeaseRen
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Any
 
 from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.auth.tokens import Identity
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
+from trioetcd.actors.mvcc.flat_txn import FlatTxn
 from trioetcd.wire.pb import etcdserverpb
 
 MAX_CACHED = 1000  # permitted lease accesses that are cached
@@ -61,19 +63,37 @@ class AccessChecks:
         self._operations(identity, request.success, leases)
         self._operations(identity, request.failure, leases)
 
+    def flat_txn(self, identity: Identity, txn: FlatTxn, *, leases: bool = True) -> None:
+        """Like `txn`, for a decoded flat transaction."""
+        for _, _, key, _ in txn[0]:
+            self.auth.require_read(identity, key)
+        for kind, key, _, lease, request in (*txn[1], *txn[2]):
+            if request is not None:
+                self._operation(identity, kind, request, leases)
+            elif kind == "request_range":
+                self.auth.require_read(identity, key)
+            else:
+                self.auth.require_write(identity, key)
+                if lease and leases:
+                    self.lease_write(identity, lease)
+
     def _operations(
         self, identity: Identity, operations: Iterable[etcdserverpb.RequestOp], leases: bool
     ) -> None:
         for operation in operations:
-            match operation.WhichOneof("request"):
-                case "request_range":
-                    self.range(identity, operation.request_range)
-                case "request_put":
-                    self.put(identity, operation.request_put, lease=leases)
-                case "request_delete_range":
-                    self.delete_range(identity, operation.request_delete_range)
-                case "request_txn":
-                    self.txn(identity, operation.request_txn, leases=leases)
+            if kind := operation.WhichOneof("request"):
+                self._operation(identity, kind, getattr(operation, kind), leases)
+
+    def _operation(self, identity: Identity, kind: str, request: Any, leases: bool) -> None:
+        match kind:
+            case "request_range":
+                self.range(identity, request)
+            case "request_put":
+                self.put(identity, request, lease=leases)
+            case "request_delete_range":
+                self.delete_range(identity, request)
+            case "request_txn":
+                self.txn(identity, request, leases=leases)
 
     def lease_write(self, identity: Identity, lease: LeaseID) -> None:
         """Check that every key of a lease is writable, as a revoke or a renewal requires."""

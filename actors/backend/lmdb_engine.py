@@ -220,6 +220,15 @@ class LMDBEngine:
         return self._opened.size()
 
     def size_in_use(self) -> int:
+        """Counted once for each commit, because every Status call needs it."""
+        state = self._opened, self._environment.info()["last_txnid"]
+        if state != self._in_use[0]:
+            self._in_use = state, self._count_bytes_in_use()
+        return self._in_use[1]
+
+    _in_use: tuple[object, int] = None, 0
+
+    def _count_bytes_in_use(self) -> int:
         pages = 2  # the two meta pages
         with self._environment.begin() as transaction:
             for database in (None, *self._databases.values()):

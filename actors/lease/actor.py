@@ -1,6 +1,6 @@
 """Lessor actor: renews leases, and asks raft to revoke those that have expired.
 
-Inbox     256 calls; callers wait when it is full.
+Inbox     16,384 calls, each with a batch of queries; more are refused.
 Waits on  raft, to propose LeaseRevoke and LeaseCheckpoint, in tasks of their own: a renewal
           waits for the log only where the log must decide first.
 Restarts  yes: the queue is refilled from the table, and every TTL starts anew.
@@ -9,9 +9,9 @@ Restarts  yes: the queue is refilled from the table, and every TTL starts anew.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 import trio
 
@@ -28,7 +28,7 @@ from trioetcd.wire.errors import (
 )
 from trioetcd.wire.pb import etcdserverpb
 
-INBOX_CALLS = 256
+INBOX_CALLS = 16_384  # a few for each connection
 REVOKES_IN_FLIGHT = 16  # proposals at a time; etcd's value
 CLEARS_PER_ENTRY = 1000  # leases whose checkpoint one entry resets
 MAX_WAITING_RENEWALS = 10_000  # renewals that wait for the log; more are refused
@@ -49,18 +49,72 @@ class TimeLeft(NamedTuple):
     keys: list[bytes]
 
 
+Result = TimeLeft | BaseException
+RENEW, TIME_LEFT, KEYS = range(3)  # kinds of query; KEYS: the time left, and the keys in any order
+
+
+class Query(Protocol):
+    """A renewal, or a request for the time left."""
+
+    lease_id: LeaseID
+    kind: int
+
+    def settle(self, result: Result) -> None:
+        """Receive the result, as a `Reply`'s callback does.
+
+        Errors are LeaseNotFound, NotPrimaryLessor, and those of the log: the renewal of a lease
+        that has expired, or has a checkpoint, waits for the log.
+        """
+        ...
+
+
+class AwaitedQuery:
+    """A `Query` for which a task waits."""
+
+    def __init__(self, lease_id: LeaseID, kind: int) -> None:
+        self.lease_id = lease_id
+        self.kind = kind
+        self.result: Result | None = None
+        self._settled: Reply[None] = Reply()
+
+    def settle(self, result: Result) -> None:
+        self.result = result
+        self._settled.answer(None)
+
+    async def wait(self) -> TimeLeft:
+        """Return the result with its keys in order, or raise it."""
+        await self._settled.wait()
+        if isinstance(self.result, BaseException):
+            raise self.result
+        assert self.result is not None
+        return await with_sorted_keys(self.result)
+
+
+async def with_sorted_keys(left: TimeLeft) -> TimeLeft:
+    if len(left.keys) <= SORTED_ITEMS:
+        return left._replace(keys=sorted(left.keys))
+    ordered: list[bytes] = []
+    for share in sort_in_slices(left.keys, left.keys):
+        ordered += share
+        await trio.lowlevel.checkpoint()
+    return left._replace(keys=ordered)
+
+
 # Messages
 
 
 @dataclass(frozen=True, slots=True)
-class Renew(Call[int]):
-    lease_id: LeaseID
+class Queries(Call[None]):
+    """Answered when each query has its result, or waits for the log."""
+
+    queries: Sequence[Query]
 
 
 @dataclass(frozen=True, slots=True)
-class TimeToLive(Call[TimeLeft]):
-    lease_id: LeaseID
-    with_keys: bool
+class Extend:
+    """A packet: restart the TTLs of those leases that have not expired."""
+
+    lease_ids: list[LeaseID]
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,34 +161,22 @@ class CheckpointAnswered(Notice):
 class Lessor:
     """Handle of the lessor, for other tasks.  It outlives restarts of the actor."""
 
-    def __init__(self) -> None:
-        self.inbox = Inbox("lessor", calls=INBOX_CALLS)
+    def __init__(self, *, inline_steps: bool = False) -> None:
+        self.inbox = Inbox(
+            "lessor", calls=INBOX_CALLS, packets=INBOX_CALLS, inline_steps=inline_steps
+        )
         self.term: int | None = None  # the last known term, for a restarted actor
         self.expired_total = 0
+        self.renewed_total = 0
 
-    async def renew(self, lease_id: LeaseID) -> int:
-        """Restart a lease's TTL and return it, in seconds.
+    def ask(self, queries: Sequence[Query], reply: Reply[None]) -> None:
+        """Send `Queries`.  If `reply` is refused, the queries get no results."""
+        if not self.inbox.try_send(Queries(queries, reply=reply), inline=True):
+            reply.refuse(ActorStopped("lessor") if self.inbox.closed else TooManyRequests())
 
-        If the lease has expired but is not revoked yet, this waits for the log.
-
-        Raises:
-            LeaseNotFound: the lease was never granted, or was revoked.
-            NotPrimaryLessor: this member does not lead.
-            ActorStopped: the lessor has stopped and will not answer.
-        """
-        return await self.inbox.call(Renew(lease_id))
-
-    async def time_to_live(self, lease_id: LeaseID, *, keys: bool = False) -> TimeLeft:
-        """Return the time left of a lease.  Raises as `renew`."""
-        left = await self.inbox.call(TimeToLive(lease_id, keys))
-        if len(left.keys) <= SORTED_ITEMS:
-            left.keys.sort()
-            return left
-        ordered: list[bytes] = []
-        for share in sort_in_slices(left.keys, left.keys):
-            ordered += share
-            await trio.lowlevel.checkpoint()
-        return left._replace(keys=ordered)
+    def extend(self, lease_ids: list[LeaseID]) -> None:
+        if lease_ids:
+            self.inbox.post((Extend(lease_ids),), inline=True)
 
     async def leases(self) -> list[LeaseID]:
         """Return all leases, those that expire first at the front.  Works on followers, too."""
@@ -225,11 +267,11 @@ class _State:
     propose: Propose
     term: int | None = field(init=False)
     # Renewals of expired leases, which wait until the lease is revoked.
-    overdue: dict[LeaseID, list[Reply[int]]] = field(default_factory=dict)
+    overdue: dict[LeaseID, list[Query]] = field(default_factory=dict)
     # Renewals of leases whose checkpoint must be reset in the log first, and those whose reset has
     # been proposed.
-    to_clear: dict[LeaseID, list[Reply[int]]] = field(default_factory=dict)
-    clearing: dict[LeaseID, list[Reply[int]]] = field(default_factory=dict)
+    to_clear: dict[LeaseID, list[Query]] = field(default_factory=dict)
+    clearing: dict[LeaseID, list[Query]] = field(default_factory=dict)
     is_checkpointing: bool = False
     backlog: deque[LeaseID] = field(default_factory=deque)  # leases that no task has taken yet
     revoking: set[LeaseID] = field(default_factory=set)  # leases in the backlog or with a task
@@ -251,10 +293,12 @@ class _State:
     def handle(self, messages: Iterable[object], now: float) -> None:
         for message in messages:
             match message:
-                case Renew(lease_id=lease_id, reply=reply):
-                    self._renew(lease_id, reply, now)
-                case TimeToLive():
-                    message.reply.capture(self._time_left, message, now, refusals=EtcdError)
+                case Queries(queries=queries, reply=reply):
+                    for query in queries:
+                        self._serve(query, now)
+                    reply.answer(None)
+                case Extend(lease_ids=lease_ids):
+                    self.queue.extend(lease_ids, now)
                 case Leases():
                     message.reply.answer(self.queue.leases())
                 case LeasesChanged(changes=changes):
@@ -268,43 +312,43 @@ class _State:
                 case RevokesAnswered():
                     pass  # the notice has woken the actor, which then starts more revokes
 
-    # -- Renewals
+    # -- Queries
 
-    def _renew(self, lease_id: LeaseID, reply: Reply[int], now: float) -> None:
+    def _serve(self, query: Query, now: float) -> None:
+        lease_id, queue = query.lease_id, self.queue
         try:
-            if self.queue.is_expired(lease_id, now):
-                self._defer(self.overdue, lease_id, reply)
-            elif self.queue.has_checkpoint(lease_id):
-                self._defer(self.to_clear, lease_id, reply)
+            if query.kind != RENEW:
+                left, ttl = queue.remaining(lease_id, now)
+                keys = self.table.unordered_keys_of(lease_id) if query.kind == KEYS else ()
+                query.settle(TimeLeft(left, ttl, list(keys)))
+            elif queue.is_expired(lease_id, now):
+                self._defer(self.overdue, query)
+            elif queue.has_checkpoint(lease_id):
+                self._defer(self.to_clear, query)
             else:
-                reply.answer(self.queue.renew(lease_id, now))
+                ttl = queue.renew(lease_id, now)
+                self.lessor.renewed_total += 1
+                query.settle(TimeLeft(ttl, ttl, []))
         except EtcdError as refusal:
-            reply.refuse(refusal)
+            query.settle(refusal)
 
-    def _defer(
-        self, waiting: dict[LeaseID, list[Reply[int]]], lease_id: LeaseID, reply: Reply[int]
-    ) -> None:
+    def _defer(self, waiting: dict[LeaseID, list[Query]], query: Query) -> None:
         if self.waiting >= MAX_WAITING_RENEWALS:
             raise TooManyRequests
-        waiting.setdefault(lease_id, []).append(reply)
+        waiting.setdefault(query.lease_id, []).append(query)
         self.waiting += 1
 
-    def _refuse(self, replies: Iterable[Reply[int]], error: EtcdError) -> None:
-        for reply in replies:
-            reply.refuse(error)
+    def _refuse(self, queries: Iterable[Query], error: EtcdError) -> None:
+        for query in queries:
+            query.settle(error)
             self.waiting -= 1
-
-    def _time_left(self, message: TimeToLive, now: float) -> TimeLeft:
-        remaining, granted = self.queue.remaining(message.lease_id, now)
-        keys = self.table.unordered_keys_of(message.lease_id) if message.with_keys else ()
-        return TimeLeft(remaining, granted, list(keys))
 
     def give_up_leadership(self) -> None:
         """Refuse the renewals that wait, and forget the proposals.  The new leader handles them."""
         self.queue.demote()
         for waiting in (self.overdue, self.to_clear, self.clearing):
-            for replies in waiting.values():
-                self._refuse(replies, NotPrimaryLessor())
+            for queries in waiting.values():
+                self._refuse(queries, NotPrimaryLessor())
             waiting.clear()
         self.backlog.clear()
         self.revoking.clear()
@@ -375,12 +419,12 @@ class _State:
     ) -> None:
         self.is_checkpointing = False
         cleared, self.clearing = self.clearing, {}
-        for lease_id, replies in cleared.items():
+        for queries in cleared.values():
             if error is not None:
-                self._refuse(replies, error)
+                self._refuse(queries, error)
                 continue
-            for reply in replies:
+            for query in queries:
                 self.waiting -= 1
-                self._renew(lease_id, reply, now)
+                self._serve(query, now)
         if error is not None:
             self.queue.postpone_checkpoints(lease_ids, now)

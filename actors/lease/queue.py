@@ -169,6 +169,12 @@ class LeaseQueue:
         lease.deadline = now + lease.ttl
         return lease.ttl
 
+    def extend(self, lease_ids: Iterable[LeaseID], now: float) -> None:
+        """Like `renew`, for those of the leases that can expire and have not."""
+        for lease in filter(None, map(self._leases.get, lease_ids)):
+            if now < lease.deadline < NEVER:
+                lease.deadline = now + lease.ttl
+
     def is_expired(self, lease_id: LeaseID, now: float) -> bool:
         """Return whether the lease has expired and is not revoked yet.  Raises as `renew`."""
         return self._find(lease_id).deadline <= now

@@ -209,6 +209,15 @@ class Store:
         assert row is not None
         return b"\x12%b%b\x20\x01" % (encode_length(len(row)), row)  # kvs = 2, count = 4
 
+    def read_key_at(self, key: bytes, revision: int) -> bytes:
+        """Like `read_key`, at a revision.  Raises Compacted, FutureRevision."""
+        if revision > self.revision:
+            raise FutureRevision
+        if revision < self.compact_revision:
+            raise Compacted
+        row = self.row_at(key, revision)
+        return b"" if row is None else b"\x12%b%b\x20\x01" % (encode_length(len(row)), row)
+
     def is_alive(self, key: bytes) -> bool:
         record = self.index.get(key)
         return record is not None and record[3] > 0

@@ -19,7 +19,7 @@ from tests.sim.slowness import Slowness, simulate_slowness
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline import reads
-from trioetcd.server.api.services.lease import PrimaryLessor
+from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.services.watch import StreamSink
 from trioetcd.testing.disk import _File
 from trioetcd.testing.trace import Trace
@@ -126,8 +126,8 @@ def test_discarding_late_read_indexes_is_detected(monkeypatch):
 
 
 def test_lease_responses_from_a_lagging_leader_are_detected(monkeypatch):
-    async def unconfirmed(_) -> None:
-        await trio.lowlevel.checkpoint()
+    def unconfirmed(self, queries, reply) -> None:
+        self.local.ask(queries, reply)
 
     async def play(cluster: Cluster) -> None:
         (await cluster.leader()).slow_disk(0.3)
@@ -135,7 +135,7 @@ def test_lease_responses_from_a_lagging_leader_are_detected(monkeypatch):
             with trio.move_on_after(30):
                 await client.churn_leases()
 
-    monkeypatch.setattr(PrimaryLessor, "_confirm_leadership", unconfirmed)
+    monkeypatch.setattr(PrimaryLessor, "_ask_here", unconfirmed)
     stale = pytest.RaisesExc(Violation, match="after its revoke|reports the keys")
     with pytest.RaisesGroup(stale, flatten_subgroups=True):
         run_scenario(0, play)

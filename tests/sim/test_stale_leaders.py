@@ -151,6 +151,6 @@ def test_a_lease_does_not_expire_while_its_renewal_waits_for_the_read_index():
             cluster.slow_links(0.4)
             await trio.sleep(4.8)
             assert await renews(connection)
-            assert leader.node.parts.lessors.renewed_total == 1
+            assert leader.node.parts.lessor.renewed_total == 1
 
     run_scenario(6, play)

@@ -4,19 +4,42 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 
 import pytest
 import trio
 
 from tests.actors.lease.test_table import Rows
-from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.kernel import ActorStopped, Reply
 from trioetcd.actors.lease import actor
-from trioetcd.actors.lease.actor import REVOKES_IN_FLIGHT, Lessor, run_lessor
+from trioetcd.actors.lease.actor import (
+    KEYS,
+    RENEW,
+    REVOKES_IN_FLIGHT,
+    TIME_LEFT,
+    AwaitedQuery,
+    Lessor,
+    run_lessor,
+)
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.wire.errors import LeaseNotFound, NotPrimaryLessor, RequestTimeout, TooManyRequests
 from trioetcd.wire.pb import etcdserverpb
 
 ELECTION = 1.0  # seconds
+
+
+async def ask(lessor: Lessor, lease_id: int, kind: int):
+    query = AwaitedQuery(lease_id, kind)
+    lessor.ask([query], Reply(lambda _: None, query.settle))
+    return await query.wait()
+
+
+async def renewed(lessor: Lessor, lease_id: int) -> int:
+    return (await ask(lessor, lease_id, RENEW)).granted_ttl
+
+
+async def time_to_live(lessor: Lessor, lease_id: int, *, keys: bool = False):
+    return await ask(lessor, lease_id, KEYS if keys else TIME_LEFT)
 
 
 class Log:
@@ -131,7 +154,7 @@ async def test_a_renewal_restarts_the_ttl(log, autojump_clock):
     async with log.running() as lessor:
         log.grant(7, 10)
         await trio.sleep(6)
-        assert await lessor.renew(7) == 10
+        assert await renewed(lessor, 7) == 10
         await trio.sleep(9.9)
         assert log.revoked() == []
         await trio.sleep(0.2)
@@ -143,16 +166,16 @@ async def test_a_lease_that_is_kept_alive_does_not_expire(log, autojump_clock):
         log.grant(7, 10)
         for _ in range(400):
             await trio.sleep(9)
-            assert await lessor.renew(7) == 10
+            assert await renewed(lessor, 7) == 10
         assert log.revoked() == []
 
 
 async def test_an_unknown_lease_is_not_renewed(log, autojump_clock):
     async with log.running() as lessor:
         with pytest.raises(LeaseNotFound):
-            await lessor.renew(7)
+            await renewed(lessor, 7)
         with pytest.raises(LeaseNotFound):
-            await lessor.time_to_live(7)
+            await time_to_live(lessor, 7)
 
 
 async def test_a_renewal_of_an_expired_lease_waits_for_the_log(log, autojump_clock):
@@ -168,7 +191,7 @@ async def test_a_renewal_of_an_expired_lease_waits_for_the_log(log, autojump_clo
         async with trio.open_nursery() as nursery:
             nursery.start_soon(open_gate_at_12)
             with pytest.raises(LeaseNotFound):
-                await lessor.renew(7)
+                await renewed(lessor, 7)
         assert trio.current_time() == 12.0
 
 
@@ -179,7 +202,7 @@ async def test_renewals_of_others_do_not_wait_for_a_revoke(log, autojump_clock):
         log.gate = trio.Event()
         await trio.sleep(10.5)
         assert log.in_flight == 1
-        assert await lessor.renew(8) == 20
+        assert await renewed(lessor, 8) == 20
         assert trio.current_time() == 10.5
 
 
@@ -235,8 +258,8 @@ async def test_time_to_live_returns_time_left_granted_ttl_and_keys(log, autojump
         log.table.attach(7, b"b")
         log.table.attach(7, b"a")
         await trio.sleep(2.5)
-        assert await lessor.time_to_live(7) == (7, 10, [])
-        assert await lessor.time_to_live(7, keys=True) == (7, 10, [b"a", b"b"])
+        assert await time_to_live(lessor, 7) == (7, 10, [])
+        assert await time_to_live(lessor, 7, keys=True) == (7, 10, [b"a", b"b"])
 
 
 async def test_leases_are_listed_soonest_first(log, autojump_clock):
@@ -252,7 +275,7 @@ async def test_a_follower_expires_no_lease_and_refuses_renewals(log, autojump_cl
         await trio.sleep(1000)
         assert log.proposed == []
         assert await lessor.leases() == [7]
-        for ask in (lessor.renew, lessor.time_to_live):
+        for ask in (partial(renewed, lessor), partial(time_to_live, lessor)):
             with pytest.raises(NotPrimaryLessor):
                 await ask(7)
 
@@ -278,7 +301,7 @@ async def test_the_end_of_a_leadership_ends_its_revokes_and_renewals(log, autoju
 
         async def renew_too_late() -> None:
             with pytest.raises(NotPrimaryLessor):
-                await lessor.renew(1)
+                await renewed(lessor, 1)
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(renew_too_late)
@@ -331,7 +354,7 @@ async def test_a_lessor_that_stops_answers_all_callers(log, autojump_clock):
 
     async def renew() -> None:
         try:
-            await log.lessor.renew(7)
+            await renewed(log.lessor, 7)
         except (ActorStopped, NotPrimaryLessor) as error:
             outcomes.append(type(error))
 
@@ -352,9 +375,9 @@ async def test_the_number_of_renewals_that_wait_for_the_log_is_limited(
     monkeypatch.setattr(actor, "MAX_WAITING_RENEWALS", 3)
     refused = []
 
-    async def renew(lessor: Lessor) -> None:
+    async def renewed(lessor: Lessor) -> None:
         try:
-            await lessor.renew(7)
+            await renewed(lessor, 7)
         except (LeaseNotFound, TooManyRequests) as error:
             refused.append(type(error))
 
@@ -400,7 +423,7 @@ async def test_a_renewal_resets_the_checkpoint_before_it_is_answered(log, autoju
         answered = []
 
         async def renew() -> None:
-            answered.append(await lessor.renew(7))
+            answered.append(await renewed(lessor, 7))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(renew)
@@ -420,9 +443,9 @@ async def test_a_renewal_fails_with_the_error_of_the_log(log, autojump_clock):
         await trio.sleep(301)
         log.refusal = RequestTimeout()
         with pytest.raises(RequestTimeout):
-            await lessor.renew(7)
+            await renewed(lessor, 7)
         log.refusal = None
-        assert await lessor.renew(7) == 1000
+        assert await renewed(lessor, 7) == 1000
 
 
 async def test_a_new_leader_continues_from_the_checkpoint(log, autojump_clock):

@@ -13,7 +13,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.actors.lease.test_actor import ELECTION, Log
+from tests.actors.lease.test_actor import ELECTION, Log, renewed
 from trioetcd.trio_internals import repeatable
 from trioetcd.wire.errors import EtcdError, LeaseExists, RequestTimeout
 
@@ -57,7 +57,7 @@ class Run:
 
     async def _renew(self, lease_id: int) -> None:
         with suppress(EtcdError):
-            assert await self.log.lessor.renew(lease_id) > 0
+            assert await renewed(self.log.lessor, lease_id) > 0
         self.renewals -= 1
 
     def lead(self, _: trio.Nursery) -> None:

@@ -120,13 +120,15 @@ async def test_a_new_leader_renews_no_lease_that_the_last_one_has_revoked(autoju
         await old.caller.call(path + "Revoke", revoke, etcdserverpb.LeaseRevokeResponse)
         await old.node.parts.raft.transfer_leadership(new.node.member_id)
         await trio.sleep(1)
+        renewal = etcdserverpb.LeaseKeepAliveRequest(ID=9).SerializeToString()
         with pytest.raises(NotPrimaryLessor):  # members and clients ask again then
-            await new.node.parts.lessors.renew_here(9)
+            await new.node.parts.lessors.serve_renew(renewal)
         machine.apply = apply
         for committed in held:
             apply(*committed)
+        await trio.sleep(1)
         with pytest.raises(LeaseNotFound):
-            await new.node.parts.lessors.renew(9)
+            await new.node.parts.lessors.serve_renew(renewal)
 
 
 async def test_a_lease_is_renewed_through_any_member_and_lives_on_under_another_leader(

@@ -89,7 +89,7 @@ def _raft(parts: Components) -> Iterator[Family]:
     status, reads = parts.raft.status, parts.reads
     me = parts.membership.members.get(parts.member_id)
     learner = me is not None and me.is_learner
-    pending = parts.kv.pending + parts.proposals.pending
+    pending = len(parts.dispatcher.pending) + parts.proposals.pending
     failed = status.proposals_failed + parts.proposals.timed_out
     server = "etcd_server"
     yield gauge(f"{server}_has_leader", "Whether a leader exists.", bool(status.leader))

@@ -155,7 +155,7 @@ def _leases(parts: Components) -> Iterator[Family]:
     table, lessor, debugging = parts.leases, parts.lessor, "etcd_debugging"
     yield counter(f"{debugging}_lease_granted_total", "Leases granted.", table.granted_total)
     yield counter(f"{debugging}_lease_revoked_total", "Leases revoked.", table.revoked_total)
-    yield counter(f"{debugging}_lease_renewed_total", "Renewals.", parts.lessors.renewed_total)
+    yield counter(f"{debugging}_lease_renewed_total", "Renewals.", parts.lessor.renewed_total)
     yield counter(
         f"{debugging}_server_lease_expired_total", "Leases that expired.", lessor.expired_total
     )

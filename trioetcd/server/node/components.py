@@ -32,9 +32,11 @@ from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.admission import CallFilter, CommitTimes, FilteredRegistry, Quota
+from trioetcd.server.api.pipeline.dispatcher import Dispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.local_calls import Caller
 from trioetcd.server.api.pipeline.permissions import Permissions
+from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.services.auth import AuthService, Passwords
@@ -42,7 +44,7 @@ from trioetcd.server.api.services.cluster import ClusterService
 from trioetcd.server.api.services.concurrency import ElectionService, LockService
 from trioetcd.server.api.services.health import HealthService
 from trioetcd.server.api.services.kv import KVService
-from trioetcd.server.api.services.lease import LeaseService, PrimaryLessor
+from trioetcd.server.api.services.lease import LeaseService
 from trioetcd.server.api.services.maintenance import DowngradeService, MaintenanceService
 from trioetcd.server.api.services.peer_rpcs import PeerRPCs
 from trioetcd.server.api.services.reflection import ReflectionService
@@ -194,7 +196,7 @@ class Components:
             inline_steps=inline,
         )
         self.raft = RaftActor(self.member_id, inline_steps=inline)
-        self.lessor = Lessor()
+        self.lessor = Lessor(inline_steps=inline)
         # Without a data directory the WAL's segments occupy memory.
         retention = (
             settings.retention if settings.data_dir else replace(settings.retention, max_wals=1)
@@ -247,7 +249,17 @@ class Components:
         )
         self.gate = CallFilter(self.raft.status, self.membership, settings.election_timeout)
         self.lessors = PrimaryLessor(
-            self.lessor, self.raft, self.reads, self.links, settings.request_timeout
+            self.lessor, self.raft.status, self.reads, self.links, settings.request_timeout
+        )
+        self.dispatcher = Dispatcher(
+            self.proposals,
+            self.reads,
+            self.headers.write,
+            self.raft.status,
+            self.quota,
+            self.gate,
+            self.permissions,
+            self.slow,
         )
 
     def _count_puts(self) -> int:
@@ -255,7 +267,6 @@ class Components:
 
     def _build_services(self, settings: NodeSettings, seams: Seams) -> None:
         """Build the services that other parts use directly."""
-        self.kv = _make_kv(self)
         self.cluster = _make_cluster(self)
         self.maintenance = _make_maintenance(self)
         self.auth_service = _make_auth(self, seams)
@@ -417,14 +428,13 @@ def _register_all(parts: Components) -> FilteredRegistry:
             await parts.reads.leader_applied()
 
     services = (
-        parts.kv,
+        _make_kv(parts),
         WatchService(
             parts.hub, parts.permissions.require_read, permissions_applied, parts.settings.release
         ),
         LeaseService(
+            parts.dispatcher,
             parts.lessors,
-            parts.proposals,
-            parts.quota,
             parts.ids,
             parts.headers.write,
             lambda: parts.store.revision,
@@ -452,15 +462,14 @@ def _register_all(parts: Components) -> FilteredRegistry:
 def _make_kv(parts: Components) -> KVService:
     settings = parts.settings
     return KVService(
+        parts.dispatcher,
         parts.store,
         parts.proposals,
         parts.reads,
         parts.headers,
         parts.raft.status,
         parts.quota,
-        parts.gate,
         parts.permissions,
-        parts.slow,
         parts.applier.checked_txns,
         max_txn_ops=settings.max_txn_ops,
         chunk_bytes=settings.max_request_bytes,
@@ -470,6 +479,7 @@ def _make_kv(parts: Components) -> KVService:
 def _make_cluster(parts: Components) -> ClusterService:
     settings = parts.settings
     return ClusterService(
+        parts.dispatcher,
         parts.membership,
         parts.raft,
         parts.links,
@@ -488,6 +498,7 @@ def _make_cluster(parts: Components) -> ClusterService:
 
 def _make_maintenance(parts: Components) -> MaintenanceService:
     return MaintenanceService(
+        parts.dispatcher,
         parts.store,
         parts.apply_actor,
         parts.backend,

@@ -8,7 +8,7 @@
     ├─ peers                  one_for_one, 10 in 60 s: links to other members
     │  └─ links  link-ID …
     ├─ edge                   one_for_one, no restarts: services for clients
-    │  └─ proposals  gate  audit  tracing
+    │  └─ proposals  leases  gate  audit  tracing
     └─ transport              one_for_one, no restarts: gRPC and HTTP ports (`ports.py`)
        └─ peer-port  metrics-port  client-port
 
@@ -208,7 +208,11 @@ def peers(parts: Components, begin: Callable[[Child], None]) -> list[Child]:
 
 
 def edge(parts: Components) -> list[Child]:
-    children = [Child("proposals", parts.kv.run), Child("gate", parts.gate.run)]
+    children = [
+        Child("proposals", parts.dispatcher.run),
+        Child("leases", parts.lessors.run),
+        Child("gate", parts.gate.run),
+    ]
     if parts.audit is not None:
         audit = partial(
             run_audit, parts.audit, parts.audit_file, parts.backend_worker, parts.log_to

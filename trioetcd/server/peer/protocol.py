@@ -31,6 +31,7 @@ SNAPSHOT = f"{_SERVICE}/Snapshot"
 MEMBERS = f"{_SERVICE}/Members"
 LEASE_RENEW = f"{_SERVICE}/LeaseRenew"
 LEASE_TIME_TO_LIVE = f"{_SERVICE}/LeaseTimeToLive"
+LEASE_QUERIES = f"{_SERVICE}/LeaseQueries"  # a batch of both; trioetcd 0.1 lacks it
 HASH_KV = f"{_SERVICE}/HashKV"
 PROMOTE = f"{_SERVICE}/Promote"
 VERSION = f"{_SERVICE}/Version"

@@ -19,6 +19,7 @@ from trioetcd.wire.support.timing import Histogram, doubling
 REQUEST_BOUNDS = doubling(0.001, 14)  # seconds; etcd's
 RANGE_BOUNDS = doubling(0.0001, 20)
 RANGE, READ_ONLY_TXN = "Range", "ReadonlyTxn"  # the types of requests that are not proposed
+_READ_TYPES = {"Range": RANGE, "Txn": READ_ONLY_TXN}  # by method
 
 
 class Stages(Protocol):
@@ -50,7 +51,7 @@ class RequestTimes:
         self.responding: Stages | None = None  # of the batch that gets its responses right now
 
     def note_writes(self, calls: list[UnaryCall], seconds: float, success: bool) -> None:
-        """Count a batch of KV writes, whose types are the names of their methods."""
+        """Count a batch of writes, whose types are the names of their methods."""
         methods = [call.method for call in calls]
         for method in set(methods):
             self.requests[method.name, success].note(seconds, methods.count(method))
@@ -58,6 +59,12 @@ class RequestTimes:
     def note_proposal(self, entry: bytes, seconds: float, success: bool) -> None:
         """Count any other proposed request."""
         self.requests[_type_of(decode(entry, 0)[0]), success].note(seconds)
+
+    def note_refused_reads(self, calls: list[UnaryCall], waited: float) -> None:
+        """Count reads that got no read index."""
+        for call in calls:
+            if call.method.name in _READ_TYPES:
+                self.requests[_READ_TYPES[call.method.name], False].note(waited)
 
     def note_reads(
         self, kind: str, waited: float, reading: float, success: bool, count: int = 1

@@ -9,12 +9,11 @@ Source: etcd server/etcdserver/api/v3rpc/{interceptor,util,quota}.go, server/sto
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 
 import trio
 
 from trioetcd.actors.cluster.membership import Membership
-from trioetcd.actors.kernel import ActorStopped, Reply
+from trioetcd.actors.kernel import Reply
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.permissions import Permissions
@@ -214,17 +213,6 @@ class Quota:
     def when_alarmed(self, refuse: Callable[[], None]) -> None:
         """Raise the alarm, then call `refuse`: a client that is refused must find the alarm."""
         self._raise_alarm(Reply(lambda _: refuse(), lambda _: refuse()))
-
-    async def reserve_or_alarm(self, cost: int) -> None:
-        """`reserve` for a call that may wait: raises the alarm, and then NoSpace."""
-        try:
-            self.reserve(cost)
-        except NoSpace:
-            alarmed: Reply[None] = Reply()
-            self._raise_alarm(alarmed)
-            with suppress(ActorStopped):
-                await alarmed.wait()
-            raise
 
 
 class CommitTimes(Histogram):

@@ -26,9 +26,8 @@ GATEWAY = "grpcgateway-accept"  # metadata of calls that the gateway makes for i
 
 class Rule(Enum):
     OPEN = "allowed without a user"
-    KNOWN = "any user"
     ROOT = "users with the role root"
-    OWN = "checked by the handler, for the keys in the request"
+    OWN = "checked by the handler: a known user, or the keys in the request"
     APPLIED = "checked when it is applied"
 
 
@@ -40,16 +39,14 @@ def _rules() -> dict[str, Rule]:
         },
         "/etcdserverpb.Watch/": {Rule.OWN: "Watch"},
         "/etcdserverpb.Lease/": {
-            Rule.KNOWN: "LeaseGrant LeaseRevoke LeaseTimeToLive",
-            Rule.OWN: "LeaseLeases LeaseKeepAlive",
+            Rule.OWN: "LeaseGrant LeaseRevoke LeaseTimeToLive LeaseLeases LeaseKeepAlive",
         },
         "/etcdserverpb.Cluster/": {
             Rule.OWN: "MemberList",
             Rule.ROOT: "MemberAdd MemberRemove MemberUpdate MemberPromote",
         },
         "/etcdserverpb.Maintenance/": {
-            Rule.KNOWN: "Status",
-            Rule.OWN: "Alarm",
+            Rule.OWN: "Alarm Status",
             Rule.ROOT: "Defragment Hash HashKV Snapshot MoveLeader Downgrade",
         },
         "/etcdserverpb.Auth/": {
@@ -162,6 +159,10 @@ class Permissions:
             return self.identify(context)
         except NotYetApplied as early:
             await self.reached(early.index)
+        return self.identify_now(context)
+
+    def identify_now(self, context: Context) -> Identity:
+        """`identify`, for a call that cannot wait for entries any more."""
         try:
             return self.identify(context)
         except NotYetApplied:
@@ -192,7 +193,10 @@ class Permissions:
 
     async def require_known(self, context: Context) -> Identity:
         """Return the call's user.  Raises EtcdError if authentication is on and there is none."""
-        who = await self.who(context)
+        return self.known(await self.who(context))
+
+    def known(self, who: Identity) -> Identity:
+        """Like `require_known`, for a user that has been identified."""
         if self.auth.enabled and who is ANONYMOUS:
             raise UserEmpty
         self.auth.require_valid(who)
@@ -250,10 +254,4 @@ class Permissions:
 
     def _check_of(self, path: str) -> Callable[[Context], Awaitable[object]] | None:
         """The rule of a method.  Raises KeyError if it has none."""
-        match RULES[path]:
-            case Rule.KNOWN:
-                return self.require_known
-            case Rule.ROOT:
-                return self.require_root
-            case _:
-                return None
+        return self.require_root if RULES[path] is Rule.ROOT else None

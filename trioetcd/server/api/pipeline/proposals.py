@@ -1,7 +1,7 @@
 """Proposals: wraps requests into log entries, sends them to raft, and returns their results.
 
 All changes of the store pass through here, as `Propose` messages.  `Proposals.propose` serves one
-request in a task of its own.  The KV service needs no task: `PendingProposals` proposes the writes
+request in a task of its own.  The dispatcher needs no task: `PendingProposals` proposes the writes
 that a port has read in one pass as one batch, and responds to them from raft's reply.
 Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce).
 """
@@ -51,7 +51,7 @@ class Proposals:
         self._permissions = permissions
         self.timeout = request_timeout
         self._max_bytes = max_request_bytes
-        self.pending = 0  # without those of the KV service
+        self.pending = 0  # without those of the dispatcher
         self.timed_out = 0
         self.times = RequestTimes()
 
@@ -140,7 +140,7 @@ class Proposals:
 
 
 class PendingProposals:
-    """Batches of KV writes, from their validation to their responses.
+    """Batches of writes, from their validation to their responses.
 
     Invariant: every added call is answered once, at the latest after the request timeout.
     """

@@ -33,10 +33,11 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.core.ready import Status
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Message, MessageType, NodeID
+from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import AUTHORIZATION, BEARER, Permissions
 from trioetcd.server.api.pipeline.reads import Reads
-from trioetcd.server.api.pipeline.request_parser import parse
+from trioetcd.server.api.pipeline.request_parser import parse, parse_flat
 from trioetcd.server.api.services.maintenance import transfer_leadership
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import PROMOTE, TOKEN
@@ -75,6 +76,7 @@ _CHANGES = {
 class ClusterService:
     def __init__(
         self,
+        dispatcher: Dispatcher,
         membership: Membership,
         raft: RaftActor,
         links: Links,
@@ -91,6 +93,7 @@ class ClusterService:
         max_learners: int,
     ) -> None:
         """`strict`: refuse changes that would lose the quorum (`--strict-reconfig-check`)."""
+        self._dispatcher = dispatcher
         self._membership = membership
         self._raft = raft
         self._links = links
@@ -108,7 +111,7 @@ class ClusterService:
         self.promotion_failures: dict[str, int] = {}  # by etcd's name for the reason
 
     def register(self, registry: Registry) -> None:
-        registry.unary(f"{_SERVICE}/MemberList", self.member_list)
+        self._dispatcher.register(registry, f"{_SERVICE}/MemberList", self.member_list)
         registry.unary(f"{_SERVICE}/MemberAdd", self.member_add)
         registry.unary(f"{_SERVICE}/MemberRemove", self.member_remove)
         registry.unary(f"{_SERVICE}/MemberUpdate", self.member_update)
@@ -117,12 +120,16 @@ class ClusterService:
     def _members(self) -> list[etcdserverpb.Member]:
         return [member.to_message() for member in self._membership.all]
 
-    async def member_list(self, call: UnaryCall) -> bytes:
+    def member_list(self, call: UnaryCall, batch: Batch) -> None:
         """List the members as this one knows them, or linearizably if the client asks for that."""
-        request = parse(etcdserverpb.MemberListRequest, call)
-        if request.linearizable:
-            await self._reads.current()
-        await self._permissions.require_known(call.context)
+        request = parse_flat(etcdserverpb.MemberListRequest, call)
+        self._dispatcher.read(self._answer_member_list, not request.linearizable, call, batch)
+
+    def _answer_member_list(self, call: UnaryCall, batch: Batch) -> None:
+        batch.known_user(call)
+        call.reply(batch.shared(self._member_list_response))
+
+    def _member_list_response(self) -> bytes:
         response = etcdserverpb.MemberListResponse(members=self._members())
         return self._headers.write(0) + response.SerializeToString()
 

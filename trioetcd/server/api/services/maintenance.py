@@ -21,11 +21,12 @@ from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.pipeline.admission import Quota
+from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
-from trioetcd.server.api.pipeline.request_parser import parse
+from trioetcd.server.api.pipeline.request_parser import parse, parse_flat
 from trioetcd.server.api.pipeline.sliced_work import read_through
 from trioetcd.server.peer.links import Links
 from trioetcd.wire.errors import (
@@ -58,6 +59,7 @@ _NOT_HASHED = {(META, CONSISTENT_INDEX), (META, TERM), (META, STORAGE_VERSION)}
 class MaintenanceService:
     def __init__(
         self,
+        dispatcher: Dispatcher,
         store: Store,
         apply_actor: ApplyActor,
         backend: BackendActor,
@@ -74,6 +76,7 @@ class MaintenanceService:
         timeout: float,
     ) -> None:
         """`timeout` in seconds, for calls without a deadline."""
+        self._dispatcher = dispatcher
         self._store = store
         self._apply_actor = apply_actor
         self._backend = backend
@@ -92,7 +95,7 @@ class MaintenanceService:
 
     def register(self, registry: Registry) -> None:
         registry.unary(f"{_SERVICE}/Alarm", self.alarm)
-        registry.unary(f"{_SERVICE}/Status", self.status)
+        self._dispatcher.register(registry, f"{_SERVICE}/Status", self.status)
         registry.unary(f"{_SERVICE}/Defragment", self.defragment)
         registry.unary(f"{_SERVICE}/Hash", self.hash)
         registry.unary(f"{_SERVICE}/HashKV", self.hash_kv)
@@ -115,9 +118,13 @@ class MaintenanceService:
         revision, body = await self._proposals.propose("alarm", call.payload, call.context)
         return self._headers.write(revision) + body
 
-    async def status(self, call: UnaryCall) -> bytes:
+    def status(self, call: UnaryCall, batch: Batch) -> None:
         """The state of this member, without contacting others."""
-        parse(etcdserverpb.StatusRequest, call)
+        batch.known_user(call)
+        parse_flat(etcdserverpb.StatusRequest, call)
+        call.reply(batch.shared(self._status_response))
+
+    def _status_response(self) -> bytes:
         raft, engine = self._raft.status, self._backend.backend.engine
         errors = [] if raft.leader else [NoLeader.text]
         for row in self._alarms.get():

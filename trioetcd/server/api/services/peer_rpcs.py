@@ -10,10 +10,11 @@ from collections.abc import Mapping
 
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.services.cluster import ClusterService
-from trioetcd.server.api.services.lease import LeaseRPCs, PrimaryLessor
 from trioetcd.server.peer.protocol import (
     HASH_KV,
+    LEASE_QUERIES,
     LEASE_RENEW,
     LEASE_TIME_TO_LIVE,
     MEMBERS,
@@ -40,10 +41,10 @@ class PeerRPCs:
         self._cluster_id = cluster_id
         self._membership = membership
         self._cluster = cluster
-        leases = LeaseRPCs(lessors)
         self.answers: Mapping[str, RPCHandler] = {
-            LEASE_RENEW: leases.renew,
-            LEASE_TIME_TO_LIVE: leases.time_to_live,
+            LEASE_QUERIES: lessors.serve_batch,
+            LEASE_RENEW: lessors.serve_renew,
+            LEASE_TIME_TO_LIVE: lessors.serve_time_to_live,
             HASH_KV: hash_kv,
             PROMOTE: self._promote,
         }

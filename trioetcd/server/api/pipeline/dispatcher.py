@@ -1,0 +1,244 @@
+"""Dispatcher: serves frequent calls in the step that reads them, without a task for each.
+
+All complete calls in one chunk from a connection arrive together.  A method's handler is a plain
+function.  It responds at once, or adds the call to what the batch proposes, reads after a read
+index, or sends to an actor.  Rare methods, and those that wait several times, are coroutines.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any, TypeVar
+
+import trio
+
+from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
+from trioetcd.actors.kernel import Reply
+from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.observe.request_times import RANGE, ReadIndexWait
+from trioetcd.server.api.observe.slow_requests import SlowRequestLog
+from trioetcd.server.api.pipeline.admission import CallFilter, Quota
+from trioetcd.server.api.pipeline.permissions import RULES, NotYetApplied, Permissions, Rule
+from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, refuse_all
+from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.wire.errors import EtcdError, NoSpace, TooManyRequests
+from trioetcd.wire.grpc.metadata import Metadata
+from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall, finish
+from trioetcd.wire.support.invariant import invariant
+
+MAX_DEFERRED = 1024  # calls with a token that the local log does not have yet
+
+T = TypeVar("T")
+
+Handler = Callable[[UnaryCall, "Batch"], None]
+"""Serves a call of a batch.  May raise EtcdError, which refuses the call, or NotYetApplied."""
+
+
+class Batch:
+    """The calls of one connection that are served in one step, sorted by what they wait for."""
+
+    __slots__ = (
+        "_metadata",
+        "_permissions",
+        "_shared",
+        "_user",
+        "auth_enabled",
+        "entries",
+        "gathered",
+        "key_reads",
+        "waited",
+        "writers",
+    )
+
+    def __init__(self, permissions: Permissions, waited: float = 0.0) -> None:
+        self.auth_enabled = permissions.auth.enabled
+        self.waited = waited  # seconds, for a read index
+        self.entries: list[bytes] = []
+        self.writers: list[UnaryCall] = []
+        self.key_reads = 0  # answered reads of one key, which are timed together
+        self.gathered: dict[Callable[[list[Any]], Rest | None], list[Any]] = {}
+        self._permissions = permissions
+        self._metadata: Metadata | None = None  # of the calls that `_user` has made
+        self._user = ANONYMOUS
+        self._shared: tuple[object, bytes] = None, b""
+
+    def user(self, call: UnaryCall) -> Identity:
+        """`Permissions.identify`, once for calls with the same headers.
+
+        Users and tokens cannot change within a step, so the result is never outdated.
+        """
+        if self.auth_enabled and call.context.metadata is not self._metadata:
+            self._user = self._permissions.identify(call.context)
+            self._metadata = call.context.metadata
+        return self._user
+
+    def known_user(self, call: UnaryCall) -> Identity:
+        """Like `user`, but raises EtcdError if authentication is on and there is none."""
+        return self._permissions.known(self.user(call)) if self.auth_enabled else ANONYMOUS
+
+    def shared(self, make: Callable[[], bytes]) -> bytes:
+        """A response that depends only on the member's state, made once for a run of calls."""
+        if self._shared[0] != make:
+            self._shared = make, make()
+        return self._shared[1]
+
+    def gather(self, consumer: Callable[[list[T]], Rest | None], item: T) -> None:
+        """Have `consumer` called once, at the end of the batch, with all of its items."""
+        self.gathered.setdefault(consumer, []).append(item)
+
+
+class Dispatcher:
+    """Invariant: every accepted call is answered once, at the latest at its timeout."""
+
+    def __init__(
+        self,
+        proposals: Proposals,
+        reads: Reads,
+        write_header: Callable[[int], bytes],
+        status: RaftStatus,
+        quota: Quota,
+        call_filter: CallFilter,
+        permissions: Permissions,
+        slow: SlowRequestLog,
+    ) -> None:
+        self.pending = PendingProposals(proposals, write_header, slow)
+        self._proposals = proposals
+        self._reads = reads
+        self._status = status
+        self._quota = quota
+        self._filter = call_filter
+        self._permissions = permissions
+        self._slow = slow
+        self._times = proposals.times
+        self._now = trio.lowlevel.current_clock().current_time
+        self._handlers: dict[str, Handler] = {}
+        self._run_handlers: dict[str, Callable[[list[UnaryCall], Batch], None]] = {}
+        self._deferred = 0
+        self._nursery: trio.Nursery | None = None  # while it runs
+
+    def register(self, registry: Registry, path: str, handler: Handler) -> None:
+        """Serve a unary method."""
+        self.add(path, handler)
+        registry.batch(self, path)
+
+    def add(self, path: str, handler: Handler) -> None:
+        """Serve calls with this path.  Their handler checks permissions itself."""
+        invariant(RULES[path] is Rule.OWN, "the method's rule would not be checked", path=path)
+        self._handlers[path] = handler
+
+    def add_run(self, path: str, handler: Callable[[list[UnaryCall], Batch], None]) -> None:
+        """Offer chunks that begin with this method to a handler that may propose leading calls."""
+        self._run_handlers[path] = handler
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Answer proposals that time out, and retry calls that wait for their token."""
+        async with trio.open_nursery() as self._nursery:
+            task_status.started()
+            await self.pending.run()
+
+    # -- One chunk's calls
+
+    def submit(self, calls: list[UnaryCall]) -> Rest | None:
+        """`BatchHandler.submit`."""
+        batch, began = Batch(self._permissions), self._now()
+        handlers, is_open = self._handlers, self._filter.is_open
+        if len(calls) > 1 and is_open and calls[0].method.path in self._run_handlers:
+            self._run_handlers[calls[0].method.path](calls, batch)
+        for call in calls[len(batch.entries) :]:
+            try:
+                if not is_open and call.method.kind == "unary":  # streams are filtered as a whole
+                    self._filter.check(call)
+                handlers[call.method.path](call, batch)
+            except (EtcdError, NotYetApplied) as error:
+                self._failed(call, error)
+        return self._finish(batch, began, len(calls))
+
+    def resume(self, calls: list[tuple[UnaryCall, Handler]], waited: float = 0.0) -> Rest | None:
+        """Like `submit`, for calls that have waited, each with its next step."""
+        batch, began = Batch(self._permissions, waited), self._now()
+        for call, handler in calls:
+            try:
+                handler(call, batch)
+            except (EtcdError, NotYetApplied) as error:
+                self._failed(call, error)
+        return self._finish(batch, began, len(calls))
+
+    def _finish(self, batch: Batch, began: float, calls: int) -> Rest | None:
+        if batch.key_reads:
+            mean = (self._now() - began) / calls
+            self._times.note_reads(RANGE, batch.waited, mean, True, batch.key_reads)
+        rest = self.pending.add(batch.entries, batch.writers) if batch.entries else None
+        for consumer, items in batch.gathered.items():
+            if (more := consumer(items)) is not None:
+                rest = partial(_in_order, rest, more)
+        return rest
+
+    def _failed(self, call: UnaryCall, error: EtcdError | NotYetApplied) -> None:
+        if isinstance(error, NoSpace):
+            self._quota.when_alarmed(partial(call.refuse, error))
+        elif isinstance(error, EtcdError):
+            call.refuse(error)
+        elif self._nursery is None or self._deferred >= MAX_DEFERRED:
+            call.refuse(TooManyRequests())
+        else:
+            self._deferred += 1
+            self._nursery.start_soon(self._resubmit, call, error.index)
+
+    async def _resubmit(self, call: UnaryCall, index: int) -> None:
+        """Submit a call again once the log has been applied as far as its token needs."""
+        try:
+            await self._permissions.reached(index)
+            await finish(self.submit([call]))
+        except EtcdError as refusal:
+            call.refuse(refusal)
+        finally:
+            self._deferred -= 1
+
+    # -- For handlers
+
+    def propose(self, tag: bytes, payload: bytes, cost: int, call: UnaryCall, batch: Batch) -> None:
+        """Add the entry of a validated write; `cost` is 0 if it does not grow the database."""
+        user = batch.user(call) if batch.auth_enabled else ANONYMOUS
+        entry = self._proposals.entry(tag, payload, user)
+        if cost:
+            self._quota.reserve(cost)
+        batch.entries.append(entry)
+        batch.writers.append(call)
+
+    def read(self, handler: Handler, serializable: bool, call: UnaryCall, batch: Batch) -> None:
+        """Run the handler of a read: at once, or when the local state is current."""
+        if serializable or self._status.reads_open:
+            handler(call, batch)
+        else:
+            batch.gather(self._wait_for_read_index, (call, handler))
+
+    def _wait_for_read_index(self, waiting: list[tuple[UnaryCall, Handler]]) -> None:
+        """Request one read index for all reads of the chunk, and answer them once it is applied."""
+        began, calls = self._now(), [call for call, _ in waiting]
+
+        def end_wait() -> float:
+            took = self._now() - began
+            if took > self._slow.request_seconds:
+                self._slow.waited(calls, took)
+            return took
+
+        def refuse(error: BaseException) -> None:
+            self._times.note_refused_reads(calls, end_wait())
+            refuse_all(calls, error)
+
+        def answer(_: None) -> None:
+            waited = end_wait()
+            self._times.responding = ReadIndexWait(waited)
+            connection = calls[0].connection
+            connection.cork()
+            self.resume(waiting, waited)  # reads leave no rest
+            connection.uncork()
+            self._times.responding = None
+
+        self._reads.ask(Reply(answer, refuse))
+
+
+async def _in_order(first: Rest | None, second: Rest) -> None:
+    await finish(first)
+    await finish(second)

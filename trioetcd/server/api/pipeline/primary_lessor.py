@@ -1,0 +1,330 @@
+"""Primary lessor: takes renewals and TimeToLive requests to the leader's lessor, in batches.
+
+The leader responds only after a read index.  Its own state alone proves nothing: a follower may
+have applied and acknowledged a revoke that the leader has yet to apply, and a leader that is cut
+off or was suspended does not know that its successor has revoked the lease.
+
+A follower forwards the queries of one pass of the event loop in one RPC, without waiting for
+earlier ones.  etcd and trioetcd 0.1 lack that RPC, so such a leader gets one for each query.
+Source: etcd server/etcdserver/v3_server.go (LeaseRenew, leaseTimeToLive).
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import takewhile
+from math import inf
+from typing import TypeVar
+
+import trio
+from google.protobuf.message import DecodeError, Message
+
+from trioetcd.actors.kernel import ActorStopped, Reply
+from trioetcd.actors.lease.actor import (
+    KEYS,
+    RENEW,
+    TIME_LEFT,
+    AwaitedQuery,
+    Lessor,
+    Query,
+    Result,
+    TimeLeft,
+    with_sorted_keys,
+)
+from trioetcd.actors.lease.table import LeaseID
+from trioetcd.actors.mvcc.step_limits import SORTED_ITEMS
+from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.peer.links import Links
+from trioetcd.server.peer.protocol import LEASE_QUERIES, LEASE_RENEW, LEASE_TIME_TO_LIVE
+from trioetcd.wire.errors import (
+    EtcdError,
+    LeaseNotFound,
+    NotPrimaryLessor,
+    Refused,
+    RequestTimeout,
+    Status,
+    Stopped,
+)
+from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unavailable
+from trioetcd.wire.pb import etcdserverpb
+
+RETRY_SECONDS = 0.05  # between attempts without a reachable leader; etcd's
+BATCH_QUERIES = 1024  # in one RPC: a step of a few milliseconds at the leader
+SINGLE_RPCS = 512  # under way at a time; each one to an etcd leader takes a connection
+
+# LEASE_QUERIES is a sequence of records each way.  A granted TTL is positive, so other values of it
+# say that the lease does not exist, or that the query has to wait and must be sent by itself.
+_QUERY = struct.Struct(">qB")  # lease, kind
+_RESULT = struct.Struct(">qq")  # seconds left, granted TTL
+_NOT_FOUND, _SEND_ALONE = 0, -1
+
+M = TypeVar("M", bound=Message)
+
+
+class _Open:
+    """A `Query` of a client, which is repeated until it has a result or times out."""
+
+    __slots__ = ("_primary", "kind", "lease_id", "respond")
+
+    def __init__(
+        self,
+        primary: PrimaryLessor,
+        lease_id: LeaseID,
+        kind: int,
+        respond: Callable[[TimeLeft | EtcdError], None],
+    ) -> None:
+        self._primary = primary
+        self.lease_id = lease_id
+        self.kind = kind
+        self.respond = respond
+
+    def settle(self, result: Result) -> None:
+        self._primary.settle(self, result)
+
+
+class PrimaryLessor:
+    """Calls the leader's lessor, here or on another member, for at most `timeout` seconds.
+
+    Invariant: each query gets one response, and is in `_deadlines` until then.
+    """
+
+    def __init__(
+        self, local: Lessor, status: RaftStatus, reads: Reads, links: Links, timeout: float
+    ) -> None:
+        self.local = local
+        self.query = partial(_Open, self)  # (lease, kind, respond) -> a query for `ask`
+        self._status = status
+        self._reads = reads
+        self._links = links
+        self._timeout = timeout
+        self._deadlines: dict[_Open, float] = {}  # the earliest first
+        self._to_forward: list[_Open] = []
+        self._to_retry: list[_Open] = []
+        self._unbatched_term = 0  # its leader lacks LEASE_QUERIES
+        self._single_rpcs = trio.Semaphore(SINGLE_RPCS)
+        self._nursery: trio.Nursery | None = None  # while it runs
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Hold the tasks that forward and retry, and refuse queries that time out."""
+        deadlines = self._deadlines
+        async with trio.open_nursery() as self._nursery:
+            task_status.started()
+            try:
+                while True:
+                    now = trio.current_time()
+                    self._refuse_late(now)
+                    await trio.sleep_until(next(iter(deadlines.values()), now + self._timeout))
+            finally:
+                self._nursery = None
+                while deadlines:
+                    deadlines.popitem()[0].respond(Stopped())
+
+    def _refuse_late(self, now: float) -> None:
+        for query, _ in list(takewhile(lambda item: item[1] <= now, self._deadlines.items())):
+            del self._deadlines[query]
+            query.respond(RequestTimeout())
+
+    def ask(self, queries: list[_Open]) -> None:
+        """Start queries.  Never waits; a sole voter usually responds before this returns."""
+        if self._nursery is None:
+            for query in queries:
+                query.respond(Stopped())
+            return
+        self._deadlines.update(dict.fromkeys(queries, trio.current_time() + self._timeout))
+        self._attempt(queries, self._nursery)
+
+    def _attempt(self, queries: list[_Open], nursery: trio.Nursery) -> None:
+        if self._status.is_leader:
+            self._ask_here(queries, Reply(lambda _: None, partial(_settle_all, queries)))
+            return
+        if not self._to_forward:
+            nursery.start_soon(self._forward_waiting, nursery)
+        self._to_forward += queries
+
+    def settle(self, query: _Open, result: Result) -> None:
+        """Respond to a query, or repeat it if another attempt may succeed."""
+        nursery = self._nursery
+        if nursery is None or query not in self._deadlines:
+            return  # it has timed out
+        if not isinstance(result, TimeLeft) and _may_retry(result):
+            if not self._to_retry:
+                nursery.start_soon(self._retry, nursery)
+            self._to_retry.append(query)
+            return
+        del self._deadlines[query]
+        if not isinstance(result, TimeLeft):
+            query.respond(result if isinstance(result, EtcdError) else Stopped())
+        elif len(result.keys) > SORTED_ITEMS:
+            nursery.start_soon(_respond_with_sorted_keys, query, result)
+        else:
+            result.keys.sort()
+            query.respond(result)
+
+    async def _retry(self, nursery: trio.Nursery) -> None:
+        await trio.sleep(RETRY_SECONDS)
+        queries, self._to_retry = self._to_retry, []
+        for batch in _batches([query for query in queries if query in self._deadlines]):
+            self._attempt(batch, nursery)
+
+    async def leases(self) -> list[LeaseID]:
+        """All leases: current ones at a leader, and as in etcd the locally known ones elsewhere."""
+        if self._status.is_leader:
+            await self._reads.current()
+        try:
+            return await self.local.leases()
+        except ActorStopped:
+            raise Stopped from None
+
+    # -- At the leader
+
+    def _ask_here(self, queries: Sequence[Query], reply: Reply[None]) -> None:
+        """Like `Lessor.ask`, once a quorum has confirmed this leader and all commits are applied.
+
+        Leases are also extended on arrival, so that they cannot expire during that wait.
+        """
+
+        def confirmed(_: None) -> None:
+            if self._status.is_leader:
+                self.local.ask(queries, reply)
+            else:
+                reply.refuse(NotPrimaryLessor())
+
+        if self._status.reads_open or not self._status.is_leader:
+            confirmed(None)
+        else:
+            self.local.extend([query.lease_id for query in queries if query.kind == RENEW])
+            self._reads.ask(Reply(confirmed, lambda _: reply.refuse(NotPrimaryLessor())))
+
+    async def serve_batch(self, payload: bytes) -> bytes:
+        """Serve LEASE_QUERIES.  One lease that waits for the log does not delay the others."""
+        if len(payload) % _QUERY.size or len(payload) > BATCH_QUERIES * _QUERY.size:
+            raise Refused(Status.INVALID_ARGUMENT, "not a batch of lease queries")
+        queries = [AwaitedQuery(*fields) for fields in _QUERY.iter_unpack(payload)]
+        await self._serve(queries)
+        return b"".join([_encode_result(query.result) for query in queries])
+
+    async def serve_renew(self, payload: bytes) -> bytes:
+        query = AwaitedQuery(etcdserverpb.LeaseKeepAliveRequest.FromString(payload).ID, RENEW)
+        await self._serve([query])
+        ttl = (await query.wait()).granted_ttl
+        return etcdserverpb.LeaseKeepAliveResponse(ID=query.lease_id, TTL=ttl).SerializeToString()
+
+    async def serve_time_to_live(self, payload: bytes) -> bytes:
+        request = etcdserverpb.LeaseTimeToLiveRequest.FromString(payload)
+        query = AwaitedQuery(request.ID, KEYS if request.keys else TIME_LEFT)
+        await self._serve([query])
+        left = await query.wait()
+        return etcdserverpb.LeaseTimeToLiveResponse(
+            ID=request.ID, TTL=left.remaining, grantedTTL=left.granted_ttl, keys=left.keys
+        ).SerializeToString()
+
+    async def _serve(self, queries: list[AwaitedQuery]) -> None:
+        reply: Reply[None] = Reply()
+        self._ask_here(queries, reply)
+        try:
+            await reply.wait()
+        except ActorStopped:
+            raise NotPrimaryLessor from None  # the next leader has its own lessor
+
+    # -- At a follower
+
+    async def _forward_waiting(self, nursery: trio.Nursery) -> None:
+        queries, self._to_forward = self._to_forward, []
+        status, batched = self._status, []
+        has_batches = (
+            status.term != self._unbatched_term and status.leader not in self._links.etcd_members
+        )
+        for query in queries:
+            if has_batches and query.kind != KEYS:
+                batched.append(query)
+            else:
+                nursery.start_soon(self._forward_alone, query)
+        for batch in _batches(batched):
+            nursery.start_soon(self._forward_batch, batch, nursery)
+
+    async def _forward_batch(self, queries: list[_Open], nursery: trio.Nursery) -> None:
+        term = self._status.term
+        request = b"".join([_QUERY.pack(query.lease_id, query.kind) for query in queries])
+        try:
+            response = await self._call_leader(LEASE_QUERIES, request)
+            if len(response) != len(queries) * _RESULT.size:
+                raise Refused(Status.INTERNAL, "the leader's response about leases is malformed")
+        except EtcdError as error:
+            if error.status is not Status.UNIMPLEMENTED:
+                _settle_all(queries, error)
+                return
+            self._unbatched_term = term
+            response = _RESULT.pack(0, _SEND_ALONE) * len(queries)
+        for query, (left, granted) in zip(queries, _RESULT.iter_unpack(response), strict=True):
+            if granted == _SEND_ALONE:
+                nursery.start_soon(self._forward_alone, query)
+            else:
+                query.settle(TimeLeft(left, granted, []) if granted else LeaseNotFound())
+
+    async def _forward_alone(self, query: _Open) -> None:
+        forward = self._forward_renewal if query.kind == RENEW else self._forward_time_to_live
+        with trio.move_on_at(self._deadlines.get(query, -inf)):
+            try:
+                async with self._single_rpcs:
+                    query.settle(await forward(query))
+            except EtcdError as error:
+                query.settle(error)
+
+    async def _forward_renewal(self, query: _Open) -> Result:
+        request = etcdserverpb.LeaseKeepAliveRequest(ID=query.lease_id)
+        response = await self._call_leader(LEASE_RENEW, request.SerializeToString())
+        ttl = _decoded(etcdserverpb.LeaseKeepAliveResponse, response).TTL
+        return TimeLeft(ttl, ttl, []) if ttl > 0 else LeaseNotFound()
+
+    async def _forward_time_to_live(self, query: _Open) -> Result:
+        request = etcdserverpb.LeaseTimeToLiveRequest(ID=query.lease_id, keys=query.kind == KEYS)
+        response = await self._call_leader(LEASE_TIME_TO_LIVE, request.SerializeToString())
+        left = _decoded(etcdserverpb.LeaseTimeToLiveResponse, response)
+        if left.TTL < 0 and not left.grantedTTL:
+            return LeaseNotFound()
+        return TimeLeft(left.TTL, left.grantedTTL, list(left.keys))
+
+    async def _call_leader(self, path: str, request: bytes) -> bytes:
+        """Raises EtcdError: the leader's error, or Unavailable if it is unreachable."""
+        leader = self._status.leader
+        channel = self._links.channel(leader)
+        if channel is None:
+            raise Unavailable("the leader is not reached", maybe_sent=False)
+        with trio.move_on_after(self._timeout):
+            return await channel.unary(path, request, metadata=self._links.introduction(leader))
+        raise TimedOut(maybe_sent=True)
+
+
+async def _respond_with_sorted_keys(query: _Open, left: TimeLeft) -> None:
+    query.respond(await with_sorted_keys(left))
+
+
+def _may_retry(error: BaseException) -> bool:
+    return isinstance(error, NotPrimaryLessor | TimedOut | ChannelClosed) or (
+        isinstance(error, EtcdError) and error.status is Status.UNAVAILABLE
+    )
+
+
+def _settle_all(queries: list[_Open], error: BaseException) -> None:
+    for query in queries:
+        query.settle(error)
+
+
+def _batches(queries: list[_Open]) -> list[list[_Open]]:
+    return [queries[at : at + BATCH_QUERIES] for at in range(0, len(queries), BATCH_QUERIES)]
+
+
+def _encode_result(result: Result | None) -> bytes:
+    if isinstance(result, TimeLeft):
+        return _RESULT.pack(result.remaining, result.granted_ttl)
+    return _RESULT.pack(0, _NOT_FOUND if isinstance(result, LeaseNotFound) else _SEND_ALONE)
+
+
+def _decoded(kind: type[M], response: bytes) -> M:
+    try:
+        return kind.FromString(response)
+    except DecodeError as error:
+        raise Refused(Status.INTERNAL, f"the leader's response: {error}") from None
