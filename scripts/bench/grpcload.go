@@ -13,12 +13,14 @@ import (
 	"log"
 	"net/url"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
 )
 
 const prefixBytes = 5 // of a gRPC message in h2load's file: compression flag and length
@@ -30,11 +32,16 @@ var (
 	file        = flag.String("data", "", "file with the request, as h2load sends it")
 )
 
-// ignored is an option of h2load that grpc-go has no use for.
-type ignored struct{}
+// token takes the header "token" from h2load's options; grpc-go sends the others itself.
+type token struct{ context context.Context }
 
-func (ignored) String() string   { return "" }
-func (ignored) Set(string) error { return nil }
+func (*token) String() string { return "" }
+func (t *token) Set(header string) error {
+	if strings.HasPrefix(header, "token: ") {
+		t.context = metadata.AppendToOutgoingContext(t.context, "token", header[len("token: "):])
+	}
+	return nil
+}
 
 // rawBytes leaves messages as they are.
 type rawBytes struct{}
@@ -47,7 +54,8 @@ func (rawBytes) Unmarshal(data []byte, into any) error {
 }
 
 func main() {
-	flag.Var(ignored{}, "header", "ignored: grpc-go sends its own")
+	caller := token{context.Background()}
+	flag.Var(&caller, "header", "only a token is used")
 	flag.Parse()
 	target, err := url.Parse(flag.Arg(0))
 	check(err)
@@ -75,7 +83,7 @@ func main() {
 				defer workers.Done()
 				var answered int
 				for atomic.AddInt64(&begun, 1) <= *requests {
-					err := connection.Invoke(context.Background(), target.Path,
+					err := connection.Invoke(caller.context, target.Path,
 						body[prefixBytes:], &answered, grpc.ForceCodec(rawBytes{}))
 					if err != nil {
 						atomic.AddInt64(&failed, 1)

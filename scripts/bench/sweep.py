@@ -1,0 +1,345 @@
+"""Compare trioetcd with Go's etcd on every RPC that can be repeated, and its common options.
+
+Prints, for each row, calls per second, CPU time per call, and the ratio to the fastest Go server;
+then the lowest ratio and the geometric mean.  The Go servers are those in TRIOETCD_EXTRA_ETCD, or
+else the installed ones.  Rows have 10 connections with 10 calls in flight each, JSON rows one each.
+A row counts only if the server's metrics show no failed call.
+
+    python scripts/bench.py sweep                           # about 25 minutes with two Go servers
+    python scripts/bench.py sweep --quick                   # about 3 minutes
+    python scripts/bench.py sweep lease "as a user"         # rows whose names contain these words
+    python scripts/bench.py sweep --generator /tmp/grpcload # single gRPC calls by grpc-go
+    python scripts/bench.py sweep --members 3 --follower lease
+
+Left out are calls that change the cluster or its users, and those that work on the whole database:
+compaction, defragmentation and snapshots.
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import re
+import shutil
+import statistics
+import subprocess
+import time
+import urllib.request
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import grpc
+import trio
+from google.protobuf.json_format import MessageToJson
+from google.protobuf.message import Message
+
+from scripts.bench.servers import ROOT, Server, commands, find_etcd35, scratch_directory
+from tests.interop.etcd_process import EXTRA
+from trioetcd.wire.grpc.client.channel import open_channel
+from trioetcd.wire.grpc.framing import frame
+from trioetcd.wire.net.network import Address, RealNetwork
+from trioetcd.wire.pb import authpb, v3electionpb, v3lockpb
+from trioetcd.wire.pb import etcdserverpb as pb
+
+CONNECTIONS = 10
+TRIAL_CALLS = 300  # which tell how many calls fill the time
+WATCHES = 3000
+LEASE, KEY, VALUE = 7, b"/app/key", b"v" * 100
+USER, PASSWORD = "user", "password"
+_FAILED = re.compile(r'^grpc_server_handled_total\{.*grpc_code="(?!OK"|Canceled").*\} (\S+)', re.M)
+
+
+@dataclass(frozen=True)
+class Row:
+    name: str
+    method: str  # such as "KV/Range"
+    request: Message
+    json_path: str = ""  # the row uses the gateway
+    user: str = ""
+    in_flight: int = 10  # on each connection
+    messages: int = 1  # in each stream
+    is_refused: bool = False  # every call fails
+    connects: bool = False  # every call has a new connection
+
+    @property
+    def path(self) -> str:
+        package = {"Lock": "v3lockpb", "Election": "v3electionpb"}
+        return f"/{package.get(self.method.partition('/')[0], 'etcdserverpb')}.{self.method}"
+
+
+def rows() -> list[Row]:
+    """In the order of measurement: reads before the writes that grow the store, users last."""
+    anonymous = [*_reads(), *_writes()]
+    by_name = {row.name: row for row in anonymous}
+    pages = {
+        "get": "kv/range",
+        "prefix of 20": "kv/range",
+        "put": "kv/put",
+        "txn: compare and put": "kv/txn",
+        "lease: keep-alive, a stream each": "lease/keepalive",
+        "lease: time to live": "lease/timetolive",
+        "status": "maintenance/status",
+    }
+    as_json = [
+        replace(by_name[name], name=f"JSON {name}", json_path=f"/v3/{page}", in_flight=1)
+        for name, page in pages.items()
+    ]
+    with_users = ["get", "prefix of 20", "txn: 5 gets", "put", "txn: compare and put"]
+    with_users += [name for name in by_name if name.startswith(("lease: keep", "lease: grant"))]
+    as_user = [
+        replace(row, name=f"{row.name}, as a user", user=USER)
+        for row in (*map(by_name.__getitem__, with_users), as_json[0])
+    ]
+    return [*anonymous, *as_json, *as_user, *_auth_calls()]
+
+
+def _reads() -> list[Row]:
+    def get(name: str, **options) -> Row:
+        return Row(name, "KV/Range", pb.RangeRequest(key=KEY, **options))
+
+    def prefix(name: str, folder: bytes = b"/app/20", **options) -> Row:
+        request = pb.RangeRequest(key=folder + b"/", range_end=folder + b"0", **options)
+        return Row(name, "KV/Range", request)
+
+    gets = [pb.RequestOp(request_range={"key": b"/app/20/%04d" % at}) for at in range(5)]
+    renewal = pb.LeaseKeepAliveRequest(ID=LEASE)
+    time_to_live, members = "Lease/LeaseTimeToLive", "Cluster/MemberList"
+    return [
+        get("get"),
+        get("get: serializable", serializable=True),
+        get("get: at a revision", revision=2),
+        get("get: count only", count_only=True),
+        replace(get("get: on a new connection"), connects=True),
+        prefix("prefix of 20"),
+        prefix("prefix of 20: keys only", keys_only=True),
+        prefix("prefix of 20: first created", limit=1, sort_order="ASCEND", sort_target="CREATE"),
+        prefix("prefix of 20: at a revision", revision=3),
+        prefix("prefix of 100: limit 10", b"/app/100", limit=10),
+        prefix("prefix of 100: count only", b"/app/100", count_only=True),
+        Row("txn: 5 gets", "KV/Txn", pb.TxnRequest(success=gets)),
+        Row("lease: keep-alive, a stream each", "Lease/LeaseKeepAlive", renewal),
+        Row("lease: keep-alive, open stream", "Lease/LeaseKeepAlive", renewal, "", "", 1, 100),
+        Row("lease: time to live", time_to_live, pb.LeaseTimeToLiveRequest(ID=LEASE)),
+        Row("lease: keys", time_to_live, pb.LeaseTimeToLiveRequest(ID=LEASE, keys=True)),
+        Row("lease: list", "Lease/LeaseLeases", pb.LeaseLeasesRequest()),
+        Row("status", "Maintenance/Status", pb.StatusRequest()),
+        Row("hash of keys", "Maintenance/HashKV", pb.HashKVRequest()),
+        Row("member list", members, pb.MemberListRequest()),
+        Row("member list: linearizable", members, pb.MemberListRequest(linearizable=True)),
+        Row("election: leader", "Election/Leader", v3electionpb.LeaderRequest(name=b"/app/vote")),
+        Row("watch: open", "Watch/Watch", pb.WatchRequest(create_request={"key": b"/app/quiet"})),
+    ]
+
+
+def _writes() -> list[Row]:
+    def put(name: str, **options) -> Row:
+        return Row(name, "KV/Put", pb.PutRequest(key=KEY, value=VALUE, **options))
+
+    puts = [pb.RequestOp(request_put={"key": b"/app/%d" % at, "value": VALUE}) for at in range(10)]
+    holds = pb.Compare(key=b"/app/absent", target="VERSION", version=0)
+    missing = pb.LeaseRevokeRequest(ID=LEASE + 1)  # a lease can be revoked only once
+    return [
+        put("put"),
+        put("put: previous value", prev_kv=True),
+        put("put: with a lease", lease=LEASE),
+        Row("delete: absent key", "KV/DeleteRange", pb.DeleteRangeRequest(key=b"/app/absent")),
+        Row("txn: compare and put", "KV/Txn", pb.TxnRequest(compare=[holds], success=puts[:1])),
+        Row("txn: 10 puts", "KV/Txn", pb.TxnRequest(success=puts)),
+        Row("lock: already held", "Lock/Lock", v3lockpb.LockRequest(name=b"/lock", lease=LEASE)),
+        Row("lock: release", "Lock/Unlock", v3lockpb.UnlockRequest(key=b"/lock/absent")),
+        Row("alarm list", "Maintenance/Alarm", pb.AlarmRequest()),
+        Row("lease: revoke, absent", "Lease/LeaseRevoke", missing, is_refused=True),
+        Row("lease: grant", "Lease/LeaseGrant", pb.LeaseGrantRequest(TTL=36000)),
+    ]
+
+
+def _auth_calls() -> list[Row]:
+    login = pb.AuthenticateRequest(name=USER, password=PASSWORD)
+    return [
+        Row("auth: status", "Auth/AuthStatus", pb.AuthStatusRequest(), user="root"),
+        Row("auth: get a user", "Auth/UserGet", pb.AuthUserGetRequest(name=USER), user="root"),
+        Row("auth: list roles", "Auth/RoleList", pb.AuthRoleListRequest(), user="root"),
+        Row("auth: log in", "Auth/Authenticate", login, user=USER, in_flight=1),
+    ]
+
+
+# -- Preparing a server
+
+
+def call(server: Server, method: str, request: Message) -> bytes:
+    with grpc.insecure_channel(f"127.0.0.1:{server.port}") as channel:
+        return channel.unary_unary(Row("", method, request).path)(request.SerializeToString())
+
+
+def fill(server: Server) -> None:
+    call(server, "KV/Put", pb.PutRequest(key=KEY, value=VALUE))
+    for count in (20, 100):
+        keys = (b"/app/%d/%04d" % (count, number) for number in range(count))
+        puts = [pb.RequestOp(request_put={"key": key, "value": VALUE}) for key in keys]
+        call(server, "KV/Txn", pb.TxnRequest(success=puts))
+    call(server, "Lease/LeaseGrant", pb.LeaseGrantRequest(ID=LEASE, TTL=36000))
+    call(server, "Election/Campaign", v3electionpb.CampaignRequest(name=b"/app/vote", lease=LEASE))
+
+
+def enable_auth(server: Server) -> None:
+    """USER may read and write the keys that the rows use."""
+    for name in ("root", USER):
+        call(server, "Auth/UserAdd", pb.AuthUserAddRequest(name=name, password=PASSWORD))
+        call(server, "Auth/RoleAdd", pb.AuthRoleAddRequest(name=name))
+        call(server, "Auth/UserGrantRole", pb.AuthUserGrantRoleRequest(user=name, role=name))
+    keys = authpb.Permission(permType="READWRITE", key=b"/", range_end=b"0")
+    grant = pb.AuthRoleGrantPermissionRequest(name=USER, perm=keys)
+    call(server, "Auth/RoleGrantPermission", grant)
+    call(server, "Auth/AuthEnable", pb.AuthEnableRequest())
+
+
+def token_of(server: Server, user: str) -> str:
+    login = pb.AuthenticateRequest(name=user, password=PASSWORD)
+    return pb.AuthenticateResponse.FromString(call(server, "Auth/Authenticate", login)).token
+
+
+def failed_calls(server: Server) -> float:
+    """h2load does not look at a call's gRPC status."""
+    with urllib.request.urlopen(f"http://127.0.0.1:{server.port}/metrics") as page:
+        return sum(map(float, _FAILED.findall(page.read().decode())))
+
+
+# -- Measuring
+
+
+def measure(server: Server, row: Row, options: argparse.Namespace) -> None:
+    """Note calls per second, and the CPU time per call of all members."""
+    token = token_of(server, row.user) if row.user else ""
+    failed = failed_calls(server)
+    if row.method == "Watch/Watch":
+        cost, calls = server.cost(), WATCHES
+        rate = trio.run(open_watches, server.port, row.request.SerializeToString())
+    else:
+        at_least = CONNECTIONS * row.in_flight
+        is_slow = row.method == "Auth/Authenticate" or row.messages > 1
+        rate = load(server, row, token, at_least if is_slow else TRIAL_CALLS, options.generator)
+        calls = max(at_least, int(rate * options.seconds))
+        calls = min(calls, 900) if row.connects else calls  # below the usual limit of open files
+        cost = server.cost()
+        rate = load(server, row, token, calls, options.generator)
+    leader, follower = cost.per_call(calls * row.messages)
+    server.note(row.name, rate * row.messages)
+    server.note(f"{row.name} CPU", leader + follower * (server.members - 1))
+    if (failed_calls(server) > failed) != row.is_refused:
+        raise SystemExit(f"{server.name}: {row.name}: calls had an unexpected status")
+
+
+def load(server: Server, row: Row, token: str, calls: int, generator: str) -> float:
+    """Make calls, and return their rate per second."""
+    body = server.home / "body"
+    if row.json_path:
+        body.write_text(MessageToJson(row.request, preserving_proto_field_name=True, indent=None))
+        arguments = ["--h1", *([f"--header=authorization: {token}"] if token else [])]
+    else:
+        body.write_bytes(frame(row.request.SerializeToString()) * row.messages)
+        arguments = ["--header=content-type: application/grpc", "--header=te: trailers"]
+        arguments += [f"--header=token: {token}"] if token else []
+    needs_h2load = row.json_path or row.messages > 1 or row.connects or row.is_refused
+    command = ["h2load" if needs_h2load else generator, *arguments, f"--requests={calls}"]
+    command += [f"--clients={calls if row.connects else CONNECTIONS}", f"--data={body}"]
+    command += [f"--max-concurrent-streams={row.in_flight}"]
+    command += [f"http://127.0.0.1:{server.port}{row.json_path or row.path}"]
+    output = subprocess.run(command, capture_output=True, check=True, text=True).stdout
+    rate = re.search(r"([\d.]+) req/s", output)
+    if rate is None or f" {calls} succeeded, 0 failed, 0 errored" not in output:
+        raise SystemExit(f"{server.name}: {row.name}: {command[0]} failed:\n{output}")
+    return float(rate[1])
+
+
+async def open_watches(port: int, request: bytes) -> float:
+    """Create WATCHES watches on one stream; returns how many per second."""
+    network = RealNetwork(reuse_port=False, reuse_address=False)
+    async with (
+        open_channel(network, Address("127.0.0.1", port), random.Random()) as channel,
+        channel.stream("/etcdserverpb.Watch/Watch") as stream,
+    ):
+        began = time.perf_counter()
+        for _ in range(WATCHES):
+            stream.send_nowait(request)
+        for _ in range(WATCHES):
+            response = pb.WatchResponse.FromString(await stream.receive() or b"")
+            if not response.created or response.canceled:
+                raise SystemExit("a watch was not created")
+        return WATCHES / (time.perf_counter() - began)
+
+
+def report(name: str, servers: list[Server]) -> float | None:
+    """Print a row.  Returns the median of the rounds' ratios to the fastest Go server, if any."""
+
+    def median(server: Server, figure: str = name) -> float:
+        return statistics.median(server.figures[figure])
+
+    line = f"{name:<44}" + "".join(
+        f"{median(server):>10,.0f}{median(server, f'{name} CPU'):>8,.0f}" for server in servers
+    )
+    go, ours, ratio = servers[:-1], servers[-1], None
+    if go:
+        rounds = zip(ours.figures[name], max(go, key=median).figures[name], strict=True)
+        ratio = statistics.median(own / other for own, other in rounds)
+        line += f"{ratio:>8.2f}"
+    print(line, flush=True)
+    return ratio
+
+
+def summary(ratios: dict[str, float]) -> str:
+    lowest = min(ratios, key=ratios.__getitem__)
+    mean = statistics.geometric_mean(ratios.values())
+    return f"lowest ratio {ratios[lowest]:.2f} ({lowest}); geometric mean {mean:.2f}"
+
+
+def main(arguments: list[str]) -> None:
+    options = parse_arguments(arguments)
+    chosen = [row for row in rows() if any(word in row.name for word in options.words or [""])]
+    if not chosen:
+        raise SystemExit("no row has such a name")
+    with ExitStack() as stack:
+        scratch = Path(stack.enter_context(scratch_directory(options.directory)))
+        servers = []
+        for name, command in commands(options).items():
+            (scratch / name).mkdir()
+            server = Server(name, command, scratch / name, options.members)
+            server.is_asked_at_follower = options.follower
+            stack.callback(server.stop)
+            server.start()
+            fill(server)
+            servers.append(server)
+        names = "".join(f"{server.name:>18}" for server in servers)
+        print(f"{'calls/s, and CPU µs per call':<44}{names}   ratio")
+        ratios, has_users = {}, False
+        for row in chosen:
+            if row.user and not has_users:
+                has_users = True
+                for server in servers:
+                    enable_auth(server)
+            for server in servers * options.rounds:
+                measure(server, row, options)
+            if (ratio := report(row.name, servers)) is not None:
+                ratios[row.name] = ratio
+    if ratios:
+        print(summary(ratios))
+
+
+def parse_arguments(arguments: list[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser("bench.py sweep", description=(__doc__ or "").splitlines()[0])
+    parser.add_argument("words", nargs="*", help="measure the rows whose names contain one")
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=3.0, help="per row, server and round")
+    parser.add_argument("--quick", action="store_true", help="one round of 0.8 seconds")
+    parser.add_argument("--members", type=int, default=1, help="of each server")
+    parser.add_argument("--follower", action="store_true", help="call one, not the leader")
+    parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
+    parser.add_argument("--generator", default="h2load", help="what sends calls, e.g. grpcload")
+    parser.add_argument("--only", help="comma separated names of servers to run")
+    options = parser.parse_args(arguments)
+    if options.quick:
+        options.rounds, options.seconds = 1, 0.8
+    options.etcd34 = None if EXTRA else shutil.which("etcd", path="/usr/bin")
+    options.etcd35 = None if EXTRA else find_etcd35()
+    options.pypy = None
+    return options
