@@ -375,7 +375,7 @@ async def test_the_number_of_renewals_that_wait_for_the_log_is_limited(
     monkeypatch.setattr(actor, "MAX_WAITING_RENEWALS", 3)
     refused = []
 
-    async def renewed(lessor: Lessor) -> None:
+    async def renew(lessor: Lessor) -> None:
         try:
             await renewed(lessor, 7)
         except (LeaseNotFound, TooManyRequests) as error:
