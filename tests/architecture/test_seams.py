@@ -18,12 +18,12 @@ ALLOWED: dict[str, dict[str, str]] = {
         "wire/net/network.py": "the network seam",
         "wire/port/listener.py": "the network seam: connections that wait to be accepted",
         "wire/net/dns.py": "the network seam: a host's address",
-        "wire/port/io_loop.py": "the network seam: which sockets have input",
         "trioetcd/cli/serve/process.py": "sd_notify is a datagram",
         "trioetcd/cli/standard_streams.py": "waits until standard output takes more",
         "trioetcd/cli/console.py": "waits for a password, or a signal",
     },
     "ssl": {
+        "wire/support/platform.py": "the CA certificates of each system",
         "wire/tls/files.py": "where the system keeps its CA certificates",
     },
     "files": {
