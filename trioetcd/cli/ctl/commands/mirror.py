@@ -13,18 +13,19 @@ from functools import partial
 
 import trio
 
-from trioetcd.cli.ctl.batches import describe_key, run_parallel, send_batch
+from trioetcd.cli.ctl.batches import describe_key, exceeds_limit, run_parallel, send_batch
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.member_http import unreachable_reason
-from trioetcd.cli.ctl.session import Access, secured_access, user_of
-from trioetcd.cli.errors import Misused
+from trioetcd.cli.ctl.session import Access, error_text, secured_access, user_of
+from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.client import Client
 from trioetcd.client.errors import MaybeApplied, NotApplied
 from trioetcd.client.txn import Operation, delete, put
 from trioetcd.client.values import KeyValue
 from trioetcd.client.watch import Event
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import background_tasks
 
 PARALLEL_PUTS = 16  # parallel puts of one page
@@ -107,13 +108,22 @@ def _describe(item: Event | KeyValue) -> str:
 
 
 async def _retry_until_answered(write: Callable[[], Awaitable[object]]) -> None:
-    """Repeat a call until a server has answered."""
+    """Repeat a call until a server has answered.
+
+    Raises:
+        EtcdError: the call exceeds a limit, so that a smaller one may succeed.
+        CommandFailed: it was rejected for another reason; in etcdctl's words.
+    """
     while True:
         try:
             await write()
             return
         except (NotApplied, MaybeApplied):
             await trio.sleep(RETRY_SECONDS)
+        except EtcdError as error:
+            if exceeds_limit(error):
+                raise
+            raise CommandFailed(error_text(error)) from error
 
 
 # The command
