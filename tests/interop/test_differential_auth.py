@@ -11,7 +11,7 @@ from tests.interop.differential.rules import BACKPORTED, OVERLOOKED
 from tests.interop.differential.run import REFERENCES, servers
 
 SEED = 4
-CALLS = 1000  # a second of a core for a hundred of them
+CALLS = 1500  # a second of a core for a hundred of them
 
 
 @pytest.mark.parametrize("kind", REFERENCES)
