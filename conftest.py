@@ -38,23 +38,26 @@ def _take_interrupts() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-LONG = ("tests/sim/", "tests/system/", "tests/promises/")  # files of minutes each
+# Their files take up to minutes each.
+LONG = tuple(f"tests/{folder}/" for folder in ("docs", "interop", "promises", "sim", "system"))
 
-
-# These drive other programs (etcd, `trioetcd serve`, a browser) in real time.
+# These drive other programs (etcd, `trioetcd serve`, a browser) in real time.  Where only a few
+# tests of a file do, they carry the marker `realtime` themselves.
 REALTIME = (
+    "tests/actors/wal/test_interop.py",
     "tests/blocking/test_gevent.py",
     "tests/blocking/test_programs.py",
     "tests/cli/ctl/ui/test_page.py",
     "tests/cli/serve/test_main.py",
-    "tests/docs/test_monitoring.py",
-    "tests/docs/test_operate.py",
-    "tests/docs/test_pages.py",
+    "tests/cli/serve/test_whole_life.py",
+    "tests/cli/util/test_in_place_move.py",
+    "tests/docs/test_manifests.py",
     "tests/examples/test_programs.py",
     "tests/interop/",
-    "tests/perf/",
     "tests/promises/test_releases.py",
     "tests/system/",
+    "tests/wire/certificates/test_against_etcd.py",
+    "tests/wire/certificates/test_cluster.py",
 )
 
 

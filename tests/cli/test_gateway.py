@@ -134,6 +134,7 @@ def test_the_gateway_does_not_forward_to_itself(host: str, capsys):
     assert "should not resolve to the gateway listen addr" in capsys.readouterr().err
 
 
+@pytest.mark.realtime
 def test_etcdctl_writes_through_a_gateway_process(tmp_path):
     address = f"127.0.0.1:{free_port()}"
     with running("etcd-3.5.1", tmp_path) as server:

@@ -15,7 +15,7 @@ from trioetcd import Client, NodeSettings, open_client, open_node
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
-SERVERS = ("trioetcd", *VERSIONS)
+SERVERS = ("trioetcd", *(pytest.param(one, marks=pytest.mark.realtime) for one in VERSIONS))
 
 
 @asynccontextmanager
@@ -23,12 +23,12 @@ async def open_server(kind: str, folder: Path) -> AsyncIterator[str]:
     """Its client URL."""
     if kind == "trioetcd":
         async with (
-            open_node(NodeSettings()) as node,
+            open_node(NodeSettings(bcrypt_cost=4)) as node,
             serve_clients(node, "http://127.0.0.1:0") as urls,
         ):
             yield urls[0]
     else:
-        async with etcd_process(kind, folder / "data") as etcd:
+        async with etcd_process(kind, folder / "data", ["--bcrypt-cost=4"]) as etcd:
             yield etcd.client_url
 
 

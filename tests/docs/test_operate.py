@@ -50,6 +50,7 @@ def test_every_page_with_commands_is_played():
 
 @pytest.mark.timeout(SECONDS + 10)
 @pytest.mark.parametrize("pages", SESSIONS, ids=lambda pages: pages[-1])
+@pytest.mark.realtime
 def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):
     if not has_machines():
         pytest.skip("needs root, namespaces and a bridge between them")

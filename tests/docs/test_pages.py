@@ -36,6 +36,7 @@ def has_networks() -> bool:
 
 
 @pytest.mark.parametrize("group", GROUPS)
+@pytest.mark.realtime
 def test_the_blocks_do_what_the_pages_say(group: str):
     if not has_networks():
         pytest.skip("this machine allows no network namespaces")

@@ -118,6 +118,7 @@ class Server:
             "listen-peer-urls": listen,
             "initial-advertise-peer-urls": advertised,
             "initial-cluster": f"{self._name}={advertised}",
+            "bcrypt-cost": "4",  # the lowest: a 64th of the default's CPU time for each login
         }
         if self.kind in GO:
             defaults["logger"] = "zap"  # 3.4's other one says less

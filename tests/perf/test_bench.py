@@ -59,6 +59,7 @@ def test_the_ratio_is_that_of_the_rounds():
     assert ratios_to_plain("update:1x1", [secure]) == []
 
 
+@pytest.mark.realtime
 def test_snapshots_are_saved_and_restored_by_each_server(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ):

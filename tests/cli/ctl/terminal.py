@@ -55,7 +55,7 @@ def _text(stream: BytesIO) -> str:
 async def open_terminal(*, is_terminal: bool = False, **settings) -> AsyncIterator[Terminal]:
     network = MemoryNetwork()
     async with (
-        open_node(NodeSettings(**settings)) as node,
+        open_node(NodeSettings(**{"bcrypt_cost": 4, **settings})) as node,
         serve_clients(node, URL, network=network),
     ):
         yield Terminal(network, is_terminal=is_terminal)

@@ -78,6 +78,7 @@ async def alarms(client: Client) -> int:
 
 
 @pytest.mark.parametrize("server", ["trioetcd", "3.5"])
+@pytest.mark.realtime
 async def test_a_full_database_is_fixed_however_its_cluster_was_named(server: str, tmp_path):
     async with open_server(server, tmp_path) as url, open_client(url) as client:
         await client.put("a", "1")
@@ -89,6 +90,7 @@ async def test_a_full_database_is_fixed_however_its_cluster_was_named(server: st
             assert not await alarms(client), (way, steps)
 
 
+@pytest.mark.realtime
 async def test_certificates_and_users_are_named_again_and_secrets_are_not(tmp_path):
     """In a folder with a blank in its name; the client's certificate is renewed, too."""
     folder = tmp_path / "my certs"
@@ -135,6 +137,7 @@ def applied_index(server: Server) -> int:
     return int(json.loads(answer)[0]["Status"]["raftAppliedIndex"])
 
 
+@pytest.mark.realtime
 async def test_a_learner_that_has_caught_up_is_promoted(tmp_path):
     with running("trioetcd", tmp_path / "a", name="a") as first:
         first.etcdctl("put", "a", "1")

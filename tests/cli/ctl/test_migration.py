@@ -71,6 +71,7 @@ def test_a_page_of_v2_keys():
         assert not has_v2_keys(nonsense)
 
 
+@pytest.mark.realtime
 async def test_a_cluster_of_etcd_can_be_moved(tmp_path):
     with running("etcd-3.4.23", tmp_path) as server:
         check = ("--endpoints", f"http://{server.address}", "migrate", "check")

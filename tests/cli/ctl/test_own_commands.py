@@ -393,6 +393,7 @@ async def test_a_member_that_hangs_does_not_hold_up_the_doctor(autojump_clock):
 # -- On Go's etcd
 
 
+@pytest.mark.realtime
 def test_real_servers(tmp_path):
     """Apart from the clock that jumps."""
     for kind in ("trioetcd", "3.4", "3.5"):

@@ -30,6 +30,7 @@ def server(tmp_path_factory: pytest.TempPathFactory):
     ],
     ids=["gateway", "endpoint", "headers"],
 )
+@pytest.mark.realtime
 def test_an_oversized_request_gets_its_status(server, path, headers, size, status):
     with closing(HTTPConnection(server.address, timeout=DEADLINE)) as connection:
         connection.request("POST", path, bytes(size), headers)

@@ -158,6 +158,7 @@ def test_several_are_renewed_at_once_or_none_of_them(certs):
 
 
 @pytest.mark.parametrize("kind", ["trioetcd", *GO])
+@pytest.mark.realtime
 async def test_servers_and_clients_authenticate_with_the_certificates(certs, kind, tmp_path):
     folder = certs.folder
     url = f"https://127.0.0.1:{free_port()}"

@@ -76,6 +76,7 @@ async def test_keys_are_hashed_as_the_member_hashes_them(run, life, tmp_path):
     assert run("hashkv", tmp_path).err == f"Error: read {tmp_path}: is a directory\n"
 
 
+@pytest.mark.realtime
 def test_hashes_of_go_are_the_same(run, tmp_path):
     with running("etcd-3.5.1", tmp_path) as server:
         for number in range(30):
@@ -87,6 +88,7 @@ def test_hashes_of_go_are_the_same(run, tmp_path):
     assert done.json["hash"] == shown[0]["HashKV"]["hash"]
 
 
+@pytest.mark.realtime
 async def test_data_go_to_etcd_and_come_back(run, life, tmp_path):
     """Keys, revisions, leases and users are the same in every house."""
     data_dir, revision, _ = life
@@ -118,6 +120,7 @@ async def everything_of(client) -> tuple[object, ...]:
     return (status.revision, listing.items, leases, users, permissions)
 
 
+@pytest.mark.realtime
 def test_a_log_ahead_of_its_database_is_not_taken_over(run, tmp_path):
     with running("etcd-3.5.1", tmp_path) as server:
         server.etcdctl("put", "a", "1")
@@ -171,6 +174,7 @@ async def test_a_log_is_shown_without_values_and_secrets(run, life):
     assert " put, " in nothing, "what there is"
 
 
+@pytest.mark.realtime
 def test_logs_of_go_are_shown_too(run, tmp_path):
     with running("etcd-3.5.1", tmp_path) as server:
         server.etcdctl("put", "greeting", "hello")

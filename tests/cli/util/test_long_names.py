@@ -75,6 +75,7 @@ async def test_backups_hold_them_under_etcds_keys(run, tmp_path):
 
 
 @pytest.mark.parametrize("kind", GO)
+@pytest.mark.realtime
 async def test_data_converts_to_etcd_and_back(tmp_path, kind):
     async with open_node(settings_of(tmp_path / "ours")) as node, node.client() as client:
         await fill(client)

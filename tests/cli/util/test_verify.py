@@ -62,6 +62,7 @@ async def test_a_directory_verifies_after_snapshots(run, longer, flags):
 
 
 @pytest.mark.parametrize("commits_after", ["1h", "1s", "1ms"])
+@pytest.mark.realtime
 def test_a_directory_verifies_after_crashes(run, tmp_path, commits_after):
     with running("trioetcd", tmp_path, [f"--backend-batch-interval={commits_after}"]) as server:
         for number in range(3):

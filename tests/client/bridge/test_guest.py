@@ -217,6 +217,7 @@ asyncio.run(main())
     assert ended.stdout == "7\n", ended.stderr
 
 
+@pytest.mark.realtime
 def test_ctrl_c_ends_blocks_as_asyncio_does(url):
     ended = program(url, "asyncio.run(interrupted())")
     assert ended.stderr.splitlines()[-1] == "KeyboardInterrupt"
@@ -228,6 +229,7 @@ async def is_free(url: str, lock: str) -> bool:
         return await client.leader(lock) is None
 
 
+@pytest.mark.realtime
 def test_ctrl_c_breaks_nothing_wherever_it_comes(url):
     """In a loop without `asyncio.run` it is raised at once, also in the middle of a call."""
     ended = program(

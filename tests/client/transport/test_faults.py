@@ -17,6 +17,7 @@ CUTS = 10
 
 
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.realtime
 def test_nothing_is_done_twice_left_out_or_held_too_long(kind, tmp_path):
     with running(kind, tmp_path, FLAGS) as server:
         ordeal = Ordeal(random.Random(SEED))

@@ -121,6 +121,7 @@ async def test_a_voter_that_is_gone_is_not_answered_for_by_the_learner(autojump_
             await client.put("k", "1")
 
 
+@pytest.mark.realtime
 async def test_go_etcds_learner_is_passed_over_too(tmp_path):
     async with (
         etcd_process("3.5", tmp_path / "a") as voter,

@@ -55,6 +55,7 @@ async def restart(server: Server) -> None:
     await trio.to_thread.run_sync(server.start)
 
 
+@pytest.mark.realtime
 async def test_tokens_that_a_restart_has_lost_are_asked_for_again(process):
     url = f"http://{process.address}"
     async with open_client(url) as nobody:
@@ -73,6 +74,7 @@ async def test_tokens_that_a_restart_has_lost_are_asked_for_again(process):
                     assert len(await anext(chunks)) > 0
 
 
+@pytest.mark.realtime
 async def test_a_changed_password_is_asked_for(process):
     known = {"password": "first"}
     url = f"http://{process.address}"
@@ -91,6 +93,7 @@ async def test_a_changed_password_is_asked_for(process):
         await client.put("a", "3")
 
 
+@pytest.mark.realtime
 async def test_authentication_may_be_switched_on_and_off_under_way(process):
     url = f"http://{process.address}"
     async with (

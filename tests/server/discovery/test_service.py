@@ -117,6 +117,7 @@ async def put(url: str, key: str, value: str) -> None:
         await channel.unary("/etcdserverpb.KV/Put", request.SerializeToString(), timeout=DEADLINE)
 
 
+@pytest.mark.realtime
 def test_three_processes_find_each_other(tmp_path: Path):
     port = free_port()
     service = f"http://127.0.0.1:{port}"

@@ -44,6 +44,7 @@ def collector():
     server.stop(None).wait()
 
 
+@pytest.mark.realtime
 def test_serve_continues_the_callers_trace_with_the_stages_of_a_put(collector, tmp_path):
     flags = [
         "--enable-distributed-tracing",

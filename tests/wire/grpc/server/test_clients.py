@@ -268,6 +268,7 @@ async def etcdctl(address: str, *arguments: str) -> subprocess.CompletedProcess[
         )
 
 
+@pytest.mark.realtime
 async def test_etcdctl_puts_and_gets(registry):
     async with serving(registry) as address:
         assert (await etcdctl(address, "put", "foo", "bar")).stdout == b"OK\n"
@@ -277,6 +278,7 @@ async def test_etcdctl_puts_and_gets(registry):
         assert b"mvcc: required revision is a future revision" in refused.stderr
 
 
+@pytest.mark.realtime
 async def test_etcdctl_watches(registry, store):
     async with serving(registry) as address, trio.open_nursery() as nursery:
         process = await nursery.start(
@@ -297,6 +299,7 @@ async def test_etcdctl_watches(registry, store):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.realtime
 async def test_h2load_loses_no_call(registry, tmp_path: Path):
     body = tmp_path / "body"
     body.write_bytes(b"\0\0\0\0\x03abc")
