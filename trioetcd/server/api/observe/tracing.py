@@ -130,7 +130,7 @@ class Tracing:
     def received(self, method: Method, context: Context, message: bytes) -> None:
         pass
 
-    async def room(self) -> None:
+    async def wait_for_capacity(self) -> None:
         pass
 
 
