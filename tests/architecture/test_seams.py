@@ -20,7 +20,6 @@ ALLOWED: dict[str, dict[str, str]] = {
         "wire/net/dns.py": "the network seam: a host's address",
         "trioetcd/cli/serve/process.py": "sd_notify is a datagram",
         "trioetcd/cli/standard_streams.py": "waits until standard output takes more",
-        "trioetcd/cli/console.py": "waits for a password, or a signal",
     },
     "ssl": {
         "wire/support/platform.py": "the CA certificates of each system",

@@ -6,11 +6,10 @@ Source: https://no-color.org.
 from __future__ import annotations
 
 import os
-import select
 import signal
 import sys
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from io import FileIO
@@ -23,62 +22,23 @@ from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import printable
 from trioetcd.cli.standard_streams import write_whole, writing
 from trioetcd.cli.text_lines import INPUT_BYTES, TextLines, read_limited
+from trioetcd.wire.support import platform
 from trioetcd.wire.support.tasks import background_tasks
 
 PASSWORD_BYTES = 64 << 10
 ABORTED = 255  # exit status when a signal comes while a password is typed
-_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM)
 
 
-@contextmanager
-def hidden_input(terminal: BinaryIO) -> Iterator[None]:
-    """Turn off the terminal's echo inside the block.
-
-    Source: github.com/bgentry/speakeasy (speakeasy_unix.go), which etcdctl uses.
-    """
-    import termios  # missing on some systems
-
-    def give_up(number: int, frame: object) -> None:
-        raise CommandFailed("", ABORTED)
-
-    before = termios.tcgetattr(terminal)
-    silent = [*before]
-    silent[3] &= ~termios.ECHO
-    handlers = {number: signal.signal(number, give_up) for number in _SIGNALS}
-    try:
-        termios.tcsetattr(terminal, termios.TCSADRAIN, silent)
-        yield
-    finally:
-        termios.tcsetattr(terminal, termios.TCSADRAIN, before)
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
-
-
-def wait_until_typed(terminal: BinaryIO) -> None:
-    """Wait for input; a signal that arrives meanwhile is handled at once.
-
-    Python runs signal handlers between bytecodes, so a signal just before a blocking read would be
-    handled only after the read.
-    """
-    noticed, signalled = os.pipe()
-    os.set_blocking(signalled, False)
-    before = signal.set_wakeup_fd(signalled, warn_on_full_buffer=False)
-    try:
-        select.select([terminal.fileno(), noticed], [], [])
-    finally:
-        signal.set_wakeup_fd(before)
-        os.close(noticed)
-        os.close(signalled)
+def _give_up(number: int, frame: object) -> None:
+    raise CommandFailed("", ABORTED)
 
 
 @asynccontextmanager
 async def until_quit(console: Console) -> AsyncIterator[None]:
     """Run the block until `q` is pressed, if the command is in the foreground of a terminal."""
-    if not (console.is_terminal and _is_foreground(console.stdin)):
+    if not (console.is_terminal and platform.can_read_keys(console.stdin)):
         yield
         return
-    import termios  # missing on some systems
-    import tty
 
     descriptor = console.stdin.fileno()
     received: list[int] = []
@@ -95,27 +55,15 @@ async def until_quit(console: Console) -> AsyncIterator[None]:
         received.append(await anext(signals))
         scope.cancel()
 
-    before = termios.tcgetattr(descriptor)
-    with trio.open_signal_receiver(*_SIGNALS) as signals, trio.CancelScope() as scope:
-        try:
-            tty.setcbreak(descriptor, termios.TCSANOW)
-            async with background_tasks(wait_for_key, wait_for_signal):
-                yield
-        finally:
-            with suppress(termios.error):
-                termios.tcsetattr(descriptor, termios.TCSANOW, before)
+    with (
+        trio.open_signal_receiver(*platform.TERMINATING_SIGNALS) as signals,
+        trio.CancelScope() as scope,
+        platform.single_keys(descriptor),
+    ):
+        async with background_tasks(wait_for_key, wait_for_signal):
+            yield
     for number in received:  # it has its usual effect, now that the terminal is restored
         signal.raise_signal(number)
-
-
-def _is_foreground(stdin: BinaryIO) -> bool:
-    """Whether the input is a terminal that this process may change without being stopped."""
-    if not stdin.isatty():
-        return False
-    try:
-        return os.tcgetpgrp(stdin.fileno()) == os.getpgrp()
-    except OSError:  # not the controlling terminal, so there is no job control
-        return True
 
 
 HOME, REST_OF_LINE, REST_OF_SCREEN = "\x1b[H", "\x1b[K", "\x1b[J"  # escape codes
@@ -178,9 +126,7 @@ class Console:
         """
         self.print(prompt)
         if self.stdin.isatty():
-            with hidden_input(self.stdin):
-                wait_until_typed(self.stdin)
-                line = self.line()
+            line = platform.read_hidden(self.stdin, self.line, _give_up)
         else:
             line = self.line()
         self.print("\n")

@@ -15,7 +15,8 @@ import signal
 import socket
 import struct
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import BinaryIO, Protocol
 
 if sys.platform != "win32":
@@ -321,6 +322,39 @@ def certificate_store() -> list[str]:
 
 # -- Terminals
 
+TERMINATING_SIGNALS = [signal.SIGINT, signal.SIGTERM]
+if sys.platform != "win32":
+    TERMINATING_SIGNALS += [signal.SIGHUP, signal.SIGQUIT]
+
+
+def can_read_keys(stdin: BinaryIO) -> bool:
+    """Whether `single_keys` works: on a terminal of Unix, for a process in its foreground."""
+    if sys.platform == "win32":
+        return False
+    else:
+        try:
+            return stdin.isatty() and os.tcgetpgrp(stdin.fileno()) == os.getpgrp()
+        except OSError:  # not the controlling terminal, so there is no job control
+            return True
+
+
+@contextmanager
+def single_keys(terminal: int) -> Iterator[None]:
+    """Make each key readable at once, without its echo.  Only if `can_read_keys`."""
+    if sys.platform == "win32":
+        raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
+    else:
+        import termios
+        import tty
+
+        before = termios.tcgetattr(terminal)
+        try:
+            tty.setcbreak(terminal, termios.TCSANOW)
+            yield
+        finally:
+            with suppress(termios.error):  # the terminal has hung up
+                termios.tcsetattr(terminal, termios.TCSANOW, before)
+
 
 def has_desktop(environ: Mapping[str, str]) -> bool:
     """Whether a browser can show a window."""
@@ -333,10 +367,7 @@ def read_hidden(terminal: BinaryIO, read_line: Callable[[], str], on_signal: Han
     `on_signal` handles the signals that would end the process, and must raise an exception.
     Source: github.com/bgentry/speakeasy, which etcdctl uses.
     """
-    numbers = [signal.SIGINT, signal.SIGTERM]
-    if sys.platform != "win32":
-        numbers += [signal.SIGHUP, signal.SIGQUIT]
-    handlers = {number: signal.signal(number, on_signal) for number in numbers}
+    handlers = {number: signal.signal(number, on_signal) for number in TERMINATING_SIGNALS}
     try:
         return _read_without_echo(terminal, read_line)
     finally:

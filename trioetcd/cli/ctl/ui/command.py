@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import secrets
 import signal
-import sys
 import webbrowser
 from contextlib import AsyncExitStack
 
@@ -17,11 +16,11 @@ from trioetcd.cli.ctl.ui.server import Pages, serving
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.support import platform
 
 PORT = 2385  # fixed, so that links to the page can be shared
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 # Without a desktop a text browser would take the terminal.
-_DESKTOP = ("DISPLAY", "WAYLAND_DISPLAY")
 
 
 async def ui(invocation: Invocation) -> None:
@@ -60,7 +59,7 @@ def _announce(invocation: Invocation, address: str) -> None:
     """Print the address, and open it in the browser if there is a desktop."""
     console = invocation.session.console
     console.print(f"{address}\n")
-    has_desktop = sys.platform == "darwin" or any(console.environ.get(name) for name in _DESKTOP)
+    has_desktop = platform.has_desktop(console.environ)
     if invocation.parsed.is_on("browser") and console.is_process and has_desktop:
         webbrowser.open(address)
 
