@@ -8,7 +8,7 @@ state it began with, whatever is written meanwhile.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import count as counted
 from typing import TypeVar
 
@@ -217,6 +217,10 @@ class _StoreAtRevision:
         self._compact_revision = store.compact_revision
         self.revision = store.revision
         self.follows_3_7 = store.follows_3_7
+
+    @property
+    def current_lease(self) -> Callable[[bytes], int] | None:
+        return self._store.current_lease
 
     @property
     def index(self) -> KeyIndex:

@@ -2,7 +2,8 @@
 
 A stored row is a KeyValue message, and a RangeResponse consists of such messages, each behind a tag
 and a length.  So a range is a search in the index and a join of bytes.  Rows are parsed only for
-sorting, filters and `keys_only`.
+sorting, filters and `keys_only`.  At the current revision the index knows all but the values: it
+answers `keys_only`, and rules out rows that a filter or a sorted limit would drop.
 Source: etcd server/etcdserver/txn/range.go.
 """
 
@@ -10,13 +11,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
+from operator import itemgetter
 from typing import Any, Protocol, cast
 
 from trioetcd.actors.backend.row_cache import RowCache, frame_rows, row_prefix, unframe_rows
 from trioetcd.actors.mvcc.checks import has_filters, is_key_order
-from trioetcd.actors.mvcc.index import KeyIndex, KeyRevision
+from trioetcd.actors.mvcc.index import KeyIndex, KeyRevision, Record
 from trioetcd.actors.mvcc.pins import Pin, Pins
-from trioetcd.actors.mvcc.rows import row_keys
+from trioetcd.actors.mvcc.rows import encode_put, row_keys
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, SORTED_ITEMS, sort_in_slices
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb, mvccpb
@@ -63,6 +65,11 @@ class ReadableStore(Protocol):
 
     @property
     def follows_3_7(self) -> bool: ...
+
+    @property
+    def current_lease(self) -> Callable[[bytes], int] | None:
+        """Looks up the lease in a live key's newest row; None if the rows must be read for it."""
+        ...
 
 
 def bounds(key: bytes, range_end: bytes) -> tuple[bytes, bytes | None]:
@@ -218,16 +225,22 @@ class RangeCursor:
 
     def _search(self, keys: int) -> None:
         """Find the revisions of the next `keys` keys."""
-        if self._index.last <= self.revision:
-            examined = list(islice(self._index.keys(self._start, self._stop), keys))
-            entries: Sequence[tuple[int, ...]] = self._index.records(examined)
+        response, index = self._response, self._index
+        if self._counted:
+            keys = min(keys, response.remaining)
+        if index.last <= self.revision:
+            examined = list(islice(index.keys(self._start, self._stop), keys))
+            found = len(examined)
+            if not self._count_only:
+                self._unread = response.add_from_index(examined, index.records(examined))
         else:
-            examined = self._index.all_keys(self._start, self._stop, keys)
-            entries = revisions_at(self._index, self.revision, examined)
+            examined = index.all_keys(self._start, self._stop, keys)
+            entries = revisions_at(index, self.revision, examined)
+            found = len(entries)
+            if not self._count_only:
+                self._unread = entries[: response.remaining]
         if not self._counted:
-            self._count += len(entries)
-        if not self._count_only:
-            self._unread = entries[: self._response.remaining]
+            self._count += found
         if len(examined) < keys:
             self._is_searched = True
         else:
@@ -281,6 +294,8 @@ class _ResponseBody:
     _rows_left = 0  # rows that may still be added from `_slices`
 
     def __init__(self, request: _Range, store: ReadableStore) -> None:
+        self._request = request
+        self._store = store
         self._limit = request.limit if request.limit > 0 else NO_LIMIT
         self._strip = stripper(request, store) if request.keys_only else None
         self._filter = _filter_of(request) if has_filters(request) else None
@@ -305,6 +320,25 @@ class _ResponseBody:
         """The number of further rows that the response can use."""
         return NO_LIMIT if self._filter is not None else self._max_rows - self._matched
 
+    def add_from_index(self, keys: list[bytes], records: list[Record]) -> list[Record]:
+        """Add the next keys if their rows are not needed; return the records of rows to read."""
+        if self._filter is not None or self._limit < self._max_rows == NO_LIMIT:
+            chosen = _candidates(self._request, keys, records, self._limit + 1)
+            keys, records = [keys[at] for at in chosen], [records[at] for at in chosen]
+        elif len(keys) > self.remaining:
+            keys, records = keys[: self.remaining], records[: self.remaining]
+        if self._strip is None or self._request.sort_target == _Range.VALUE:
+            return records
+        lease_of = (lambda _: 0) if self._store.follows_3_7 else self._store.current_lease
+        if lease_of is None or sum(map(len, keys)) > SLICE_BYTES:
+            return records
+        kvs = [
+            encode_put(key, b"", create, main, version, lease_of(key))
+            for key, (main, _, create, version) in zip(keys, records, strict=True)
+        ]
+        self.add(kvs, is_stripped=True)
+        return []
+
     def add_framed(self, rows: list[bytes], size: int) -> None:
         """Like `add`, for framed rows of `size` bytes in total."""
         if self._is_plain:
@@ -316,7 +350,7 @@ class _ResponseBody:
         else:
             self.add(unframe_rows(rows))
 
-    def add(self, kvs: list[bytes]) -> None:
+    def add(self, kvs: list[bytes], *, is_stripped: bool = False) -> None:
         """Add the next rows, which are in key order and at most `remaining`."""
         if self._filter is not None:
             kvs = list(filter(self._filter, kvs))
@@ -325,7 +359,7 @@ class _ResponseBody:
         kvs = kvs[:remaining]
         if self._sort_key is not None:
             self._order += [self._sort_key(_parse(kv)) for kv in kvs]
-        if self._strip is not None:
+        if self._strip is not None and not is_stripped:
             kvs = list(map(self._strip, kvs))
         if self._sort_key is not None:
             self.pieces += frame_rows(kvs)
@@ -381,10 +415,34 @@ _SORT_KEYS: dict[int, Callable[[mvccpb.KeyValue], Any]] = {
 }
 
 
-def _filter_of(request: _Range) -> Callable[[bytes], bool]:
+_RECORD_FIELDS: dict[int, int] = {_Range.MOD: 0, _Range.CREATE: 2, _Range.VERSION: 3}
+
+
+def _candidates(request: _Range, keys: list[bytes], records: list[Record], count: int) -> list[int]:
+    """Return, in order, the positions of the keys that may be among the first `count` rows."""
+    chosen = list(range(len(keys)))
+    if has_filters(request):
+        mods, creates = _revision_ranges(request)
+        chosen = [at for at in chosen if records[at][0] in mods and records[at][2] in creates]
+    target = request.sort_target
+    if len(chosen) <= count or target == _Range.VALUE:
+        return chosen
+    order = keys if target == _Range.KEY else list(map(itemgetter(_RECORD_FIELDS[target]), records))
+    chosen.sort(key=order.__getitem__, reverse=request.sort_order == _Range.DESCEND)
+    return sorted(chosen[:count])
+
+
+def _revision_ranges(request: _Range) -> tuple[range, range]:
+    """Return the mod revisions and the create revisions that pass the request's filters."""
     no_max = 1 << 63
-    mods = range(request.min_mod_revision, (request.max_mod_revision or no_max) + 1)
-    creates = range(request.min_create_revision, (request.max_create_revision or no_max) + 1)
+    return (
+        range(request.min_mod_revision, (request.max_mod_revision or no_max) + 1),
+        range(request.min_create_revision, (request.max_create_revision or no_max) + 1),
+    )
+
+
+def _filter_of(request: _Range) -> Callable[[bytes], bool]:
+    mods, creates = _revision_ranges(request)
 
     def passes(kv: bytes) -> bool:
         parsed = _parse(kv)

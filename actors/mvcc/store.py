@@ -15,7 +15,7 @@ Source: etcd server/storage/mvcc/kvstore.go, kvstore_txn.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import NamedTuple, Protocol
@@ -83,6 +83,7 @@ class Store:
         self.backend = backend
         self.leases = leases
         self._lease_of = leases.lease_of
+        self.current_lease: Callable[[bytes], int] | None = leases.lease_of
         self.feed = feed or ChangeFeed()
         self.pins = Pins()
         self.index = KeyIndex()
@@ -432,6 +433,8 @@ class Store:
         for key, lease in found.leased.items():
             if self.leases.exists(lease):
                 self.leases.attach(lease, key)
+            else:  # only the key's row knows this lease
+                self.current_lease = None
 
 
 class KeyLeases(Protocol):

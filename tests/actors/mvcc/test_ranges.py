@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import random
+from itertools import product
+
 import pytest
 
-from tests.actors.mvcc.stores import delete, get, new_store, put, replaced
+from tests.actors.mvcc.stores import delete, get, new_store, put, reopened, replaced
 from trioetcd.wire.errors import Compacted
 from trioetcd.wire.pb import etcdserverpb
 
@@ -81,3 +84,37 @@ def test_keys_only_sorts_by_the_value_it_leaves_out():
     put(store, b"b", b"1")
     response = get(store, b"a", b"z", sort_target=SORTS.VALUE, keys_only=True)
     assert [(kv.key, kv.value, kv.lease) for kv in response.kvs] == [(b"b", b"", 0), (b"a", b"", 7)]
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_answers_from_the_index_equal_those_from_rows(seed: int):
+    """A later change of the store makes the cursor read rows."""
+    rng, store = random.Random(seed), new_store()
+    for _ in range(25):
+        put(store, b"k%d" % rng.randrange(12), b"%d" % rng.randrange(5), lease=rng.choice((0, 7)))
+    store.follows_3_7, revision = bool(seed % 2), store.revision
+    filters = [{}, {"max_create_revision": 9}, {"min_mod_revision": 15}]
+    requests = [
+        {"sort_order": order, "sort_target": target, "limit": limit, "keys_only": bare, **only}
+        for order, target, limit, bare, only in product(
+            range(3), range(5), (0, 1, 3), (False, True), filters
+        )
+    ]
+
+    def answers() -> list[bytes]:
+        ranges = (
+            etcdserverpb.RangeRequest(key=b"k", range_end=b"l", revision=revision, **fields)
+            for fields in requests
+        )
+        return [store.apply_range(request)[1] for request in ranges]
+
+    from_index = answers()
+    put(store, b"other")
+    assert from_index == answers()
+
+
+def test_keys_only_shows_a_lease_that_a_restored_store_lacks():
+    store = new_store()
+    put(store, b"k", lease=7)
+    store.leases.known.clear()
+    assert get(reopened(store), b"k", b"l", keys_only=True).kvs[0].lease == 7
