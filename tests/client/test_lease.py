@@ -231,3 +231,14 @@ async def test_a_lease_lives_on_a_long_way(autojump_clock):
         async with open_client("http://far:1", network=network) as client, client.lease(ttl=2):
             await trio.sleep(100)
         nursery.cancel_scope.cancel()
+
+
+async def test_all_leases_of_a_client_share_one_keep_alive_stream(autojump_clock):
+    async with open_node() as node, node.client() as client:
+        counts = node.registry.methods[b"/etcdserverpb.Lease/LeaseKeepAlive"].counts
+        async with client.lease(ttl=3), client.lease(ttl=6), client.with_timeout(9).lease(ttl=3):
+            await trio.sleep(20)
+            assert counts.started == 1
+            assert counts.received > 40
+        await trio.sleep(1)
+        assert sum(counts.handled.values()) == 1  # it is closed with the last lease

@@ -96,6 +96,7 @@ class Client(BaseClient):
     def _view(self, prefix: bytes, timeout: float) -> Client:
         view = Client(self._endpoints.view(prefix, timeout), self._nursery)
         view._locks.held, view._lease_pool = self._locks.held, self._lease_pool
+        view._shared_stream = self._shared_stream
         return view
 
     async def log_in(self) -> None:

@@ -9,7 +9,8 @@ Source: etcd client/v3/lease.go; lease deadlines count from when a keep-alive wa
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import AsyncIterator
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from math import inf
@@ -38,6 +39,8 @@ POOL_KEYS = 1000  # puts per shared lease, which bounds the work of its expiry
 _KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 _GRANT, _REVOKE = "/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseRevoke"
 _TIME_TO_LIVE, _LEASES = "/etcdserverpb.Lease/LeaseTimeToLive", "/etcdserverpb.Lease/LeaseLeases"
+
+_Renew = Callable[[int], Awaitable[int]]  # a lease's id -> its TTL
 
 
 class TimeToLive(NamedTuple):
@@ -98,12 +101,98 @@ class Lease:
         self.lose(f"no server has renewed it for {silence:.0f} s")
 
 
+class _KeepAliveStream:
+    """One keep-alive stream for many leases.  The server responds in the order of the requests."""
+
+    def __init__(self) -> None:
+        self.scope = trio.CancelScope()
+        self.is_retired = False  # it gets no more requests, and closes when none is awaited
+        self._stream: ClientStreamingCall | None = None
+        self._open: deque[tuple[int, trio.MemorySendChannel[int]]] = deque()  # lease, for its TTL
+        self._has_ended = False
+        self._waiting = 0  # tasks in `renew`
+
+    async def run(self, endpoints: Endpoints) -> None:
+        try:
+            with self.scope, suppress(*TRY_AGAIN):
+                await endpoints.logged_in(
+                    lambda metadata: endpoints.converse(_KEEP_ALIVE, metadata, self._converse)
+                )
+        finally:
+            self.is_retired = self._has_ended = True
+            for _, result in self._open:
+                result.close()
+
+    async def _converse(self, stream: ClientStreamingCall) -> None:
+        self._stream = stream
+        for lease_id, _ in self._open:
+            self._send(lease_id)
+        while (answer := await stream.receive()) is not None:
+            response = decoded(etcdserverpb.LeaseKeepAliveResponse, answer)
+            if not self._open or self._open[0][0] != response.ID:
+                return
+            self._open.popleft()[1].send_nowait(response.TTL)
+
+    def _send(self, lease_id: int) -> None:
+        if self._stream is not None:
+            request = etcdserverpb.LeaseKeepAliveRequest(ID=lease_id)
+            with suppress(*TRY_AGAIN):  # the stream has ended, which `run` finds out
+                self._stream.send_nowait(request.SerializeToString())
+
+    async def renew(self, lease_id: int) -> int:
+        """Return the lease's TTL.  Raises BrokenResourceError if the stream ends first."""
+        if self._has_ended:
+            raise trio.BrokenResourceError
+        result, ttls = trio.open_memory_channel[int](1)
+        self._open.append((lease_id, result))
+        self._send(lease_id)
+        self._waiting += 1
+        try:
+            return await ttls.receive()
+        except trio.EndOfChannel:
+            raise trio.BrokenResourceError from None
+        finally:
+            self._waiting -= 1
+            if self.is_retired:
+                self.retire()
+
+    def retire(self) -> None:
+        self.is_retired = True
+        if not self._waiting:
+            self.scope.cancel()
+
+
+class SharedStream:
+    """The keep-alive stream of a client's leases: open while it has any, replaced when it fails."""
+
+    def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
+        self._endpoints = endpoints
+        self._nursery = nursery
+        self._stream: _KeepAliveStream | None = None
+        self._leases = 0
+
+    def current(self) -> _KeepAliveStream:
+        if self._stream is None or self._stream.is_retired:
+            self._stream = _KeepAliveStream()
+            self._nursery.start_soon(self._stream.run, self._endpoints)
+        return self._stream
+
+    def __enter__(self) -> None:
+        self._leases += 1
+
+    def __exit__(self, *_: object) -> None:
+        self._leases -= 1
+        if not self._leases and self._stream is not None:
+            self._stream.retire()
+
+
 class Leases:
     """`nursery` holds the tasks that keep leases alive."""
 
     def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
         self._endpoints = endpoints
         self._nursery = nursery
+        self._shared_stream = SharedStream(endpoints, nursery)
 
     @asynccontextmanager
     async def lease(self, ttl: int) -> AsyncIterator[Lease]:
@@ -192,7 +281,7 @@ class Leases:
     async def _keep(self, lease: Lease, stop: trio.CancelScope) -> None:
         """Keep the lease alive until the block exits.  If the client closes first, cancel it."""
         try:
-            with stop:
+            with stop, self._shared_stream:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(lease.run_out)
                     nursery.start_soon(self._keep_alive, lease)
@@ -200,22 +289,32 @@ class Leases:
             lease.lose("the client was closed")
 
     async def _keep_alive(self, lease: Lease) -> None:
-        """Send keep-alives to one endpoint after another, without waiting for slow answers."""
+        """Send keep-alives on the shared stream.
+
+        One that fails or is slow is repeated at one endpoint after another, without waiting for
+        slow answers.  Each repetition has a stream of its own, because a refusal ends a stream.
+        """
         while not lease.scope.cancel_called:
             interval = lease.ttl / KEEP_ALIVES
             await trio.sleep_until(lease.renewed_at + interval)
+            shared = self._shared_stream.current()
             async with trio.open_nursery() as tries:
+                renew: _Renew = shared.renew
                 while not lease.scope.cancel_called:
                     is_over = trio.Event()
-                    tries.start_soon(self._renew, lease, tries.cancel_scope, is_over)
+                    tries.start_soon(self._renew, lease, renew, tries.cancel_scope, is_over)
                     with trio.move_on_after(interval / 2):
                         await is_over.wait()
                     await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
+                    shared.retire()
+                    renew = self.keep_alive_once
 
-    async def _renew(self, lease: Lease, tries: trio.CancelScope, is_over: trio.Event) -> None:
+    async def _renew(
+        self, lease: Lease, renew: _Renew, tries: trio.CancelScope, is_over: trio.Event
+    ) -> None:
         with suppress(*TRY_AGAIN):
             sent_at = trio.current_time()
-            lease.renewed(sent_at, await self.keep_alive_once(lease.id))
+            lease.renewed(sent_at, await renew(lease.id))
             tries.cancel()
         is_over.set()
 
