@@ -5,7 +5,7 @@ then the lowest ratio and the geometric mean.  The Go servers are those in TRIOE
 else the installed ones.  Rows have 10 connections with 10 calls in flight each, JSON rows one each.
 A row counts only if the server's metrics show no failed call.
 
-    python scripts/bench.py sweep                           # about 25 minutes with two Go servers
+    python scripts/bench.py sweep                           # about 30 minutes with two Go servers
     python scripts/bench.py sweep --quick                   # about 3 minutes
     python scripts/bench.py sweep lease "as a user"         # rows whose names contain these words
     python scripts/bench.py sweep --generator /tmp/grpcload # single gRPC calls by grpc-go
@@ -44,6 +44,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 
 CONNECTIONS = 10
 TRIAL_CALLS = 300  # which tell how many calls fill the time
+MAX_CONNECTIONS = 900  # below the usual limit of open files
 WATCHES = 3000
 LEASE, KEY, VALUE = 7, b"/app/key", b"v" * 100
 USER, PASSWORD = "user", "password"
@@ -219,10 +220,11 @@ def measure(server: Server, row: Row, options: argparse.Namespace) -> None:
         at_least = CONNECTIONS * row.in_flight
         is_slow = row.method == "Auth/Authenticate" or row.messages > 1
         rate = load(server, row, token, at_least if is_slow else TRIAL_CALLS, options.generator)
-        calls = max(at_least, int(rate * options.seconds))
-        calls = min(calls, 900) if row.connects else calls  # below the usual limit of open files
-        cost = server.cost()
-        rate = load(server, row, token, calls, options.generator)
+        for share in (0.25, 1.0):  # the first warms up, and gives a better estimate of the rate
+            calls = max(at_least, int(rate * options.seconds * share))
+            calls = min(calls, MAX_CONNECTIONS) if row.connects else calls
+            cost = server.cost()
+            rate = load(server, row, token, calls, options.generator)
     leader, follower = cost.per_call(calls * row.messages)
     server.note(row.name, rate * row.messages)
     server.note(f"{row.name} CPU", leader + follower * (server.members - 1))
@@ -330,7 +332,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("words", nargs="*", help="measure the rows whose names contain one")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=3.0, help="per row, server and round")
-    parser.add_argument("--quick", action="store_true", help="one round of 0.8 seconds")
+    parser.add_argument("--quick", action="store_true", help="one round of 0.6 seconds")
     parser.add_argument("--members", type=int, default=1, help="of each server")
     parser.add_argument("--follower", action="store_true", help="call one, not the leader")
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
@@ -338,7 +340,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--only", help="comma separated names of servers to run")
     options = parser.parse_args(arguments)
     if options.quick:
-        options.rounds, options.seconds = 1, 0.8
+        options.rounds, options.seconds = 1, 0.6
     options.etcd34 = None if EXTRA else shutil.which("etcd", path="/usr/bin")
     options.etcd35 = None if EXTRA else find_etcd35()
     options.pypy = None
