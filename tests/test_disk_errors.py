@@ -460,9 +460,9 @@ def files_that_match(pattern: str | re.Pattern[str], *folders: str) -> list[str]
 
 
 def test_only_durable_files_makes_the_raw_calls():
-    durable_files, platform = "wire/support/durable_files.py", "wire/support/platform.py"
+    durable_files, platform = "wire/support/durable_files.py", "wire/support/portability.py"
     assert files_that_match(RAW_CALL, *PACKAGES) == [durable_files, platform]
-    assert files_that_match(r"platform\.(sync_|write_at|allocate)", *PACKAGES) == [durable_files]
+    assert files_that_match(r"portability\.(sync_|write_at|allocate)", *PACKAGES) == [durable_files]
 
 
 def test_storage_code_has_no_ctypes():

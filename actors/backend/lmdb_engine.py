@@ -34,7 +34,7 @@ from trioetcd.actors.backend.lmdb_environment import (
 )
 from trioetcd.actors.backend.lmdb_format import UnusableDatabase as UnusableDatabase
 from trioetcd.actors.backend.lmdb_format import check_database
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 from trioetcd.wire.support.durable_files import (
     create_file,
     replace_file,
@@ -308,7 +308,7 @@ class LMDBEngine:
     def read_ahead(self, at: int, size: int) -> bool:
         file, end = self._opened.file, at + size
         for start in range(at, end, READ_BYTES):
-            platform.read_at(file, min(READ_BYTES, end - start), start)
+            portability.read_at(file, min(READ_BYTES, end - start), start)
         return end < os.fstat(file).st_size
 
     def snapshot(self) -> LMDBSnapshot:

@@ -27,7 +27,7 @@ import lmdb
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import Row
 from trioetcd.wire.errors import Refused, Status
-from trioetcd.wire.support import durable_files, platform
+from trioetcd.wire.support import durable_files, portability
 
 LIB_VERSION = 0  # LMDB 0.9; py-lmdb 3 also includes 1.0, and neither reads the other's files
 MAX_READERS = 64  # snapshots that are streamed at the same time, and the member's own reads
@@ -62,9 +62,11 @@ class OpenDatabase:
             OSError: there is no address space left; nothing has changed.
         """
         more = self.map_bytes
-        while more > MIN_MAP_GROWTH_BYTES and not platform.is_mappable(more):
+        while more > MIN_MAP_GROWTH_BYTES and not portability.is_mappable(more):
             more //= 2
-        if not platform.is_mappable(more):  # LMDB would unmap the file first, and then have no map
+        if not portability.is_mappable(
+            more
+        ):  # LMDB would unmap the file first, and then have no map
             raise OSError(f"the database cannot grow: {NO_ADDRESS_SPACE}")
         self.environment.set_mapsize(self.map_bytes + more)
         self.map_bytes += more
@@ -81,12 +83,14 @@ def open_environment(path: Path, map_bytes: int, *, fsync: bool) -> OpenDatabase
     Raises:
         OSError: the file cannot be opened.
     """
-    platform.check_data_directory_support()
+    portability.check_data_directory_support()
     size = path.stat().st_size if path.exists() else 0
     while map_bytes < 2 * size:
         map_bytes *= 2
     least = size + MIN_MAP_GROWTH_BYTES
-    while map_bytes > least and not platform.is_mappable(2 * map_bytes):  # half is for other uses
+    while map_bytes > least and not portability.is_mappable(
+        2 * map_bytes
+    ):  # half is for other uses
         map_bytes = max(map_bytes // 2, least)
     try:
         allocate(path.with_name(path.name + "-lock"), LOCK_BYTES)
@@ -157,7 +161,7 @@ class LMDBSnapshot:
         # Commits write the two meta pages in turn, so this one is unchanged until the second commit
         # from now.
         at = transaction.id() % META_PAGES * opened.page_bytes
-        self.meta = platform.read_at(opened.file, opened.page_bytes, at)
+        self.meta = portability.read_at(opened.file, opened.page_bytes, at)
 
     def _read(self, opened: OpenDatabase) -> lmdb.Transaction[bytes]:
         self.opened = opened
@@ -202,7 +206,7 @@ class LMDBSnapshot:
         Otherwise the snapshot may keep pages until half of the free space is used.
         `must`: the snapshot cannot continue to read this file.
         """
-        free = platform.free_bytes(path.parent)
+        free = portability.free_bytes(path.parent)
         if 2 * self.size <= free:
             self.copy = SnapshotCopy(self, path)
         elif must or self.opened.size() - self.size > free:
@@ -329,10 +333,10 @@ def copy_piece(source: int, target: int, at: int, size: int) -> int:
     Returns the number copied.
     """
     try:
-        return platform.copy_range(source, target, size, at)
+        return portability.copy_range(source, target, size, at)
     except OSError as error:
         if error.errno not in NO_KERNEL_COPY:
             raise
-    piece = platform.read_at(source, min(size, READ_BYTES), at)
+    piece = portability.read_at(source, min(size, READ_BYTES), at)
     durable_files.write_all(target, piece, at)
     return len(piece)

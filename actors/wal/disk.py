@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from contextlib import closing, suppress
 from typing import Protocol
 
-from trioetcd.wire.support import durable_files, platform
+from trioetcd.wire.support import durable_files, portability
 
 # A sync takes a third longer if what was written lies in blocks that were never written before: the
 # file system must also update their metadata. So zeros are written ahead of the data. Short writes
@@ -146,7 +146,7 @@ class RealDisk:
         self._fsync = fsync
 
     def mkdir(self, path: str) -> None:
-        platform.check_data_directory_support()
+        portability.check_data_directory_support()
         durable_files.make_directory(path, sync=self._fsync)
 
     def list(self, path: str) -> list[str]:
@@ -157,7 +157,7 @@ class RealDisk:
 
     def create(self, path: str, preallocate: int) -> RealFile:
         with _DiskFullErrors(path):
-            descriptor = platform.open_file(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
+            descriptor = portability.open_file(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
         file = RealFile(path, descriptor, 0, self._fsync)
         if preallocate:
             try:
@@ -168,7 +168,7 @@ class RealDisk:
         return file
 
     def append(self, path: str, offset: int) -> RealFile:
-        return RealFile(path, platform.open_file(path, os.O_RDWR), offset, self._fsync)
+        return RealFile(path, portability.open_file(path, os.O_RDWR), offset, self._fsync)
 
     def open(self, path: str) -> RealReader:
         return RealReader(path)
@@ -187,10 +187,10 @@ class RealDisk:
             durable_files.sync_directory(path)
 
     def lock(self, path: str) -> RealLock:
-        platform.check_data_directory_support()
-        descriptor = platform.open_file(path, os.O_RDWR | os.O_CREAT, 0o600)
+        portability.check_data_directory_support()
+        descriptor = portability.open_file(path, os.O_RDWR | os.O_CREAT, 0o600)
         try:
-            platform.lock_file(descriptor)
+            portability.lock_file(descriptor)
         except BlockingIOError:
             os.close(descriptor)
             raise DataDirLocked(os.path.dirname(path)) from None
@@ -305,13 +305,13 @@ class RealReader:
     """A file that is read with `pread`."""
 
     def __init__(self, path: str) -> None:
-        self._descriptor = platform.open_file(path, os.O_RDONLY)
+        self._descriptor = portability.open_file(path, os.O_RDONLY)
         self.size = os.fstat(self._descriptor).st_size
 
     def read(self, offset: int, count: int) -> bytes:
         pieces = []
         while count:
-            piece = platform.read_at(self._descriptor, count, offset)
+            piece = portability.read_at(self._descriptor, count, offset)
             if not piece:
                 break
             pieces.append(piece)
@@ -333,7 +333,7 @@ class RealLock:
     def release(self) -> None:
         """Release the lock at once, even if a new child process still has the file open."""
         if self in _locks:
-            platform.unlock_file(self._descriptor)
+            portability.unlock_file(self._descriptor)
             self.drop()
 
     def drop(self) -> None:
@@ -354,7 +354,7 @@ def _after_fork() -> None:
         lock.drop()
 
 
-platform.after_fork(_after_fork)
+portability.after_fork(_after_fork)
 
 
 class DeviceLoad:
@@ -367,7 +367,7 @@ class DeviceLoad:
 
     def __init__(self, path: str) -> None:
         try:
-            self._descriptor = platform.open_device_statistics(path)
+            self._descriptor = portability.open_device_statistics(path)
         except OSError:  # no block device, or another system
             self._descriptor = -1
         self._done = 0  # sectors written or discarded
@@ -377,7 +377,7 @@ class DeviceLoad:
         """Whether much was written or deleted since the last call, or waits. Takes 5 µs."""
         if self._descriptor < 0:
             return False
-        fields = platform.read_at(self._descriptor, 256, 0).split()
+        fields = portability.read_at(self._descriptor, 256, 0).split()
         before, self._done = self._done, int(fields[_WRITTEN])
         if len(fields) > _DISCARDED:  # since Linux 4.18
             self._done += int(fields[_DISCARDED])

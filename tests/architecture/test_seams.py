@@ -13,7 +13,7 @@ from tests.architecture.source import ROOT, imports, sources, tree_of
 # A module that is a seam, or the outermost edge, and what for.
 ALLOWED: dict[str, dict[str, str]] = {
     "socket": {
-        "wire/support/platform.py": "the calls that differ between operating systems",
+        "wire/support/portability.py": "the calls that differ between operating systems",
         "trioetcd/gevent_support.py": "gives Trio the `select` that gevent has replaced",
         "wire/net/network.py": "the network seam",
         "wire/port/listener.py": "the network seam: connections that wait to be accepted",
@@ -22,11 +22,11 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/standard_streams.py": "waits until standard output takes more",
     },
     "ssl": {
-        "wire/support/platform.py": "the CA certificates of each system",
+        "wire/support/portability.py": "the CA certificates of each system",
         "wire/tls/files.py": "where the system keeps its CA certificates",
     },
     "files": {
-        "wire/support/platform.py": "the calls that differ between operating systems",
+        "wire/support/portability.py": "the calls that differ between operating systems",
         "wire/tls/files.py": "certificates",
         "wire/support/durable_files.py": "modes and owners of files that are replaced",
         "wire/net/network.py": "unlinks a stale Unix socket",

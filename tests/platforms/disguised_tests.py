@@ -12,11 +12,11 @@ import pytest
 import trioetcd
 from tests.platforms.disguise import full_syncs
 from trioetcd.testing import serve, simulate
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 
 def test_every_module_can_be_imported():
-    assert platform.NAME != "linux"
+    assert portability.NAME != "linux"
     for module in pkgutil.walk_packages(trioetcd.__path__, "trioetcd."):
         if module.name != "trioetcd.__main__":
             importlib.import_module(module.name)
@@ -51,7 +51,7 @@ def test_a_simulation():
     assert simulate(program, seed=1).startswith("member")
 
 
-@pytest.mark.skipif(platform.NAME != "darwin", reason="only macOS")
+@pytest.mark.skipif(portability.NAME != "darwin", reason="only macOS")
 def test_a_write_is_acknowledged_after_a_full_sync(tmp_path):
     settings = trioetcd.NodeSettings(data_dir=tmp_path)
     with serve(settings=settings) as server:
@@ -63,7 +63,7 @@ def test_a_write_is_acknowledged_after_a_full_sync(tmp_path):
         assert server.client.text("a") == "1"
 
 
-@pytest.mark.skipif(platform.NAME != "win32", reason="only Windows")
+@pytest.mark.skipif(portability.NAME != "win32", reason="only Windows")
 def test_what_windows_lacks_is_refused(tmp_path):
     settings = trioetcd.NodeSettings(data_dir=tmp_path / "data")
     with pytest.raises(trioetcd.StartError, match="on Windows"), serve(settings=settings):

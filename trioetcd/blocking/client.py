@@ -41,7 +41,7 @@ from trioetcd.client.recipes.lock import DEFAULT_TTL, asking_task
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
 from trioetcd.client.watch import Batch
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
 
@@ -500,4 +500,4 @@ def _after_fork() -> None:
     _start_lock = RLock()
 
 
-platform.after_fork(_after_fork)
+portability.after_fork(_after_fork)

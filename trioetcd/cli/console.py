@@ -22,7 +22,7 @@ from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import printable
 from trioetcd.cli.standard_streams import write_whole, writing
 from trioetcd.cli.text_lines import INPUT_BYTES, TextLines, read_limited
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 from trioetcd.wire.support.tasks import background_tasks
 
 PASSWORD_BYTES = 64 << 10
@@ -36,7 +36,7 @@ def _give_up(number: int, frame: object) -> None:
 @asynccontextmanager
 async def until_quit(console: Console) -> AsyncIterator[None]:
     """Run the block until `q` is pressed, if the command is in the foreground of a terminal."""
-    if not (console.is_terminal and platform.can_read_keys(console.stdin)):
+    if not (console.is_terminal and portability.can_read_keys(console.stdin)):
         yield
         return
 
@@ -56,9 +56,9 @@ async def until_quit(console: Console) -> AsyncIterator[None]:
         scope.cancel()
 
     with (
-        trio.open_signal_receiver(*platform.TERMINATING_SIGNALS) as signals,
+        trio.open_signal_receiver(*portability.TERMINATING_SIGNALS) as signals,
         trio.CancelScope() as scope,
-        platform.single_keys(descriptor),
+        portability.single_keys(descriptor),
     ):
         async with background_tasks(wait_for_key, wait_for_signal):
             yield
@@ -126,7 +126,7 @@ class Console:
         """
         self.print(prompt)
         if self.stdin.isatty():
-            line = platform.read_hidden(self.stdin, self.line, _give_up)
+            line = portability.read_hidden(self.stdin, self.line, _give_up)
         else:
             line = self.line()
         self.print("\n")

@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 import trio
 
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 # Connections that the kernel queues until they are accepted; it may have a lower limit
 BACKLOG = 4096
@@ -126,9 +126,9 @@ class RealNetwork:
         listening = trio.socket.socket(family, socket.SOCK_STREAM)
         try:
             if self.reuse_address:
-                platform.reuse_address(listening)
+                portability.reuse_address(listening)
             if self.reuse_port:
-                platform.reuse_port(listening)
+                portability.reuse_port(listening)
             if family == socket.AF_INET6:
                 only = address.host not in WILDCARDS
                 listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, only)
@@ -142,7 +142,7 @@ class RealNetwork:
     async def connect(self, address: Address) -> trio.abc.Stream:
         try:
             if address.path:
-                platform.unix_family()  # raises OSError where there is none
+                portability.unix_family()  # raises OSError where there is none
                 return await trio.open_unix_socket(address.path)
             stream = await trio.open_tcp_stream(address.host or "localhost", address.port)
         except UnicodeError as error:
@@ -189,7 +189,7 @@ class UnixListener(trio.abc.Listener[trio.abc.Stream]):
     async def open(cls, path: str) -> UnixListener:
         if _is_socket(path):
             os.unlink(path)  # left over from an earlier run; the data directory's lock guards us
-        listening = trio.socket.socket(platform.unix_family(), socket.SOCK_STREAM)
+        listening = trio.socket.socket(portability.unix_family(), socket.SOCK_STREAM)
         try:
             await listening.bind(path)
             listening.listen(BACKLOG)
@@ -254,7 +254,7 @@ def reason(error: BaseException) -> str:
     code = getattr(error, "errno", None)
     if code is None:
         return str(error) or type(error).__name__
-    message = platform.error_text(code)
+    message = portability.error_text(code)
     return message[:1].lower() + message[1:]
 
 
@@ -299,7 +299,7 @@ def keep_alive(stream: trio.abc.Stream) -> None:
     """Turn on TCP's keepalive, so that the kernel detects a peer that has disappeared."""
     if isinstance(stream, trio.SocketStream) and stream.socket.family in _TCP_FAMILIES:
         with suppress(OSError):  # the connection is closed already
-            platform.enable_keepalive(stream.socket, KEEPALIVE_SECONDS)
+            portability.enable_keepalive(stream.socket, KEEPALIVE_SECONDS)
 
 
 def acknowledged_by(stream: trio.abc.Stream) -> Callable[[], int] | None:
@@ -313,12 +313,12 @@ def acknowledged_by(stream: trio.abc.Stream) -> Callable[[], int] | None:
 
     def known() -> int:
         try:
-            return platform.acknowledged_bytes(connected)
+            return portability.acknowledged_bytes(connected)
         except OSError:  # it was closed
             return 0
 
     try:
-        platform.acknowledged_bytes(connected)
+        portability.acknowledged_bytes(connected)
     except OSError:
         return None
     return known

@@ -18,7 +18,7 @@ from typing import NamedTuple, Protocol, TypeGuard
 import trio
 
 from trioetcd.wire.net.network import acknowledged_by
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 IS_PYPY = sys.implementation.name == "pypy"
 SHORT_BYTES = 8192  # that `read_in_parts` reads first: most requests are shorter
@@ -77,7 +77,7 @@ def transport_sender(stream: trio.abc.Stream) -> SendNow:
     """Like `sender_of`, for a stream without TLS."""
     if isinstance(stream, CheckedStream):
         return stream.send_now
-    if not isinstance(stream, trio.SocketStream) or not platform.SOCKETS_ARE_FILES:
+    if not isinstance(stream, trio.SocketStream) or not portability.SOCKETS_ARE_FILES:
         return lambda data: 0
     fileno = stream.socket.fileno
 
@@ -178,7 +178,7 @@ def input_of(stream: trio.abc.Stream) -> SocketInput | None:
 
 def socket_input(stream: trio.abc.Stream) -> SocketInput | None:
     """Like `input_of`, for a stream without TLS."""
-    if not isinstance(stream, trio.SocketStream) or not platform.SOCKETS_ARE_FILES:
+    if not isinstance(stream, trio.SocketStream) or not portability.SOCKETS_ARE_FILES:
         return None
     fileno, read = stream.socket.fileno, read_in_parts if IS_PYPY else os.read
 

@@ -23,7 +23,7 @@ import trio
 
 from trioetcd.wire.net.network import UnixListener
 from trioetcd.wire.net.streams import SocketInput, input_of, receiver_of
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 # When thousands of clients send or disconnect at once, all other tasks wait for the batch.
 BATCH_CONNECTIONS = 64
@@ -252,7 +252,7 @@ class Poller(Protocol):
 def poller_for(listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> Poller:
     """Return the fastest poller for the connections of these listeners."""
     are_sockets = all(isinstance(one, trio.SocketListener | UnixListener) for one in listeners)
-    if platform.HAS_EPOLL and are_sockets:
+    if portability.HAS_EPOLL and are_sockets:
         return EpollPoller()
     return StreamPoller()
 
@@ -318,13 +318,13 @@ class _StoredInput:
 class EpollPoller:
     """The poller for sockets on Linux: Trio waits for one epoll that holds them all."""
 
-    _epoll: platform.Epoll  # between `open` and `close`
+    _epoll: portability.Epoll  # between `open` and `close`
 
     def __init__(self) -> None:
         self._subscriptions: dict[int, Subscription] = {}  # by file descriptor
 
     def open(self) -> None:
-        self._epoll = platform.open_epoll()
+        self._epoll = portability.open_epoll()
 
     def close(self) -> None:
         self._epoll.close()
@@ -337,7 +337,7 @@ class EpollPoller:
     async def watch(self, subscription: Subscription) -> None:
         source = subscription.source
         assert isinstance(source, SocketInput)
-        self._epoll.register(source.descriptor, platform.EPOLLIN)
+        self._epoll.register(source.descriptor, portability.EPOLLIN)
         self._subscriptions[source.descriptor] = subscription
         try:
             await trio.sleep_forever()

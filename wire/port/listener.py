@@ -20,7 +20,7 @@ from trioetcd.wire.net.network import Peer, first_byte, keep_alive, peer_address
 from trioetcd.wire.net.streams import end_and_drain, receiver_of
 from trioetcd.wire.port.io_loop import poller_for
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import split
 from trioetcd.wire.tls.errors import PeerRefused, handshake_words
@@ -279,7 +279,7 @@ def descriptors_for_connections() -> int:
 
 
 def max_descriptors() -> int:
-    return platform.descriptor_limit() or 1 << 20
+    return portability.descriptor_limit() or 1 << 20
 
 
 # -- Accepting in batches; part of the network seam
@@ -302,7 +302,7 @@ class Acceptor:
     def open(self) -> None:
         """Prepare for `accept`; after this, `aclose` has to be called."""
         listening = getattr(self._listener, "socket", None)  # simulated listeners have none
-        if isinstance(listening, trio.socket.SocketType) and platform.SOCKETS_ARE_FILES:
+        if isinstance(listening, trio.socket.SocketType) and portability.SOCKETS_ARE_FILES:
             self._queue = socket.socket(fileno=os.dup(listening.fileno()))
             self._queue.setblocking(False)
 
@@ -340,4 +340,4 @@ def has_input(stream: trio.abc.Stream) -> bool:
     """Whether a socket has unread input, or the peer has closed it."""
     if not isinstance(stream, trio.SocketStream) or stream.socket.fileno() < 0:
         return False
-    return platform.is_readable(stream.socket)
+    return portability.is_readable(stream.socket)

@@ -1,7 +1,7 @@
 """The file operations that data depend on: write, sync, allocate, rename.
 
-No other module makes these system calls, except LMDB for its own transactions; `platform.py` picks
-the call that the operating system has. Every function blocks, and raises OSError if a call fails.
+No other module makes these system calls, except LMDB for its own transactions; `portability.py`
+picks the call for the operating system. Every function blocks, and raises OSError if a call fails.
 Never repeat a failed sync: Linux reports a write error once, so the second sync succeeds without
 the data. `tests/test_disk_errors.py` lists the operations that are built from these calls, and
 makes each call in them fail.
@@ -21,7 +21,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Self
 
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 PRIVATE = 0o600
 SYNC_PART_BYTES = 8 << 20  # of a large file; other syncs wait for one part, not for the whole file
@@ -34,9 +34,9 @@ StrPath = str | os.PathLike[str]
 
 def write_all(descriptor: int, data: bytes | bytearray, offset: int) -> None:
     """Write all of `data` at `offset`, continuing after short writes."""
-    written = platform.write_at(descriptor, data, offset)
+    written = portability.write_at(descriptor, data, offset)
     while written < len(data):
-        written += platform.write_at(descriptor, memoryview(data)[written:], offset + written)
+        written += portability.write_at(descriptor, memoryview(data)[written:], offset + written)
 
 
 def truncate(descriptor: int, size: int) -> None:
@@ -47,9 +47,9 @@ def truncate(descriptor: int, size: int) -> None:
 def allocate(descriptor: int, size: int) -> None:
     """Reserve disk space for the first `size` bytes of a file, and keep its contents."""
     try:
-        platform.allocate(descriptor, size)
+        portability.allocate(descriptor, size)
     except OSError as error:
-        if error.errno not in platform.UNSUPPORTED:
+        if error.errno not in portability.UNSUPPORTED:
             raise
         if os.fstat(descriptor).st_size < size:  # this file system reserves nothing
             truncate(descriptor, size)
@@ -57,12 +57,12 @@ def allocate(descriptor: int, size: int) -> None:
 
 def sync_data(descriptor: int) -> None:
     """Make the contents of a file durable, and the metadata that is needed to read them."""
-    platform.sync_data(descriptor)
+    portability.sync_data(descriptor)
 
 
 def sync_file(descriptor: int) -> None:
     """Make the contents and all metadata of a file durable."""
-    platform.sync_file(descriptor)
+    portability.sync_file(descriptor)
 
 
 def sync_large_file(descriptor: int) -> None:
@@ -91,13 +91,13 @@ def sync_directory(path: StrPath) -> None:
     read, and on a file system that has no sync for directories (Windows, some network mounts).
     """
     try:
-        descriptor = platform.open_directory(path)
+        descriptor = portability.open_directory(path)
     except PermissionError:
         return
     try:
         sync_file(descriptor)
     except OSError as error:
-        if error.errno not in platform.UNSUPPORTED:
+        if error.errno not in portability.UNSUPPORTED:
             raise
     finally:
         os.close(descriptor)
@@ -205,7 +205,7 @@ def create_file(path: StrPath, mode: int = PRIVATE) -> int:
     """Create an empty file and return its descriptor; delete one that a failed run has left."""
     with suppress(FileNotFoundError):
         os.unlink(path)
-    return platform.open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, mode)
+    return portability.open_file(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, mode)
 
 
 def replace_file(finished: StrPath, path: StrPath) -> None:
@@ -235,10 +235,10 @@ def copy_access(source: StrPath, target: StrPath) -> None:
     found = os.stat(target)
     if (found.st_uid, found.st_gid) != (wanted.st_uid, wanted.st_gid):
         try:
-            platform.change_owner(target, wanted.st_uid, wanted.st_gid)
+            portability.change_owner(target, wanted.st_uid, wanted.st_gid)
         except PermissionError:
             try:
-                platform.change_owner(target, -1, wanted.st_gid)
+                portability.change_owner(target, -1, wanted.st_gid)
             except PermissionError:
                 mode &= ~_GROUP
     if stat.S_IMODE(found.st_mode) != mode:
@@ -247,12 +247,12 @@ def copy_access(source: StrPath, target: StrPath) -> None:
 
 def copy_owner(source: StrPath, directory: StrPath) -> None:
     """As root, change the owner of a directory and its contents to that of `source`."""
-    if not platform.is_root():
+    if not portability.is_root():
         return
     owner = os.stat(source)
     for folder, _, files in os.walk(directory, onerror=_raise):
         for path in (folder, *(os.path.join(folder, name) for name in files)):
-            platform.change_owner(path, owner.st_uid, owner.st_gid)
+            portability.change_owner(path, owner.st_uid, owner.st_gid)
 
 
 def _raise(error: OSError) -> None:

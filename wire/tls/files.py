@@ -20,7 +20,7 @@ from trioetcd.wire.certificates.pem import certificate_blocks, flaw_of
 from trioetcd.wire.certificates.revocation import revoked_serials
 from trioetcd.wire.certificates.verification import Roots
 from trioetcd.wire.net.network import reason
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.errors import TLSError
 
@@ -171,6 +171,6 @@ def _system_certificates() -> Iterator[Certificate]:
     for name in dict.fromkeys(map(os.path.realpath, names)):
         with suppress(TLSError):  # such as a subfolder
             yield from certificates_in(read_file(name).data)
-    for text in platform.certificate_store():
+    for text in portability.certificate_store():
         with suppress(TLSError):
             yield from certificates_in(text.encode())

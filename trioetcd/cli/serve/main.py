@@ -39,7 +39,7 @@ from trioetcd.server.node.node_server import serve_node
 from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
 from trioetcd.wire.net.network import RealNetwork
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 FATAL, MISUSED = 1, 2  # exit statuses
 SIGNALS = (signal.SIGTERM, signal.SIGINT)
@@ -76,7 +76,7 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
         LineLog([sys.stderr]).warning("failed to verify flags", error=str(error))
         return FATAL
     try:
-        platform.check_data_directory_support()
+        portability.check_data_directory_support()
     except OSError as error:
         sys.stderr.write(f"Error: {error}\n")
         return FATAL

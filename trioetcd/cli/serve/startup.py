@@ -17,7 +17,7 @@ from trioetcd.cli.log_output import LineLog
 from trioetcd.server.config.server import ServerConfig
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.net.network import reason
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.version import ETCD_VERSION
 
@@ -27,7 +27,7 @@ def version_text() -> str:
     return (
         f"etcd Version: {ETCD_VERSION}\nGit SHA: trioetcd\n"
         f"Go Version: none (Python {python_version()})\n"
-        f"Go OS/Arch: {platform.NAME}/{machine()}\n"
+        f"Go OS/Arch: {portability.NAME}/{machine()}\n"
     )
 
 

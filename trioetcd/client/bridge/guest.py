@@ -18,7 +18,7 @@ import trio
 
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.trio_internals import forget_run
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 T = TypeVar("T")
 
@@ -210,4 +210,4 @@ def _after_fork() -> None:
         forget_run()
 
 
-platform.after_fork(_after_fork)
+portability.after_fork(_after_fork)

@@ -22,7 +22,7 @@ from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.gevent_support import GreenletQueue
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 from trioetcd.wire.support.tasks import is_in_trio
 
 STOP_SECONDS = 20.0
@@ -174,7 +174,7 @@ def _after_fork() -> None:
     _running.clear()
 
 
-platform.after_fork(_after_fork)
+portability.after_fork(_after_fork)
 
 
 is_exiting = Event()  # set when the interpreter exits
@@ -245,7 +245,7 @@ class Call:
             return self._callbacks.get()
         while True:
             with suppress(Empty):
-                return self._callbacks.get(timeout=platform.INTERRUPTIBLE_WAIT)
+                return self._callbacks.get(timeout=portability.INTERRUPTIBLE_WAIT)
 
     def cancel(self) -> None:
         """Any thread may cancel it."""

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from trioetcd.server.metrics.families import Family, counter, gauge
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 from trioetcd.wire.support.timing import long_steps
 
 _PROC = Path("/proc")
@@ -27,7 +27,7 @@ def families() -> Iterator[Family]:
         yield from _network()
     yield from _long_steps()
     open_files = _open_files()
-    most_files = platform.descriptor_limit() or _UNLIMITED
+    most_files = portability.descriptor_limit() or _UNLIMITED
     yield gauge("os_fd_used", "File descriptors that are in use.", open_files)
     yield gauge("os_fd_limit", "File descriptors that may be in use.", most_files)
     yield gauge("process_open_fds", "File descriptors that are in use.", open_files)
@@ -35,7 +35,7 @@ def families() -> Iterator[Family]:
     yield gauge(
         "process_virtual_memory_max_bytes",
         "Address space that may be used.",
-        platform.address_space_limit() or _UNLIMITED,
+        portability.address_space_limit() or _UNLIMITED,
     )
     times = os.times()
     yield counter("process_cpu_seconds_total", "CPU time.", times.user + times.system)
@@ -54,7 +54,7 @@ def _long_steps() -> Iterator[Family]:
 def _from_proc() -> Iterator[Family]:
     # The name of the program, in parentheses, may contain anything: count fields after it.
     stat = (_PROC / "self" / "stat").read_text().rpartition(")")[2].split()
-    ticks, page = platform.clock_ticks(), mmap.PAGESIZE
+    ticks, page = portability.clock_ticks(), mmap.PAGESIZE
     yield gauge(
         "process_start_time_seconds",
         "When the process started, since the epoch.",

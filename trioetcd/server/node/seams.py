@@ -17,7 +17,7 @@ from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.wire.net.network import Network
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 from trioetcd.wire.tls.factory import ClientTLS
 
 
@@ -99,7 +99,7 @@ class CPULoad:
         if self._descriptor < 0:
             return False
         before = self._ran, self._waited
-        self._ran, self._waited, _ = map(int, platform.read_at(self._descriptor, 100, 0).split())
+        self._ran, self._waited, _ = map(int, portability.read_at(self._descriptor, 100, 0).split())
         return self._waited - before[1] > WAIT_PER_RUN * (self._ran - before[0])
 
     def close(self) -> None:

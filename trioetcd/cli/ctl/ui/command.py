@@ -16,7 +16,7 @@ from trioetcd.cli.ctl.ui.server import Pages, serving
 from trioetcd.cli.errors import Misused
 from trioetcd.cli.pflag import Flag, Parsed
 from trioetcd.wire.net.network import RealNetwork
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 PORT = 2385  # fixed, so that links to the page can be shared
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
@@ -59,7 +59,7 @@ def _announce(invocation: Invocation, address: str) -> None:
     """Print the address, and open it in the browser if there is a desktop."""
     console = invocation.session.console
     console.print(f"{address}\n")
-    has_desktop = platform.has_desktop(console.environ)
+    has_desktop = portability.has_desktop(console.environ)
     if invocation.parsed.is_on("browser") and console.is_process and has_desktop:
         webbrowser.open(address)
 

@@ -22,7 +22,7 @@ from trioetcd.actors.kernel import Worker
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.core.ready import Status
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
-from trioetcd.wire.support import platform
+from trioetcd.wire.support import portability
 
 SECRET = "password"  # in the name of a flag whose value is hidden
 _JSON_UTF8 = [(b"content-type", b"application/json; charset=utf-8")]
@@ -38,7 +38,7 @@ class VariablesPage:
         await trio.lowlevel.checkpoint()
         visible = {
             "cmdline": without_secrets(sys.argv),
-            "file_descriptor_limit": platform.descriptor_limit() or 0,
+            "file_descriptor_limit": portability.descriptor_limit() or 0,
             "raft.status": raft_status(self._status()),
         }
         lines = ",\n".join(
