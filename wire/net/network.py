@@ -22,8 +22,8 @@ import trio
 
 from trioetcd.wire.support import portability
 
-# Connections that the kernel queues until they are accepted; it may have a lower limit
-BACKLOG = 4096
+# Connections that the kernel queues until they are accepted; as in Go, its own limit decides
+BACKLOG = 65535
 KEEPALIVE_SECONDS = 30  # before and between TCP's keepalive probes; etcd's value
 WILDCARDS = ("", "0.0.0.0", "::")
 _TCP_FAMILIES = (socket.AF_INET, socket.AF_INET6)

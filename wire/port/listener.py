@@ -29,7 +29,10 @@ from trioetcd.wire.tls.stream import TLSStream
 
 READ_BYTES = 65536
 OPENING_SECONDS = 10.0  # for the TLS handshake and the first bytes; etcd's handshake deadline
-SILENT = 1024  # connections that have sent nothing yet; with more, the oldest is closed
+# Connections that have sent nothing yet; with more, the oldest is closed.  When thousands of
+# clients connect at once, most send their first bytes only after the others have connected.
+MAX_SILENT = 20_000
+SILENT = 1024  # the same for a port that has no slot left
 PAUSE_SECONDS = 0.1  # after accepting has failed, usually because descriptors or memory are used up
 DRAIN_SECONDS = 5.0  # for open calls when the port stops
 LAST_DESCRIPTORS = 50  # the highest file descriptors, which are kept for files
@@ -217,16 +220,17 @@ class Port:
             self._silent.pop(scope, None)
 
     def _close_oldest_silent(self) -> None:
-        """Close the oldest connections that have sent nothing if there are too many.
+        """Close the oldest connection that has sent nothing if there are too many.
 
         While the event loop is busy, a connection may have input that was not read yet: it is kept.
         """
-        while len(self._silent) >= SILENT:
+        while len(self._silent) >= (MAX_SILENT if self._slots.value else SILENT):
             scope, stream = next(iter(self._silent.items()))
             del self._silent[scope]
             if not has_input(stream):
                 self.refused += 1
                 scope.cancel()
+                return
 
     async def _open_tls(
         self, stream: trio.abc.Stream, address: str, tls: ServerTLS, scope: trio.CancelScope

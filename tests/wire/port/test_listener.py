@@ -154,10 +154,10 @@ async def test_hanging_up_half_open_is_not_worth_a_warning(server_tls: ServerTLS
         assert [level for level, _, _ in echo.log.lines] in ([], ["debug"])
 
 
-async def test_the_oldest_silent_peer_is_closed_for_a_new_one(
+async def test_a_full_port_closes_its_oldest_silent_peer_for_a_new_one(
     autojump_clock: trio.testing.MockClock,
 ):
-    async with echo_port(max_connections=2 * SILENT) as echo:
+    async with echo_port(max_connections=SILENT + 1) as echo:
         silent = []
         for _ in range(SILENT):
             silent.append(await echo.connect())
@@ -166,6 +166,17 @@ async def test_the_oldest_silent_peer_is_closed_for_a_new_one(
         assert await read_all(silent[0]) == b""
         assert await speaks(silent[1], REQUEST) == b"1:" + REQUEST
         assert echo.port.refused == 1
+
+
+async def test_no_client_is_dropped_when_thousands_connect_before_any_speaks(
+    mock_clock: trio.testing.MockClock,
+):
+    async with echo_port(max_connections=4 * SILENT) as echo:
+        streams = [await echo.connect() for _ in range(2 * SILENT)]
+        await trio.testing.wait_all_tasks_blocked()
+        for stream in streams:
+            assert await speaks(stream, REQUEST) == b"1:" + REQUEST
+        assert echo.port.refused == 0
 
 
 async def test_a_defect_in_one_connection_is_logged_and_stays_there():
