@@ -9,6 +9,7 @@ import trio
 
 from trioetcd.server.node.node import Node
 from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.grpc.framing import PREFIX_BYTES
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import Context, Method, UnaryCall, finish
 from trioetcd.wire.net.network import Peer
@@ -150,3 +151,9 @@ class FakeStream:
     async def send(self, message: bytes) -> None:
         await trio.lowlevel.checkpoint()
         self.sent.append(message)
+
+    def send_framed(self, data: bytes) -> None:
+        self.sent.append(data[PREFIX_BYTES:])
+
+    async def drained(self, below: int) -> None:
+        pass

@@ -6,7 +6,7 @@
 - Output: `Connection.flush` writes all of it, without waiting.  If the socket does not accept
   everything, a task sends the remainder and flushes again.
 - A timer task expires overdue calls, pings a silent peer and starts the shutdown when the port
-  drains.  Each streaming call, and each call of a coroutine method, has a task of its own.
+  drains.  Each call whose handler is a coroutine has a task of its own.
 
 Until a client has made its first call there is no `Connection`: see `idle_connection.py`.
 Source: RFC 9113; grpc/doc/PROTOCOL-HTTP2.md; grpc-go internal/transport/http2_server.go.
@@ -20,7 +20,7 @@ from contextlib import ExitStack, suppress
 
 import trio
 
-from trioetcd.wire.errors import DeadlineExceeded
+from trioetcd.wire.errors import DeadlineExceeded, EtcdError
 from trioetcd.wire.grpc.server.h2_calls import H2Calls
 from trioetcd.wire.grpc.server.handlers import UnaryTasks
 from trioetcd.wire.grpc.server.idle_connection import FirstCall, IdleConnection, PrefaceCache
@@ -128,12 +128,10 @@ class Connection:
         self._limits = limits
         self._pings = pings
         self._tasks = UnaryTasks(nursery, log)
-        self.error_response = self._tasks.error_response
         self._protocol = ServerProtocol(registry, limits, peer, self)
         self._responses = self._protocol.responses
-        self._streams = H2Calls(
-            self, self._protocol, registry, peer, http_handler, refuse_body, limits
-        )
+        self._requests = self._protocol.requests
+        self._http = H2Calls(self, self._protocol, peer, http_handler, refuse_body, limits)
         self._now = trio.lowlevel.current_clock().current_time
         self._refilled_at = self._now()
         self._steps = long_steps()
@@ -173,7 +171,7 @@ class Connection:
         self._lifecycle.forget_call(self._wake_timer)
         self._responses.is_idle = False
         self._protocol.end()
-        del self._protocol, self._streams, self._responses
+        del self._protocol, self._http, self._requests, self._responses
 
     # -- Input
 
@@ -195,7 +193,7 @@ class Connection:
 
     def receive(self, data: bytes) -> bool:
         """Handle one chunk; False if `_catch_up` has to follow.  See `Consumer.receive`."""
-        if self._streams.consumer is not None and self._receive_lone_message(data):
+        if self._requests.consumer is not None and self._receive_lone_message(data):
             return True
         self._protocol.receive(data)
         return self._handle_input()
@@ -217,10 +215,10 @@ class Connection:
 
         Between members nearly every chunk is one message, and `_step` is made for many calls.
         """
-        call = self._streams.consumer
+        call = self._requests.consumer
         if call is None or not call.is_between_messages:
             return False
-        message = self._protocol.lone_message(data, call.stream_id)
+        message = self._protocol.lone_message(data, call)
         if message is None:
             return False
         now = self._now()
@@ -258,7 +256,7 @@ class Connection:
 
     def _step(self) -> bool:
         """Submit up to `Limits.calls_in_batch` calls and flush; True if there is more input."""
-        protocol, requests, responses = self._protocol, self._protocol.requests, self._responses
+        protocol, requests, responses = self._protocol, self._requests, self._responses
         now = self._now()
         self._pings.note_input(now)
         if now >= self._refilled_at + REFILL_SECONDS:
@@ -276,10 +274,10 @@ class Connection:
         requests.ready.clear()
         responses.has_cancelled = False
         for event in protocol.h2_adapter.events:
-            self._streams.handle(event)
+            self._http.handle(event)
         if protocol.pings:
             count, protocol.pings = protocol.pings, 0
-            has_streams = protocol.is_busy or len(self._streams) > 0
+            has_streams = protocol.is_busy or bool(requests.streams or self._http)
             self._pings.check_client_pings(count, now, has_streams=has_streams)
         if protocol.bandwidth_pings.unanswered:
             self._acknowledge_bandwidth_pings(now)
@@ -306,6 +304,12 @@ class Connection:
 
     def cancel_task(self, stream_id: int) -> None:
         self._tasks.cancel(stream_id)
+
+    def start_task(self, run: Callable[[], Awaitable[None]]) -> None:
+        self.nursery.start_soon(run)
+
+    def error_response(self, path: str, error: Exception) -> EtcdError:
+        return self._tasks.error_response(path, error)
 
     def status_sent(self) -> None:
         self._pings.sent()
@@ -375,14 +379,14 @@ class Connection:
     @property
     def _is_over(self) -> bool:
         """Whether a connection on which either side has sent GOAWAY has no call to wait for."""
-        protocol, streams = self._protocol, self._streams
+        protocol, streams = self._protocol, self._requests.streams
         if self._has_failed:
             return True
         if protocol.is_busy:
             return False
-        return (not protocol.is_accepting and not streams.will_end) or (
-            protocol.has_peer_goaway and not len(streams)
-        )
+        if not protocol.is_accepting and not self._http.will_end:
+            return all(call.long_lived for call in streams.values())
+        return protocol.has_peer_goaway and not streams and not self._http
 
     async def _close(self) -> None:
         """Let the peer read the last output: closing a socket with unread input resets it."""
@@ -406,7 +410,7 @@ class Connection:
             if self._lifecycle.is_draining and not is_draining:
                 is_draining = True
                 protocol.send_goaway()
-                self._streams.stop()
+                self._http.stop()
                 self.flush_soon()
             self._next_sweep = protocol.requests.soonest
             self._timer_changed = trio.Event()
@@ -451,7 +455,12 @@ class Connection:
             call.refuse(DeadlineExceeded())
             call.close()
             self._tasks.cancel(call.stream_id)
-        self._protocol.requests.soonest = soonest
+        for stream in list(self._requests.streams.values()):
+            if stream.deadline is not None and stream.deadline > now:
+                soonest = min(soonest, stream.deadline)
+            elif stream.deadline is not None:
+                stream.abort(DeadlineExceeded())
+        self._requests.soonest = soonest
 
 
 class _Discard:

@@ -1,4 +1,4 @@
-"""Adapter for h2, which owns SETTINGS, the windows and all streams but those of unary calls.
+"""Adapter for h2, which owns SETTINGS, the connection's windows and the streams of plain HTTP.
 
 h2 gets whole frames.  Two parts of it are replaced: how the peer's window is given back
 (`ReceiveWindows`) and how headers are compressed (`StatelessEncoder`).
@@ -22,8 +22,8 @@ from h2.stream import H2Stream, StreamState
 
 from trioetcd.wire.grpc.server.request_admission import SMALL_WINDOW
 from trioetcd.wire.grpc.server.request_headers import are_trailers
+from trioetcd.wire.grpc.server.requests import Requests
 from trioetcd.wire.grpc.server.responses import Responses
-from trioetcd.wire.grpc.server.unary_requests import UnaryRequests
 from trioetcd.wire.http2.frames import (
     HEADER_BYTES,
     MAX_FRAME_BYTES,
@@ -93,7 +93,7 @@ class H2Adapter:
         self,
         connection: h2.connection.H2Connection,
         responses: Responses,
-        requests: UnaryRequests,
+        requests: Requests,
         resets: ResetBudget,
         windows: ReceiveWindows,
     ) -> None:
@@ -193,21 +193,8 @@ class H2Adapter:
         self.events.append(event)
         return True
 
-    def charge(self, stream: int, count: int) -> bool:
-        """Charge a stream's window for DATA that bypasses h2; False if h2 has to validate it."""
-        found = self.connection.streams[stream]
-        window = found._inbound_window_manager
-        if (
-            found.state_machine.state not in _RECEIVING
-            or found._expected_content_length is not None
-            or count > window.current_window_size
-        ):
-            return False
-        window.window_consumed(count)
-        return True
-
     def open_window(self, stream: int, increment: int) -> None:
-        """Handle WINDOW_UPDATE of one of h2's streams; a watch gets one every few events."""
+        """Handle WINDOW_UPDATE of one of h2's streams."""
         found = self.connection.streams[stream]
         if found.outbound_flow_control_window + increment <= MAX_WINDOW:
             found.outbound_flow_control_window += increment

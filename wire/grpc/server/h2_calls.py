@@ -1,8 +1,7 @@
-"""Calls on h2's streams: streaming gRPC, plain HTTP, and unary calls with unusual headers."""
+"""The requests on h2's streams, which are those of plain HTTP."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Protocol
 
@@ -12,14 +11,9 @@ import h2.exceptions
 import trio
 from h2.settings import SettingCodes
 
-from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
-from trioetcd.wire.grpc.metadata import status_headers
-from trioetcd.wire.grpc.server.handlers import run_unary
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.plain_http import HTTPCall
-from trioetcd.wire.grpc.server.request_headers import context_of, is_grpc
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
-from trioetcd.wire.grpc.server.service import Registry
-from trioetcd.wire.grpc.server.streaming_call import StreamingCall
 from trioetcd.wire.http import BodyRefusal, HTTPHandler, HTTPResponse
 from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.http2.headers import Headers
@@ -36,10 +30,6 @@ class ConnectionTasks(Protocol):
 
     def flush_soon(self) -> None: ...
 
-    def status_sent(self) -> None: ...
-
-    def peer_progress(self) -> int: ...
-
     def error_response(self, path: str, error: Exception) -> EtcdError:
         """Return the error that the client is sent for a handler's exception."""
         ...
@@ -52,7 +42,6 @@ class H2Calls:
         self,
         connection: ConnectionTasks,
         protocol: ServerProtocol,
-        registry: Registry,
         peer: Peer,
         http_handler: HTTPHandler,
         refuse_body: BodyRefusal,
@@ -63,25 +52,19 @@ class H2Calls:
         self.admission = protocol.requests.admission
         self._connection = connection
         self._protocol = protocol
-        self.registry = registry
         self._peer = peer
         self._http_handler = http_handler
         self._refuse_body = refuse_body
         self._limits = limits
-        self._streams: dict[int, StreamingCall] = {}
-        self.consumer: StreamingCall | None = None
         self._http_calls: dict[int, HTTPCall] = {}
 
     def __len__(self) -> int:
-        return len(self._streams) + len(self._http_calls)
+        return len(self._http_calls)
 
     @property
     def will_end(self) -> bool:
         """Whether any call will end by itself, so that a draining server waits for it."""
-        calls = (stream.long_lived for stream in self._streams.values())
-        return not all(calls) or not all(
-            http_call.long_lived for http_call in self._http_calls.values()
-        )
+        return not all(http_call.long_lived for http_call in self._http_calls.values())
 
     def stop(self) -> None:
         """Stop long-lived HTTP responses, because the server is draining."""
@@ -93,9 +76,6 @@ class H2Calls:
         self._protocol.responses.put_h2()
         self._connection.flush_soon()
 
-    def peer_progress(self) -> int:
-        return self._connection.peer_progress()
-
     # -- Events of h2
 
     def handle(self, event: h2.events.Event) -> None:
@@ -103,13 +83,11 @@ class H2Calls:
             case h2.events.RequestReceived(stream_id=stream_id, headers=headers):
                 self._open(stream_id, tuple((bytes(n), bytes(v)) for n, v in headers))
             case h2.events.DataReceived(stream_id=stream_id, data=data):
-                target = self._streams.get(stream_id) or self._http_calls.get(stream_id)
+                target = self._http_calls.get(stream_id)
                 if target is not None:
                     target.feed(data, event.flow_controlled_length)
             case h2.events.StreamEnded(stream_id=stream_id):
-                if stream_id in self._streams:
-                    self._streams[stream_id].end()
-                elif stream_id in self._http_calls:
+                if stream_id in self._http_calls:
                     self._end_request(self._http_calls[stream_id])
             case h2.events.StreamReset(stream_id=stream_id):
                 self._cancel(stream_id)
@@ -119,93 +97,25 @@ class H2Calls:
 
     def _window_changed(self) -> None:
         """The client has acknowledged a new initial window: move those of open streams."""
-        before, size = self._limits.stream_window, self.h2.local_settings.initial_window_size
-        for stream in self._streams.values():
-            stream.window_changed(before, size)
+        size = self.h2.local_settings.initial_window_size
         for http_call in self._http_calls.values():
             http_call.window_changed(size)
 
     def _open(self, stream_id: int, headers: Headers) -> None:
         if stream_id not in self.h2.streams or self.h2.streams[stream_id].closed:
             self._forget(stream_id)  # opened and reset in one chunk
-            return
-        found = dict(headers)
-        content_type = found.get(b"content-type", b"")
-        if not is_grpc(content_type):
+        else:
             self._http_calls[stream_id] = HTTPCall(self, stream_id, headers, self._limits)
-            return
-        response_headers = ((b":status", b"200"), (b"content-type", content_type))
-        path = found.get(b":path", b"")
-        method = self.registry.methods.get(path)
-        try:
-            if method is None:
-                raise self.registry.unknown(path.decode("ascii", "replace"))
-            context = context_of(headers, found, self._peer)
-        except EtcdError as refusal:
-            self._end(stream_id, response_headers, refusal.status, str(refusal))
-            self._forget(stream_id)
-            return
-        method.counts.of(context.metadata).started += 1
-        stream = StreamingCall(
-            self, stream_id, method, context, response_headers, self._limits.message_bytes
-        )
-        self._streams[stream_id] = stream
-        size = self.h2.local_settings.initial_window_size
-        if size < self._limits.stream_window:
-            stream.window_changed(self._limits.stream_window, size)
-        self._connection.nursery.start_soon(self._run, stream, method.stream or _unary)
 
     def _cancel(self, stream_id: int) -> None:
         """Cancel the call of a stream that was reset, by the client or for a protocol violation."""
-        stream = self._streams.get(stream_id)
-        if stream is not None:
-            stream.discard()
-            stream.scope.cancel()
         http_call = self._http_calls.get(stream_id)
         if http_call is not None:
             http_call.cancel()
             if not http_call.is_running:
                 self._close_http_call(http_call)
 
-    # -- gRPC
-
-    async def _run(self, stream: StreamingCall, handler: Handler) -> None:
-        """Run the handler of a gRPC call, and send its status."""
-        status, text = Status.CANCELLED, "context canceled"
-        timeout = stream.context.timeout
-        if timeout is not None:
-            stream.scope.deadline = trio.current_time() + timeout
-        try:
-            with stream.scope:
-                try:
-                    await handler(stream)
-                    status, text = Status.OK, ""
-                except Exception as error:
-                    refusal = self._connection.error_response(stream.method.path, error)
-                    status, text = refusal.status, str(refusal)
-                await stream.drained(1)
-            if stream.scope.cancelled_caught:
-                status, text = Status.CANCELLED, "context canceled"
-                if trio.current_time() >= stream.scope.deadline:
-                    status, text = Status.DEADLINE_EXCEEDED, str(DeadlineExceeded())
-                stream.discard()
-            headers = () if stream.headers_sent else stream.response_headers
-            self._end(stream.stream_id, headers, status, text)
-        finally:
-            stream.close()
-            del self._streams[stream.stream_id]
-            self._forget(stream.stream_id)
-            stream.method.counts.end(status)
-            self.flush_soon()
-
-    def _end(self, stream_id: int, headers: Headers, status: Status, text: str) -> None:
-        """Send the trailers, with `headers` in front if those have not been sent."""
-        trailers = [*headers, *status_headers(status, text)]
-        with suppress(h2.exceptions.ProtocolError):  # the peer has reset it
-            self.h2.send_headers(stream_id, trailers, end_stream=True)
-            self._connection.status_sent()
-            self.stop_sending(stream_id)
-        self.flush_soon()
+    # -- Closing streams
 
     def stop_sending(self, stream_id: int) -> None:
         """Stop a client that is still sending after its response is complete, RFC 9113 §8.1."""
@@ -224,7 +134,7 @@ class H2Calls:
                 self._protocol.requests.note_reset(stream_id, expect_late=True)
             del self.h2.streams[stream_id]
 
-    # -- Plain HTTP
+    # -- Responding
 
     def _end_request(self, http_call: HTTPCall) -> None:
         if http_call.is_running:
@@ -269,17 +179,3 @@ class H2Calls:
         finally:
             self._close_http_call(http_call)
             self.flush_soon()
-
-
-Handler = Callable[[StreamingCall], Awaitable[None]]
-
-
-async def _unary(stream: StreamingCall) -> None:
-    """Handle a call of a unary method as a stream with one message each way."""
-    message = await stream.receive()
-    if message is None:
-        raise Refused(Status.UNKNOWN, "EOF")
-    deadline = None if stream.context.timeout is None else stream.scope.deadline
-    await stream.send(
-        await run_unary(stream.method, stream.context, message, deadline, stream.stream_id)
-    )

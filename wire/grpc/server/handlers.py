@@ -69,7 +69,7 @@ class UnaryTasks:
         return INTERNAL
 
 
-# -- Single calls whose caller waits for the response: those on h2's streams, and those that this
+# -- Single calls whose caller waits for the response: those served as streams, and those that this
 # process makes itself.  Connections submit all other unary calls in batches.
 
 

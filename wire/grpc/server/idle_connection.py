@@ -10,10 +10,12 @@ Source: RFC 9113 §3.4, §6.5.3.
 from __future__ import annotations
 
 import math
+from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
 import trio
 
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.http2.frames import (
@@ -79,6 +81,11 @@ class NoConnection:
     def submit(self, calls: list[UnaryCall]) -> None: ...
 
     def cancel_task(self, stream_id: int) -> None: ...
+
+    def start_task(self, run: Callable[[], Awaitable[None]]) -> None: ...
+
+    def error_response(self, path: str, error: Exception) -> EtcdError:
+        raise error
 
     def flush(self) -> None: ...
 

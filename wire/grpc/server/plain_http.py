@@ -6,20 +6,33 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Protocol
 
+import h2.connection
 import h2.exceptions
 import trio
 
-from trioetcd.wire.grpc.server.streaming_call import StreamConnection, StreamOutput
+from trioetcd.wire.grpc.server.request_admission import RequestAdmission
+from trioetcd.wire.grpc.server.streaming_call import StreamOutput
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.http2.send_queue import Piece, SendQueue
 from trioetcd.wire.net.network import Peer
 
 UNSENT_BYTES = 256 * 1024  # of a streamed response; with as many, `send` waits
 LINGER_SECONDS = 0.5  # for a client that is still sending to read why it was refused
 
 
-class HTTPConnection(StreamConnection, Protocol):
+class HTTPConnection(Protocol):
+    """What a request needs of its connection."""
+
+    @property
+    def h2(self) -> h2.connection.H2Connection: ...
+
+    send_queue: SendQueue
+    admission: RequestAdmission
+
+    def flush_soon(self) -> None: ...
+
     def refuse_http_call(self, http_call: HTTPCall) -> None:
         """Refuse a request whose body is too large, and end its stream."""
         ...
@@ -31,11 +44,13 @@ class HTTPCall(StreamOutput):
     def __init__(
         self, connection: HTTPConnection, stream_id: int, headers: Headers, limits: Limits
     ) -> None:
-        super().__init__(connection, stream_id, ())
+        super().__init__(connection.send_queue, stream_id)
+        self.response_headers: Headers = ()
         self.is_running = False
         self.long_lived = False  # see `HTTPResponse`
         self._stop: Callable[[], None] | None = None
-        self._http_connection = connection
+        self._connection = connection
+        self._h2_stream = connection.h2.streams[stream_id]
         self._headers = headers
         self._limits = limits
         self._body = bytearray()
@@ -53,7 +68,7 @@ class HTTPCall(StreamOutput):
         self._owed += window_bytes
         self._connection.admission.add(len(data))
         if self.is_too_large or self._connection.admission.is_full:
-            self._http_connection.refuse_http_call(self)
+            self._connection.refuse_http_call(self)
         else:
             self._check_window()
 
@@ -181,6 +196,29 @@ class HTTPCall(StreamOutput):
             bytes(self._body),
             peer,
         )
+
+    # -- Output.  DATA bypasses h2, whose `send_data` copies it; see `QueuedStream`.
+
+    def add(self, data: bytes) -> None:
+        if not self._h2_stream.closed:  # else the handler's cancellation is under way
+            self._send_queue.add(self, data)
+            self._connection.flush_soon()
+
+    @property
+    def window(self) -> int:
+        return self._h2_stream.outbound_flow_control_window
+
+    def charge(self, count: int) -> None:
+        self._h2_stream.outbound_flow_control_window -= count
+
+    def begin(self, output: list[Piece]) -> None:
+        if not self.headers_sent:
+            self.headers_sent = True
+            self._connection.h2.send_headers(self.stream_id, self.response_headers)
+            output.append(self._connection.h2.data_to_send())
+
+    def sent(self, count: int, output: list[Piece]) -> None:
+        self._wake_senders()
 
 
 class _BodySender:

@@ -1,4 +1,4 @@
-"""Classifies request headers: malformed, an ordinary unary call, or anything else, which h2 gets.
+"""Classifies request headers: malformed, a gRPC call, or plain HTTP, which h2 gets.
 
 Some requests that RFC 9113 forbids are accepted, because etcd accepts them and proxies and clients
 send them: blanks around a value, headers of a connection (`keep-alive`, `transfer-encoding`), `te`
@@ -20,6 +20,7 @@ from trioetcd.wire.grpc.server.service import (
     Context,
     Method,
     Registry,
+    ServerStream,
     UnaryCall,
 )
 from trioetcd.wire.http2.frames import Code
@@ -45,9 +46,19 @@ class CallBatch:
 
 
 class CallHeaders:
-    """The parsed headers of an ordinary unary call; shared by calls with the same headers."""
+    """The parsed headers of a gRPC call; shared by calls with the same headers."""
 
-    __slots__ = ("batch", "body_bytes", "context", "counts", "fault", "method", "timeout")
+    __slots__ = (
+        "batch",
+        "body_bytes",
+        "content_type",
+        "context",
+        "counts",
+        "fault",
+        "is_streamed",
+        "method",
+        "timeout",
+    )
 
     def __init__(
         self,
@@ -55,6 +66,7 @@ class CallHeaders:
         context: Context,
         batch: CallBatch,
         body_bytes: int | None,
+        content_type: bytes,
         counts: ArrivalCounts | None = None,
     ) -> None:
         self.method = method
@@ -63,15 +75,18 @@ class CallHeaders:
         self.timeout = context.timeout
         self.batch = batch  # where its calls go
         self.body_bytes = body_bytes  # content-length
+        self.content_type = content_type  # which the response repeats
+        # Whether it is a `StreamingCall`; responses to other calls have constant headers.
+        self.is_streamed = method.stream is not None or content_type != GRPC
         self.fault: EtcdError | None = None  # if set, the call is answered with it
 
 
 class ClassifiedHeaders:
     """What one header block means.
 
-    `call` is set if the block opens an ordinary unary call.  `fast_call` is the same object, or
-    None if the call has a fault.  `refusal` is set if no request may begin with these headers: the
-    stream is reset with this code.
+    `call` is set if the block opens a gRPC call.  `fast_call` is the same object, or None if the
+    call is streamed or has a fault.  `refusal` is set if no request may begin with these headers:
+    the stream is reset with this code.
     """
 
     __slots__ = ("call", "fast_call", "headers", "refusal")
@@ -81,7 +96,7 @@ class ClassifiedHeaders:
     ) -> None:
         self.headers = headers
         self.call = call
-        self.fast_call = call if call is not None and call.fault is None else None
+        self.fast_call = None if call is None or call.fault or call.is_streamed else call
         self.refusal = refusal
 
 
@@ -119,15 +134,17 @@ class HeaderClassifier:
             self._known[others] = known
         if not timeouts:
             return known
-        if known.fast_call is None:
+        if known.call is None or known.call.fault is not None:
             return self._interpret(headers)
-        return self._with_timeout(headers, known.fast_call, headers[at][1])
+        return self._with_timeout(headers, known.call, headers[at][1])
 
     def _with_timeout(
         self, headers: Headers, known: CallHeaders, timeout: bytes
     ) -> ClassifiedHeaders:
         context = known.context
-        call = CallHeaders(known.method, context, known.batch, known.body_bytes, known.counts)
+        call = CallHeaders(
+            known.method, context, known.batch, known.body_bytes, known.content_type, known.counts
+        )
         try:
             call.timeout = seconds_of(timeout)
             call.context = Context(
@@ -151,18 +168,27 @@ def classify(
     content_type = found.get(b"content-type", b"")
     if found[b":method"] != b"POST" and is_grpc(content_type):
         return ClassifiedHeaders(headers, refusal=Code.PROTOCOL_ERROR)
-    method = registry.methods.get(found.get(b":path", b""))
-    if method is None or method.stream is not None or content_type != GRPC:
+    if not is_grpc(content_type):
         return ClassifiedHeaders(headers)
+    path = found.get(b":path", b"")
+    known = registry.methods.get(path)
+    method = known or Method(path.decode("ascii", "replace"), stream=_unknown)
     length = found.get(b"content-length")
     body_bytes = None if length is None else int(length)
+    context, fault = Context(method.path, {}, peer), None
     try:
+        if known is None:
+            raise registry.unknown(method.path)
         context = context_of(headers, found, peer)
-        return ClassifiedHeaders(headers, CallHeaders(method, context, batch(method), body_bytes))
-    except EtcdError as fault:
-        call = CallHeaders(method, Context(method.path, {}, peer), batch(method), body_bytes)
-        call.fault = fault
-        return ClassifiedHeaders(headers, call)
+    except EtcdError as error:
+        fault = error
+    call = CallHeaders(method, context, batch(method), body_bytes, content_type)
+    call.fault = fault
+    return ClassifiedHeaders(headers, call)
+
+
+async def _unknown(stream: ServerStream) -> None:
+    """Stands for the handler of an unknown method, whose calls are refused when they open."""
 
 
 def fields_of(headers: Headers) -> dict[bytes, bytes] | None:

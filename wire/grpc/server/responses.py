@@ -10,21 +10,23 @@ from __future__ import annotations
 
 import struct
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import lru_cache
 from typing import Protocol
 
 import trio
 from h2.connection import H2Connection
 
-from trioetcd.wire.errors import Status
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
-from trioetcd.wire.grpc.metadata import encode_message
+from trioetcd.wire.grpc.metadata import status_headers
 from trioetcd.wire.grpc.server.handlers import wait_unless_stalled
+from trioetcd.wire.grpc.server.request_headers import GRPC
 from trioetcd.wire.grpc.server.service import BatchHandler, UnaryCall
 from trioetcd.wire.http2.frames import (
     HEADER,
     HEADER_BYTES,
+    MAX_FRAME_BYTES,
     MAX_WINDOW,
     Code,
     ConnectionFault,
@@ -35,9 +37,9 @@ from trioetcd.wire.http2.frames import (
 from trioetcd.wire.http2.headers import StatelessEncoder, encode
 from trioetcd.wire.http2.send_queue import Piece, SendQueue
 
-_END_HEADERS = int(Flag.END_HEADERS)
+_END_STREAM, _END_HEADERS = int(Flag.END_STREAM), int(Flag.END_HEADERS)
 _LAST = int(Flag.END_HEADERS | Flag.END_STREAM)
-_RESPONSE_BLOCK = encode([(b":status", b"200"), (b"content-type", b"application/grpc")])
+_RESPONSE_BLOCK = encode([(b":status", b"200"), (b"content-type", GRPC)])
 _OK_BLOCK = encode([(b"grpc-status", b"0"), (b"grpc-message", b"")])
 
 # The frames of a successful response; "#" is the stream id, the last 4 bytes of a frame's header:
@@ -59,6 +61,12 @@ def _around(size: int) -> tuple[bytes, bytes]:
     """
     header = HEADER.pack(size << 8 | Type.DATA, 0, 0)[:-4]
     return _RESPONSE_BLOCK + header, PREFIX.pack(0, max(size - PREFIX_BYTES, 0))
+
+
+def _response_block(content_type: bytes) -> bytes:
+    if content_type == GRPC:
+        return _RESPONSE_BLOCK
+    return encode([(b":status", b"200"), (b"content-type", content_type)])
 
 
 class QueuedResponse:
@@ -83,8 +91,7 @@ class QueuedResponse:
     def begin(self, output: list[Piece]) -> None:
         if not self.begun:
             self.begun = True
-            block = self.responses.encoder.take_update() + _RESPONSE_BLOCK
-            output.append(frame(Type.HEADERS, _END_HEADERS, self.stream_id, block))
+            self.responses.put_head(self.stream_id, GRPC)
 
     def sent(self, count: int, output: list[Piece]) -> None:
         self.responses.queued_bytes -= count
@@ -100,6 +107,14 @@ class Transport(BatchHandler, Protocol):
 
     def cancel_task(self, stream_id: int) -> None:
         """Cancel the coroutine of a call, if it has one."""
+        ...
+
+    def start_task(self, run: Callable[[], Awaitable[None]]) -> None:
+        """Run the handler of a streaming call."""
+        ...
+
+    def error_response(self, path: str, error: Exception) -> EtcdError:
+        """Return the error that the client is sent for a handler's exception."""
         ...
 
     def flush(self) -> None:
@@ -123,7 +138,7 @@ class Responses:
     """The connection's output, its open unary calls, and their send windows.
 
     Invariants: `open` holds the calls that were given to handlers and are neither answered nor
-    closed.  `_windows` holds only streams of unary calls that are open.
+    closed.  `_windows` holds only streams of gRPC calls that are open.
     """
 
     def __init__(
@@ -230,19 +245,27 @@ class Responses:
         if self.is_idle:
             self.transport.flush_soon()
 
-    def put_status(self, stream_id: int, status: Status, text: str) -> None:
-        """Add a whole response that has a status and no message."""
+    def put_head(self, stream_id: int, content_type: bytes) -> None:
+        """Add the headers of a response that has messages."""
+        self._put_block(stream_id, 0, _response_block(content_type))
+
+    def put_status(
+        self, stream_id: int, status: Status, text: str, content_type: bytes | None = GRPC
+    ) -> None:
+        """End a response with its status.  `content_type` is None if its headers were sent."""
         self.transport.status_sent()
         self._windows.pop(stream_id, None)
-        block = self.encoder.encode(
-            [
-                (b":status", b"200"),
-                (b"content-type", b"application/grpc"),
-                (b"grpc-status", b"%d" % status),
-                (b"grpc-message", encode_message(text)),
-            ]
-        )
-        self.put(frame(Type.HEADERS, _LAST, stream_id, block))
+        block = encode(status_headers(status, text)) if status or text else _OK_BLOCK
+        if content_type is not None:
+            block = _response_block(content_type) + block
+        self._put_block(stream_id, _END_STREAM, block)
+
+    def _put_block(self, stream_id: int, flags: int, block: bytes) -> None:
+        kind, block = Type.HEADERS, self.encoder.take_update() + block
+        while len(block) > MAX_FRAME_BYTES:
+            self.put(frame(kind, flags, stream_id, block[:MAX_FRAME_BYTES]))
+            kind, flags, block = Type.CONTINUATION, 0, block[MAX_FRAME_BYTES:]
+        self.put(frame(kind, flags | _END_HEADERS, stream_id, block))
 
     def close(self, stream_id: int) -> None:
         """Cancel the call of a stream that was reset, by the peer or for a protocol violation."""
@@ -308,7 +331,7 @@ class Responses:
         if self._drained:
             self._drained.unpark_all()
 
-    # -- Send windows of unary calls
+    # -- Send windows of gRPC calls
 
     def window(self, stream_id: int) -> int:
         return self._windows.get(stream_id, self._initial)
@@ -320,7 +343,7 @@ class Responses:
         self._windows.pop(stream_id, None)
 
     def open_window(self, stream_id: int, increment: int) -> bool:
-        """Handle WINDOW_UPDATE of a unary call; False if it makes the window too large."""
+        """Handle WINDOW_UPDATE of a call; False if it makes the window too large."""
         window = self.window(stream_id) + increment
         if window > MAX_WINDOW:
             return False

@@ -1,16 +1,17 @@
-"""HTTP/2 of a server connection without I/O, with a fast path for unary gRPC calls.
+"""HTTP/2 of a server connection without I/O, with a fast path for the usual frames of gRPC.
 
-h2's `H2Connection` holds the settings and the flow-control windows, and handles SETTINGS and every
-stream that is not an ordinary unary call.  For a unary call h2 would take about twenty times as
-long as the fast path, the loop in `ServerProtocol._read_fast_path`.
+h2's `H2Connection` holds the settings and the connection's windows, and handles SETTINGS and the
+streams of plain HTTP.  For a gRPC call h2 would take about twenty times as long as the fast path,
+the loop in `ServerProtocol._read_fast_path`.
 
 - The fast path handles HEADERS and DATA of unary calls that are valid in every respect.  A frame
-  that is unusual in any way must leave the fast path, never be rejected in it.
+  that is unusual in any way must leave the fast path, never be rejected in it.  For the frames of
+  streaming calls it calls the same functions as the general path.
 - The general path (`ServerProtocol._frame`) handles every case of RFC 9113.  It passes a frame to
-  `UnaryRequests` and `Responses` if the stream carries a unary call, and to `H2Adapter` if the
-  stream is h2's.  It handles PING, GOAWAY, the connection's WINDOW_UPDATE and frames of closed
-  streams itself.
-- Of unary calls h2 learns only that their stream ids are used up.  All header blocks are decoded
+  `Requests` and `Responses` if the stream carries a gRPC call, and to `H2Adapter` if the stream is
+  h2's.  It handles PING, GOAWAY, the connection's WINDOW_UPDATE and frames of closed streams
+  itself.
+- Of gRPC calls h2 learns only that their stream ids are used up.  All header blocks are decoded
   here, since a connection has one HPACK decoder, and re-encoded for h2 without a dynamic table.
 
 Frames that are cheap for the peer and costly for us (pings, settings, streams that are opened only
@@ -32,9 +33,10 @@ from trioetcd.wire.grpc.server.request_headers import (
     ClassifiedHeaders,
     HeaderClassifier,
 )
+from trioetcd.wire.grpc.server.requests import Requests
 from trioetcd.wire.grpc.server.responses import Responses, Transport
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
-from trioetcd.wire.grpc.server.unary_requests import UnaryRequests
+from trioetcd.wire.grpc.server.streaming_call import StreamingCall
 from trioetcd.wire.http2.frames import (
     HEADER,
     HEADER_BYTES,
@@ -63,6 +65,7 @@ _KNOWN = frozenset(Type)  # other frames are ignored, RFC 9113 §5.5
 
 
 _DATA, _HEADERS = int(Type.DATA), int(Type.HEADERS)
+_RESET = 4 << 8 | Type.RST_STREAM  # its length and type
 _FAST_TYPES = (_DATA, _HEADERS)  # for which the fast path is tried; trying is not free
 _TYPE_AT = 3  # in a frame's header
 _header_at = HEADER.unpack_from
@@ -100,7 +103,7 @@ class ServerProtocol:
         )
         self._windows = ReceiveWindows(self.h2, self.responses, limits.connection_window)
         admission = RequestAdmission(limits.unread_bytes, self._windows.shrink_initial_window)
-        self.requests = UnaryRequests(
+        self.requests = Requests(
             registry, limits, admission, self.responses, self._controls, self._resets
         )
         self.h2_adapter = H2Adapter(
@@ -161,22 +164,23 @@ class ServerProtocol:
             if windows.charged + windows.uncharged >= windows.settles_at:
                 windows.settle()
 
-    def lone_message(self, data: bytes, stream: int) -> bytes | None:
-        """Return the message if `data` is one on this stream of h2's, in one frame, and no more.
+    def lone_message(self, data: bytes, call: StreamingCall) -> bytes | None:
+        """Return the message if `data` is one for this call, in one frame, and no more.
 
-        It is charged to the windows, and must not go to `receive`.
+        It is charged to the connection's window, and must not go to `receive`.
         """
         if self._at < len(self._buffer) or self._block is not None or len(data) < _DATA_BYTES:
             return None
         first, flags, number, compressed, count = _data_at(data, 0)
         size = count + PREFIX_BYTES
         if (
-            number != stream
+            number != call.stream_id
             or first != size << 8
             or flags
             or compressed
             or len(data) != HEADER_BYTES + size
-            or not self.h2_adapter.charge(stream, size)
+            or size > call.receive_window
+            or call.head.body_bytes is not None
         ):
             return None
         windows = self._windows
@@ -186,7 +190,7 @@ class ServerProtocol:
         return data[_DATA_BYTES:]
 
     def _read_fast_path(self, now: float) -> int:
-        """Handle the usual frames of unary calls; return where the first other frame starts.
+        """Handle the usual frames of calls; return where the first other frame starts.
 
         This loop is most of what a call costs, so it works on local names and writes the counters
         back at its end.  Leaving it (`break`) is always correct: the general path handles any
@@ -195,7 +199,7 @@ class ServerProtocol:
         buffer, at, size = self._buffer, self._at, len(self._buffer)
         responses, requests, max_bytes = self.responses, self.requests, self._fast_message_bytes
         known, incomplete, open_calls = self._decoder.get, requests.incomplete, responses.open
-        highest = self.h2.highest_inbound_stream_id
+        streaming, highest = requests.streams, self.h2.highest_inbound_stream_id
         streams = calls = message_bytes = 0
         # With both at 0 no frame passes the checks below: CONTINUATION or SETTINGS has to come
         # first.
@@ -231,6 +235,18 @@ class ServerProtocol:
                 highest = stream
                 at = end
                 streams += 1
+            elif stream in streaming and kind == _DATA:
+                start = at + HEADER_BYTES
+                stop = start + (first >> 8)
+                if stop > size or stop - start > MAX_FRAME_BYTES or calls >= calls_left:
+                    break
+                streamed = streaming[stream]
+                arrivals = streamed.head.counts
+                calls_left += arrivals.received
+                requests.stream_data(streamed, flags, buffer[start:stop])
+                calls_left -= arrivals.received  # each new message may have become a call
+                self._windows.uncharged += stop - start
+                at = stop
             elif kind == _DATA and flags == _END_STREAM:
                 # The whole request in one frame: one message, not compressed, and nothing after it.
                 # `incomplete` has CallHeaders until DATA comes, and then an IncompleteRequest.
@@ -274,6 +290,12 @@ class ServerProtocol:
                 calls_left -= flags  # with END_STREAM it may have become a call
                 self._windows.uncharged += len(payload)
                 at = stop
+            elif first == _RESET and calls_left > 0:
+                # Go's client cancels the stream of each single keep-alive.
+                self.h2.highest_inbound_stream_id = highest
+                stop = at + HEADER_BYTES + 4
+                self._rst_stream(stream & STREAM_MASK, buffer[at:stop])
+                at = stop
             else:
                 break
         self._at = at
@@ -293,7 +315,7 @@ class ServerProtocol:
         ):
             return 0
         unary = len(responses.open) + len(requests.incomplete) + len(responses.queued)
-        return self._max_streams - unary - len(self.h2.streams)
+        return self._max_streams - unary - len(requests.streams) - len(self.h2.streams)
 
     def _calls_left(self) -> int:
         """How many more calls fit into this batch."""
@@ -374,7 +396,7 @@ class ServerProtocol:
     def _whole_block(self, stream: int, flags: int, head: ClassifiedHeaders, now: float) -> None:
         """Handle a decoded block: trailers, a late frame, a new request, or a violation."""
         connection, requests = self.h2, self.requests
-        if stream in requests.incomplete:
+        if requests.is_receiving(stream):
             requests.trailers(stream, flags, head.headers, now)
         elif requests.is_late(stream):
             pass
@@ -408,6 +430,9 @@ class ServerProtocol:
         if stream in self.requests.incomplete:
             self._windows.uncharged += count
             self.requests.data(stream, flags, data[HEADER_BYTES:], now)
+        elif stream in self.requests.streams:
+            self._windows.uncharged += count
+            self.requests.stream_data(self.requests.streams[stream], flags, data[HEADER_BYTES:])
         elif self.requests.is_late(stream, count) or self.h2_adapter.handle_data(
             stream, flags, data
         ):
@@ -504,7 +529,7 @@ class ServerProtocol:
 
     @property
     def is_busy(self) -> bool:
-        """Whether any unary call is open; calls on h2's streams are not counted."""
+        """Whether any unary call is open; streams and plain HTTP are not counted."""
         return bool(self.responses.open or self.requests.incomplete or self.responses.queued)
 
     def fail(self, fault: ConnectionFault) -> None:
@@ -521,7 +546,7 @@ class ServerProtocol:
 
     def end(self) -> None:
         """Cancel the calls and release all state, because the connection has closed."""
-        for stream in (*self.responses.open, *self.requests.incomplete):
+        for stream in (*self.responses.open, *self.requests.incomplete, *self.requests.streams):
             self.requests.close(stream)
         self.responses.end()
         self.h2_adapter.end()

@@ -5,7 +5,7 @@ There are three kinds of method:
 - *batch*: the fastest.  The handler gets all complete calls of one chunk from the socket in one
   plain function call, and answers each of them later, from any task.
 - *unary*: the handler is a coroutine that runs once for each call.
-- *stream*: the handler is a coroutine that runs once for each stream.
+- *stream*: the handler is a coroutine that runs once for each stream; see also `message_calls.py`.
 """
 
 from __future__ import annotations
@@ -208,8 +208,8 @@ class Method:
     """One method, with exactly one of the three handlers set.
 
     `long_lived`: calls last until their clients end them, so a draining server does not wait for
-    them.  `answers_each_message`: each message of such a call gets a reply, and a draining server
-    waits for the replies that are due.
+    them.  `each_message`: `stream` only submits each message to this handler, so a connection may
+    do that itself; a draining server waits for the replies that are due.
     """
 
     path: str
@@ -218,7 +218,7 @@ class Method:
     stream: Callable[[ServerStream], Awaitable[None]] | None = None
     kind: str = "unary"  # as in go-grpc-prometheus: unary, server_stream, bidi_stream
     long_lived: bool = False
-    answers_each_message: bool = False
+    each_message: BatchHandler | None = None
     counts: MethodCounts = field(default_factory=lambda: MethodCounts(), repr=False)
 
     @property
@@ -291,6 +291,7 @@ class Registry:
         self._services: set[str] = set()
         self.received_bytes = 0  # of request messages
         self.sent_bytes = 0  # of response messages
+        self.admits_streams = True  # False: every stream has to pass `Method.stream`
 
     @property
     def services(self) -> frozenset[str]:
@@ -315,17 +316,23 @@ class Registry:
         kind: str,
         *,
         long_lived: bool = False,
-        answers_each_message: bool = False,
+        each_message: BatchHandler | None = None,
     ) -> None:
         self.add(
             Method(
-                path,
-                stream=handler,
-                kind=kind,
-                long_lived=long_lived,
-                answers_each_message=answers_each_message,
+                path, stream=handler, kind=kind, long_lived=long_lived, each_message=each_message
             )
         )
+
+    def admit(self, context: Context, abort: Callable[[EtcdError], None]) -> bool:
+        """Whether a stream may go to `each_message` directly; if not, `Method.stream` serves it.
+
+        Until `release`, the registry may end an admitted stream with `abort`.
+        """
+        return self.admits_streams
+
+    def release(self, abort: Callable[[EtcdError], None]) -> None:
+        """An admitted stream has closed."""
 
     def unknown(self, path: str) -> Refused:
         """Return the error for a path that has no method, with grpc-go's message."""

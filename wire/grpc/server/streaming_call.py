@@ -1,24 +1,28 @@
-"""A gRPC call on one of h2's streams: messages in and out, and the windows that limit them.
+"""A streaming gRPC call: messages in and out, the windows that limit them, and its status.
 
-h2 sends headers and trailers and holds the windows.  DATA bypasses h2 through the `SendQueue`,
-because h2's `send_data` copies the data and costs more than all the rest of a small message.
+Its handler runs in a task of its own.  A stream whose messages are calls of a batch handler
+(`message_calls.py`) gets a task only once it has to wait.
+Source: RFC 9113 §5.1, §6.9; grpc/doc/PROTOCOL-HTTP2.md.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Protocol
 
-import h2.connection
-import h2.stream
 import trio
 
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader, frame
+from trioetcd.wire.grpc.server.handlers import run_unary
+from trioetcd.wire.grpc.server.message_calls import MessageCalls
 from trioetcd.wire.grpc.server.request_admission import BUFFER_FULL, RequestAdmission
-from trioetcd.wire.grpc.server.service import Context, Method, Registry
-from trioetcd.wire.http2.headers import Headers
+from trioetcd.wire.grpc.server.request_headers import CallBatch, CallHeaders
+from trioetcd.wire.grpc.server.responses import Responses
+from trioetcd.wire.grpc.server.service import Registry
+from trioetcd.wire.http2.frames import window_update
 from trioetcd.wire.http2.send_queue import Piece, SendQueue
 from trioetcd.wire.support.invariant import invariant
 
@@ -27,75 +31,42 @@ UPDATE_BYTES = 512 * 1024  # received by the handler, after which WINDOW_UPDATE 
 
 
 class StreamConnection(Protocol):
-    """What the streams need of their connection."""
-
-    @property
-    def h2(self) -> h2.connection.H2Connection: ...
+    """What a streaming call needs of its connection's `Requests`."""
 
     registry: Registry
-    send_queue: SendQueue
+    responses: Responses
     admission: RequestAdmission
+    ready: list[CallBatch]
     consumer: StreamingCall | None  # its handler receives each message in the step that reads it
 
-    def flush_soon(self) -> None: ...
-
-    def peer_progress(self) -> int:
-        """See `Sender.progress`."""
-        ...
+    def stream_closed(self, call: StreamingCall, *, stop_client: bool) -> None: ...
 
 
 class StreamOutput:
-    """One stream's output; it is the `QueuedStream` that the connection's send queue knows."""
+    """One stream's unsent bytes; subclasses complete it to a `QueuedStream`."""
 
-    def __init__(
-        self, connection: StreamConnection, stream_id: int, response_headers: Headers
-    ) -> None:
+    def __init__(self, send_queue: SendQueue, stream_id: int) -> None:
         self.stream_id = stream_id
         self.pieces: deque[Piece] = deque()
         self.size = 0
         self.headers_sent = False
-        self.response_headers = response_headers
-        self._connection = connection
-        self._h2_stream: h2.stream.H2Stream = connection.h2.streams[stream_id]
-        self._drained = trio.lowlevel.ParkingLot()
-
-    def add(self, data: bytes) -> None:
-        if self._h2_stream.closed:
-            return  # the peer has reset the stream; the handler's cancellation is under way
-        self._connection.send_queue.add(self, data)
-        self._connection.flush_soon()
-
-    @property
-    def taken(self) -> int:
-        """Changes while the peer reads, as `unsent` does; see `wait_unless_stalled`."""
-        return self._connection.peer_progress()
+        self._send_queue = send_queue
+        self._drained: trio.lowlevel.ParkingLot | None = None  # most streams never wait
 
     async def drained(self, below: int) -> None:
         """Wait until fewer than `below` bytes are unsent."""
         while self.size >= below:
+            if self._drained is None:
+                self._drained = trio.lowlevel.ParkingLot()
             await self._drained.park()
 
     def discard(self) -> None:
         """Drop the bytes that are not sent yet, and wake tasks that wait in `drained`."""
-        self._connection.send_queue.drop(self.stream_id)
-        self._drained.unpark_all()
+        if self.size:
+            self._send_queue.drop(self.stream_id)
+            self._wake_senders()
 
-    # -- For the send queue, see `QueuedStream`
-
-    @property
-    def window(self) -> int:
-        return self._h2_stream.outbound_flow_control_window
-
-    def charge(self, count: int) -> None:
-        self._h2_stream.outbound_flow_control_window -= count
-
-    def begin(self, output: list[Piece]) -> None:
-        if not self.headers_sent:
-            self.headers_sent = True
-            self._connection.h2.send_headers(self.stream_id, self.response_headers)
-            output.append(self._connection.h2.data_to_send())
-
-    def sent(self, count: int, output: list[Piece]) -> None:
+    def _wake_senders(self) -> None:
         if self._drained:
             self._drained.unpark_all()
 
@@ -111,24 +82,28 @@ class StreamingCall(StreamOutput):
         self,
         connection: StreamConnection,
         stream_id: int,
-        method: Method,
-        context: Context,
-        response_headers: Headers,
+        head: CallHeaders,
+        window: int,
         message_bytes: int,
     ) -> None:
-        super().__init__(connection, stream_id, response_headers)
-        self.method = method
-        self.context = context
-        self._arrivals = method.counts.of(context.metadata)
-        self.scope = trio.CancelScope()  # of the handler
+        super().__init__(connection.responses.send_queue, stream_id)
+        self.head = head
+        self.method = head.method
+        self.context = head.context
+        self.deadline: float | None = None  # Trio time
         self.ended = False  # the client has sent END_STREAM
-        self._reader = MessageReader(message_bytes, context.encoding)
+        self.receive_window = window  # bytes that the client may still send
+        self.received = 0  # bytes of DATA without padding
+        self._connection = connection
+        self._responses = connection.responses
+        self._reader = MessageReader(message_bytes, head.context.encoding)
         self._messages: deque[tuple[bytes, int, int]] = deque()  # message, kept and owed bytes
+        self._unanswered = 0  # messages received, less those sent
         self._kept = 0  # bytes counted in `RequestAdmission.buffered_bytes`
         self._owed = 0  # window bytes to give back
         self._advanced = 0  # window bytes given back before their message was complete
-        self._update = min(connection.h2.local_settings.initial_window_size // 2, UPDATE_BYTES)
-        self._is_unary = method.stream is None
+        self._update = min(window // 2, UPDATE_BYTES)
+        self._is_unary = head.method.stream is None
         # Streaming calls need no admission: they carry many messages, usually small ones.
         self._is_admitted = not self._is_unary
         self._is_widened = False  # a smaller initial window has been compensated
@@ -136,6 +111,98 @@ class StreamingCall(StreamOutput):
         self._fault: EtcdError | None = None
         self._receiver: trio.lowlevel.Task | None = None
         self._consumer: Callable[[bytes], None] | None = None
+        self._calls: MessageCalls | None = None  # if the connection submits the messages
+        self._scope: trio.CancelScope | None = None  # of the task, if there is one
+        self._status: tuple[Status, str] | None = None  # follows the unsent bytes
+        self._is_closed = False
+
+    # -- Start and end
+
+    def start(self) -> None:
+        """Begin to serve the call."""
+        method, handler = self.method, self.method.each_message
+        if self.head.fault is not None:
+            self.finish(self.head.fault)
+        elif handler is not None and self._connection.registry.admit(self.context, self.abort):
+            self._calls = MessageCalls(self, method, handler, self._finish_if_answered)
+        else:
+            self._start_task(partial(method.stream, self) if method.stream else self._run_unary)
+
+    def _start_task(self, handler: Callable[[], Awaitable[None]]) -> None:
+        self._scope = trio.CancelScope()
+        self._responses.transport.start_task(partial(self._run, self._scope, handler))
+
+    async def _run(self, scope: trio.CancelScope, handler: Callable[[], Awaitable[None]]) -> None:
+        if self._is_closed:
+            return
+        with scope:
+            try:
+                await handler()
+            except Exception as error:
+                self.finish(self._responses.transport.error_response(self.method.path, error))
+            else:
+                self.finish(None)
+
+    async def _run_unary(self) -> None:
+        """Handle a call of a unary method as a stream with one message each way."""
+        message = await self.receive()
+        if message is None:
+            raise Refused(Status.UNKNOWN, "EOF")
+        method, context = self.method, self.context
+        await self.send(await run_unary(method, context, message, self.deadline, self.stream_id))
+
+    def _submit(self, calls: MessageCalls) -> None:
+        """Add the messages to the connection's batch; start a task if the stream must wait."""
+        batch = self.head.batch
+        while self._messages and calls.has_capacity:
+            if not batch.calls:
+                self._connection.ready.append(batch)
+            batch.calls.append(calls.add(self._next_message()))
+        if self._messages or self._fault is not None:
+            self._start_task(calls.run)
+        elif self.ended:
+            self._finish_if_answered()
+
+    def _finish_if_answered(self) -> None:
+        calls = self._calls
+        if calls and self._scope is None and (calls.error or (self.ended and not calls.open)):
+            self.finish(calls.error)
+
+    def finish(self, error: EtcdError | None) -> None:
+        """End the call, after the bytes that are not sent yet."""
+        if not self._is_closed:
+            self._status = (Status.OK, "") if error is None else (error.status, str(error))
+            if not self.size:
+                self._send_status(*self._status)
+
+    def abort(self, error: EtcdError) -> None:
+        """End the call at once, and cancel its handler."""
+        self.discard()
+        self.finish(error)
+
+    def _send_status(self, status: Status, text: str) -> None:
+        content_type = None if self.headers_sent else self.head.content_type
+        self._responses.put_status(self.stream_id, status, text, content_type)
+        self.close(status, stop_client=not self.ended)
+        self._responses.transport.flush_soon()
+
+    def close(self, status: Status = Status.CANCELLED, *, stop_client: bool = False) -> None:
+        """Cancel the handler and release the buffers, because the stream has closed."""
+        self._is_closed = True
+        self.method.counts.end(status)
+        if self._scope is not None:
+            self._scope.cancel()
+        if self._calls is not None:
+            self._responses.has_cancelled |= bool(self._calls.open)
+            self._calls.close()
+            self._calls = None
+            self._connection.registry.release(self.abort)
+        if self._is_unary:
+            self._connection.admission.leave(self)
+        self._release(self._kept)
+        self._messages.clear()
+        self.discard()
+        self._connection.stream_closed(self, stop_client=stop_client)
 
     # -- The handler's side
 
@@ -148,6 +215,9 @@ class StreamingCall(StreamOutput):
                 await trio.lowlevel.checkpoint()
                 return None
             await self._wait()
+        return self._next_message()
+
+    def _next_message(self) -> bytes:
         message, kept, owed = self._messages.popleft()
         self._release(kept)
         self._give_back(owed)
@@ -172,10 +242,7 @@ class StreamingCall(StreamOutput):
 
     def _deliver(self, consumer: Callable[[bytes], None]) -> None:
         while self._messages and self._fault is None:
-            message, kept, owed = self._messages.popleft()
-            self._release(kept)
-            self._give_back(owed)
-            self._consume(consumer, message)
+            self._consume(consumer, self._next_message())
 
     def _consume(self, consumer: Callable[[bytes], None], message: bytes) -> None:
         try:
@@ -187,8 +254,6 @@ class StreamingCall(StreamOutput):
     async def _wait(self) -> None:
         invariant(self._receiver is None, "two tasks receive from one stream")
         self._receiver = trio.lowlevel.current_task()
-        if self.method.answers_each_message:
-            self._connection.flush_soon()  # it closes a draining connection once no reply is due
 
         def abort(_: object) -> trio.lowlevel.Abort:
             self._receiver = None
@@ -198,35 +263,67 @@ class StreamingCall(StreamOutput):
 
     async def send(self, message: bytes) -> None:
         await self.drained(SEND_BUFFER_BYTES)
+        if self._is_closed:  # nothing is unsent, so a handler that sends in a loop would never wait
+            await trio.lowlevel.checkpoint()
         self.send_framed(frame(message))
 
     def send_framed(self, data: bytes, messages: int = 1) -> None:
+        if self._is_closed:
+            return  # the handler's cancellation is under way
         self.method.counts.sent += messages
+        self._unanswered -= messages
         self._connection.registry.sent_bytes += len(data) - messages * PREFIX_BYTES
-        self.add(data)
+        self._send_queue.add(self, data)
+        if self._responses.is_idle:
+            self._responses.transport.flush_soon()
 
     @property
     def unsent(self) -> int:
         return self.size
+
+    @property
+    def taken(self) -> int:
+        """Changes while the peer reads, as `unsent` does; see `wait_unless_stalled`."""
+        return self._responses.transport.peer_progress()
+
+    # -- For the send queue, see `QueuedStream`
+
+    @property
+    def window(self) -> int:
+        return self._responses.window(self.stream_id)
+
+    def charge(self, count: int) -> None:
+        self._responses.charge(self.stream_id, count)
+
+    def begin(self, output: list[Piece]) -> None:
+        if not self.headers_sent:
+            self.headers_sent = True
+            self._responses.put_head(self.stream_id, self.head.content_type)
+
+    def sent(self, count: int, output: list[Piece]) -> None:
+        self._wake_senders()
+        if self._status is not None and not self.size:
+            self._send_status(*self._status)
 
     # -- The connection's side
 
     @property
     def long_lived(self) -> bool:
         """Whether the call lasts until its client ends it, and no reply is due to it."""
-        return self.method.long_lived and not (
-            self.method.answers_each_message and self._receiver is None
-        )
+        method = self.method
+        return method.long_lived and not (method.each_message and (self._unanswered or self.ended))
 
     @property
     def is_between_messages(self) -> bool:
         """Whether `deliver_message` may be called with the next message."""
-        return self._consumer is not None and self._fault is None and not self._reader.buffered
+        is_over = self.ended or self._is_closed or self._fault is not None
+        return self._consumer is not None and not is_over and not self._reader.buffered
 
     def deliver_message(self, message: bytes) -> None:
         """Give a whole message to the handler's consumer, without `feed`."""
         assert self._consumer is not None
-        self._arrivals.received += 1
+        self.receive_window -= PREFIX_BYTES + len(message)
+        self.head.counts.received += 1
         self._connection.registry.received_bytes += len(message)
         self._give_back(PREFIX_BYTES + len(message))
         self._consume(self._consumer, message)
@@ -234,7 +331,7 @@ class StreamingCall(StreamOutput):
     def feed(self, data: bytes, window_bytes: int) -> None:
         """Add DATA that came in; with its padding it took `window_bytes` of the window."""
         self._owed += window_bytes - len(data)
-        if self._fault is not None:
+        if self._fault is not None or self._status is not None:
             return
         before = self._reader.buffered
         self._kept += len(data)
@@ -245,18 +342,20 @@ class StreamingCall(StreamOutput):
                 raise BUFFER_FULL
         except EtcdError as fault:
             self._fault = fault
-            self._wake()
+            self._notify()
             return
         if messages:
             # Window bytes that several messages took together are given back with the last one.
             kept = before + len(data) - self._reader.buffered
-            self._messages.extend((message, 0, 0) for message in messages[:-1])
+            for message in messages[:-1]:
+                self._messages.append((message, 0, 0))
             self._messages.append((messages[-1], kept, kept - self._advanced))
             self._advanced = 0
-            self._arrivals.received += len(messages)
+            self._unanswered += len(messages)
+            self.head.counts.received += len(messages)
             self._connection.registry.received_bytes += sum(map(len, messages))
             if self._consumer is None:
-                self._wake()
+                self._notify()
             else:
                 self._deliver(self._consumer)
             if self._is_unary:
@@ -298,14 +397,14 @@ class StreamingCall(StreamOutput):
         self.ended = True
         if self._reader.buffered and self._fault is None:
             self._fault = Refused(Status.INTERNAL, "unexpected EOF")
-        self._wake()
+        self._notify()
 
-    def close(self) -> None:
-        """Release the buffers of a call that has finished."""
-        self._connection.admission.leave(self)
-        self._release(self._kept)
-        self._messages.clear()
-        self.discard()
+    def _notify(self) -> None:
+        """Pass on new messages, a fault, or the end of the input."""
+        if self._scope is not None:
+            self._wake()
+        elif self._calls is not None and self._status is None:
+            self._submit(self._calls)
 
     def _release(self, count: int) -> None:
         self._kept -= count
@@ -319,9 +418,10 @@ class StreamingCall(StreamOutput):
             self._owed = 0
 
     def _open(self, count: int) -> None:
-        if not self._h2_stream.closed and not self.ended:
-            self._connection.h2.increment_flow_control_window(count, self.stream_id)
-            self._connection.flush_soon()
+        if not self._is_closed and not self.ended:
+            self.receive_window += count
+            self._responses.put(window_update(self.stream_id, count))
+            self._responses.transport.flush_soon()
 
     def _wake(self) -> None:
         if self._receiver is not None:

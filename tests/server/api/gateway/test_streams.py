@@ -10,8 +10,10 @@ import pytest
 import trio
 import trio.testing
 
+from tests.wire.hostile.peer import EchoBatch
 from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.wire.errors import PermissionDenied
+from trioetcd.wire.grpc.server.message_calls import add_message_method
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb
@@ -112,7 +114,7 @@ async def test_a_server_that_stops_ends_a_stream_with_an_error(handler, status: 
 async def test_a_server_that_stops_lets_a_keep_alive_be_answered():
     registry = Registry()
     path = "/etcdserverpb.Lease/LeaseKeepAlive"
-    registry.stream(path, wait, "bidi_stream", long_lived=True, answers_each_message=True)
+    add_message_method(registry, path, EchoBatch())
     request = HTTPRequest("POST", "/v3/lease/keepalive", (), b'{"ID": 7}')
     response = await Gateway(registry).handle(request)
     assert response.stream_body is not None

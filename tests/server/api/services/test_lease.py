@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -11,6 +12,7 @@ from tests.server.api import authentic
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
+from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
 from trioetcd.server.api.pipeline import primary_lessor
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.config.node_settings import NodeSettings
@@ -20,6 +22,7 @@ from trioetcd.wire.errors import (
     EtcdError,
     LeaseExists,
     LeaseNotFound,
+    NoLeader,
     NoSpace,
     PermissionDenied,
     RequestTimeout,
@@ -204,3 +207,21 @@ async def test_a_renewal_survives_an_election_and_times_out_without_a_quorum(aut
         await next(member for member in cluster.running if member is not follower).kill()
         with pytest.raises(EtcdError, match=RequestTimeout.text):
             await renew(follower.caller, 1)
+
+
+async def test_keep_alive_streams_that_require_a_leader_end_without_one(autojump_clock):
+    plain = block(request_fields(KEEP_ALIVE))
+    strict = block(request_fields(KEEP_ALIVE, (b"hasleader", b"true")))
+    request = message(etcdserverpb.LeaseKeepAliveRequest(ID=1).SerializeToString())
+    async with three_members() as cluster:
+        _, follower = await leader_and_follower(cluster, 1)
+        async with attacked(SimpleNamespace(registry=follower.node.registry)) as peer:
+            await peer.hello()
+            await peer.send(raw(1, 4, 1, strict), data(1, request, end=False), raw(1, 4, 3, plain))
+            await peer.until(lambda: 1 in peer.responses and peer.responses[1].body)
+            for member in [member for member in cluster.running if member is not follower]:
+                await member.kill()
+            assert (await peer.response(1)).text == NoLeader.text
+            await peer.send(raw(1, 4, 5, strict))
+            assert (await peer.response(5)).text == NoLeader.text
+            assert 3 not in peer.responses

@@ -342,52 +342,6 @@ async def test_a_client_that_still_sends_can_read_the_last_answer(autojump_clock
             pass
 
 
-@pytest.mark.parametrize("ends", [True, False])
-async def test_draining_waits_for_due_replies_on_a_long_lived_stream(ends, autojump_clock):
-    """As a lease's keep-alive does: some clients end it behind one request, others never do."""
-    server, lifecycle, may_reply = EchoServer(), new_lifecycle(), trio.Event()
-
-    async def reply(stream: ServerStream) -> None:
-        while (asked := await stream.receive()) is not None:
-            await may_reply.wait()
-            await stream.send(asked)
-
-    server.registry.stream(
-        "/test.Echo/Renew", reply, "bidi_stream", long_lived=True, answers_each_message=True
-    )
-    async with attacked(server, lifecycle=lifecycle) as peer:
-        await peer.hello()
-        await peer.send(headers(1, "/test.Echo/Renew"), data(1, message(b"x"), end=ends))
-        await peer.settled()
-        lifecycle.drain()
-        await peer.until(lambda: peer.of(GoAwayFrame))
-        may_reply.set()
-        while await peer.read():
-            pass
-        assert peer.responses[1].body == message(b"x")
-        assert peer.responses[1].ended == ends
-
-
-async def test_draining_does_not_wait_for_a_long_lived_stream_without_due_replies(autojump_clock):
-    server, lifecycle = EchoServer(), new_lifecycle()
-
-    async def reply(stream: ServerStream) -> None:
-        while (asked := await stream.receive()) is not None:
-            await stream.send(asked)
-
-    server.registry.stream(
-        "/test.Echo/Renew", reply, "bidi_stream", long_lived=True, answers_each_message=True
-    )
-    async with attacked(server, lifecycle=lifecycle) as peer:
-        await peer.hello()
-        await peer.send(headers(1, "/test.Echo/Renew"))
-        lifecycle.drain()  # before its handler has begun
-        before = trio.current_time()
-        while await peer.read():
-            pass
-        assert trio.current_time() - before < 1
-
-
 async def test_draining_an_idle_connection_closes_it(autojump_clock):
     lifecycle = new_lifecycle()
     async with attacked(lifecycle=lifecycle) as peer:

@@ -29,15 +29,16 @@ from tests.wire.hostile.peer import (
     request_fields,
 )
 from trioetcd.wire.errors import Status
+from trioetcd.wire.grpc.metadata import metadata_of
 from trioetcd.wire.grpc.server.idle_connection import NoConnection
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
-from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
+from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.headers import MAX_LIST_BYTES
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.net.network import Peer
 
-LANE, STREAM = "/test.Echo/Batch", "/test.Echo/Bidi"
+LANE, STREAM, PAGE = "/test.Echo/Batch", "/test.Echo/Bidi", "/health"
 LIMITS = Limits(control_frames=10_000, resets=10_000)
 SEEDS = 300  # connections of each wildness; 2 ms each
 STEPS = 60  # frames of one
@@ -163,7 +164,7 @@ def laned(data: bytes, cuts: list[int]) -> Outcome:
 
 
 def watch(protocol: ServerProtocol, outcome: Outcome) -> None:
-    """Note what `ServerProtocol` does with the streams of unary calls, where it does it."""
+    """Note what `ServerProtocol` does with the streams of gRPC calls, where it does it."""
     requests, responses = protocol.requests, protocol.responses
     incomplete, open_calls = requests.incomplete, responses.open
 
@@ -181,11 +182,21 @@ def watch(protocol: ServerProtocol, outcome: Outcome) -> None:
             super().__setitem__(stream, call)
 
     responses.open = Open(open_calls)
+
+    class Streams(dict):
+        def __setitem__(self, stream, call):
+            feed, end = call.feed, call.end
+            call.feed = lambda data, count: (outcome.note(stream, data), feed(data, count))
+            call.end = lambda: (outcome.note(stream, "end"), end())
+            outcome.note(stream, call.context)
+            super().__setitem__(stream, call)
+
+    requests.streams = Streams()
     peer_reset, put_status = requests.peer_reset, responses.put_status
 
-    def noted_status(stream: int, status: Status, text: str) -> None:
+    def noted_status(stream: int, status: Status, *rest) -> None:
         outcome.answered.add(stream)
-        put_status(stream, status, text)
+        put_status(stream, status, *rest)
 
     responses.put_status = noted_status
 
@@ -222,6 +233,11 @@ def whole_message(body: bytes) -> bytes | None:
 
 def same_request(theirs: list[object], ours: list[object]) -> bool:
     """Whether h2 and `ServerProtocol` have seen the same request on a stream."""
+    if ours and isinstance(ours[0], Context):  # a streaming call
+        path = dict(theirs[0])[b":path"].decode("ascii", "replace")
+        if path != STREAM:  # refused when it opened
+            return ours[0].path == path and not ours[1:]
+        return [Context(path, metadata_of(theirs[0]), Peer()), *theirs[1:]] == ours
     if ours[:1] != ["protocol"]:
         return theirs == ours
     body = b"".join(part for part in theirs if isinstance(part, bytes))
@@ -374,9 +390,11 @@ class Generator:
         return stream
 
     def _path(self) -> str:
-        return self.rng.choice([LANE, LANE, STREAM, "/no.Such/Method"])
+        return self.rng.choice([LANE, LANE, STREAM, STREAM, PAGE, "/no.Such/Method"])
 
     def _headers(self, stream: int, flags: int, fields: list[tuple[bytes, bytes]]) -> bytes:
+        if (b":path", PAGE.encode()) in fields:  # plain HTTP, which h2 gets
+            fields = [field for field in fields if field[0] != b"content-type"]
         encoded = self.encoder.encode(fields, huffman=self.rng.random() < 0.5)
         prefix = b""
         if self.rng.random() < 0.1:
@@ -436,7 +454,8 @@ def check(data: bytes, cuts: list[int]) -> None:
         asked, taken = theirs.asked.get(stream, []), ours.asked.get(stream, [])
         if ours.ended:
             # What came in the same step as the fault is lost, but nothing may be made up.
-            assert taken[:1] in (asked[:1], ["protocol"], []), stream
+            is_call = taken and isinstance(taken[0], Context) and same_request(asked[:1], taken[:1])
+            assert is_call or taken[:1] in (asked[:1], ["protocol"], []), stream
         else:
             assert same_request(asked, taken), (stream, asked, taken)
 

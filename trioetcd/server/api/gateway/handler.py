@@ -115,7 +115,7 @@ class Gateway:
 
 def _streamed_response(method: Method, player: StreamedCall) -> HTTPResponse:
     """A stream whose requests are all in the body.  Except for a watch, it closes by itself."""
-    if method.answers_each_message:
+    if method.each_message is not None:
         return HTTPResponse(stream_body=player.respond)
     return HTTPResponse(stream_body=player.respond, long_lived=method.long_lived, stop=player.stop)
 

@@ -64,6 +64,7 @@ class Observer(Protocol):
 
 def observe(registry: Registry, observer: Observer) -> None:
     """Wrap all handlers of a registry.  Call it before the registry is served."""
+    registry.admits_streams = False
     # Methods that share a batch handler share its wrapper, so their calls stay in one batch.
     batches: dict[BatchHandler, BatchHandler] = {}
     for key, method in registry.methods.items():

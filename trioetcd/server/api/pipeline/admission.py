@@ -20,7 +20,13 @@ from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.request_parser import parse_flat
 from trioetcd.wire.errors import EtcdError, NoLeader, NoSpace, NotSupportedForLearner
 from trioetcd.wire.grpc.metadata import Metadata
-from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
+from trioetcd.wire.grpc.server.service import (
+    BatchHandler,
+    Context,
+    Registry,
+    ServerStream,
+    UnaryCall,
+)
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.timing import Histogram
 
@@ -32,6 +38,9 @@ _SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 _RANGE = "/etcdserverpb.KV/Range"
 _HEALTH = "/grpc.health.v1.Health/"
 
+Abort = Callable[[EtcdError], None]
+"""Ends a stream with an error."""
+
 
 class CallFilter:
     """Decides whether this member may serve a call, from its role in the cluster."""
@@ -40,7 +49,7 @@ class CallFilter:
         self._status = status
         self._membership = membership
         self._election_timeout = election_timeout
-        self._streams: dict[trio.CancelScope, None] = {}  # streams that require a leader
+        self._streams: dict[Abort, None] = {}  # streams that require a leader
         self._has_streams = trio.Event()
 
     @property
@@ -88,16 +97,23 @@ class CallFilter:
             if not self._status.leader:
                 raise NoLeader
             with trio.CancelScope() as scope:
-                self._streams[scope] = None
-                self._has_streams.set()
+                self.require_leader(abort := lambda _: scope.cancel())
                 try:
                     await handler(stream)
                 finally:
-                    del self._streams[scope]
+                    self.release(abort)
             if scope.cancelled_caught:
                 raise NoLeader
 
         return checked
+
+    def require_leader(self, abort: Abort) -> None:
+        """Have a stream aborted when there has been no leader for too long, until `release`."""
+        self._streams[abort] = None
+        self._has_streams.set()
+
+    def release(self, abort: Abort) -> None:
+        self._streams.pop(abort, None)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Close streams that require a leader after TIMEOUTS_WITHOUT_LEADER without one."""
@@ -110,8 +126,8 @@ class CallFilter:
             await trio.sleep(self._election_timeout)
             without = 0 if self._status.leader else without + 1
             if without >= TIMEOUTS_WITHOUT_LEADER:
-                for scope in self._streams:
-                    scope.cancel()
+                for abort in list(self._streams):
+                    abort(NoLeader())
 
 
 class FilteredRegistry(Registry):
@@ -136,13 +152,22 @@ class FilteredRegistry(Registry):
         kind: str,
         *,
         long_lived: bool = False,
-        answers_each_message: bool = False,
+        each_message: BatchHandler | None = None,
     ) -> None:
         allowed = self._permissions.stream(path, handler)
         gated = allowed if path.startswith(_HEALTH) else self._gate.stream(allowed)
-        super().stream(
-            path, gated, kind, long_lived=long_lived, answers_each_message=answers_each_message
-        )
+        super().stream(path, gated, kind, long_lived=long_lived, each_message=each_message)
+
+    def admit(self, context: Context, abort: Abort) -> bool:
+        """Admit a stream that the filter would let pass; its batch handler checks permissions."""
+        if not self._gate.is_open or not super().admit(context, abort):
+            return False
+        if wants_leader(context.metadata):
+            self._gate.require_leader(abort)
+        return True
+
+    def release(self, abort: Abort) -> None:
+        self._gate.release(abort)
 
 
 def wants_leader(metadata: Metadata) -> bool:

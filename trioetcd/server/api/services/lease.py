@@ -7,10 +7,8 @@ Source: etcd server/etcdserver/api/v3rpc/lease.go; server/etcdserver/v3_server.g
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
-
-import trio
 
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import Identity
@@ -22,16 +20,16 @@ from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat, parse_streamed
-from trioetcd.wire.errors import EtcdError, LeaseNotFound, Refused, Status
-from trioetcd.wire.grpc.server.service import Method, Registry, ServerStream, UnaryCall, finish
+from trioetcd.wire.errors import EtcdError, LeaseNotFound
+from trioetcd.wire.grpc.server.message_calls import add_message_method
+from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import encode, encode_signed
 
 _SERVICE = "/etcdserverpb.Lease"
-_KEEP_ALIVE = Method(f"{_SERVICE}/LeaseKeepAlive", kind="bidi_stream")  # of a stream's messages
+_KEEP_ALIVE = f"{_SERVICE}/LeaseKeepAlive"
 _GRANT, _REVOKE = tag_of("lease_grant"), tag_of("lease_revoke")
 _NO_SUCH_LEASE = TimeLeft(-1, 0, [])
-CONCURRENT_RENEWALS = 1024  # of one stream
 
 
 class LeaseService:
@@ -58,11 +56,8 @@ class LeaseService:
         self._dispatcher.register(registry, f"{_SERVICE}/LeaseRevoke", self.revoke)
         self._dispatcher.register(registry, f"{_SERVICE}/LeaseTimeToLive", self.time_to_live)
         registry.unary(f"{_SERVICE}/LeaseLeases", self.leases)
-        path = _KEEP_ALIVE.path
-        self._dispatcher.add(path, self.renew)
-        registry.stream(
-            path, self.keep_alive, "bidi_stream", long_lived=True, answers_each_message=True
-        )
+        self._dispatcher.add(_KEEP_ALIVE, self.renew)
+        add_message_method(registry, _KEEP_ALIVE, self._dispatcher)
 
     def grant(self, call: UnaryCall, batch: Batch) -> None:
         batch.known_user(call)
@@ -131,25 +126,6 @@ class LeaseService:
 
     # -- Keep-alives
 
-    async def keep_alive(self, stream: ServerStream) -> None:
-        """Renew leases: one response for each request, in order.
-
-        A renewal takes a round trip between members.  Requests that wait together are served as one
-        batch, so that a client with many leases is not limited to one per round trip.
-        """
-        while (first := await stream.receive()) is not None:
-            requests = [first]
-            for _ in range(min(stream.unread, CONCURRENT_RENEWALS - 1)):
-                requests.append(await stream.receive() or b"")
-            renewals = _Renewals(len(requests))
-            calls = [
-                UnaryCall(renewals, position, _KEEP_ALIVE, stream.context, request, None)
-                for position, request in enumerate(requests)
-            ]
-            await finish(self._dispatcher.submit(calls))
-            for position in range(len(calls)):
-                await stream.send(await renewals.response(position))
-
     def renew(self, call: UnaryCall, batch: Batch) -> None:
         """Serve one message of a keep-alive stream; a missing lease has TTL 0."""
         lease_id = parse_streamed(etcdserverpb.LeaseKeepAliveRequest, call.payload).ID
@@ -184,41 +160,3 @@ class LeaseService:
         ttl = left.granted_ttl if isinstance(left, TimeLeft) else 0
         response = etcdserverpb.LeaseKeepAliveResponse(ID=lease_id, TTL=ttl)
         call.reply(header + response.SerializeToString())
-
-
-class _Renewals:
-    """The `Responder` of a stream's messages that are served together; keeps their responses."""
-
-    is_backlogged = False
-
-    def __init__(self, count: int) -> None:
-        self._responses: list[bytes | EtcdError | None] = [None] * count
-        self._waiter = trio.lowlevel.ParkingLot()
-
-    async def response(self, position: int) -> bytes:
-        """Wait for the response to a message, or raise its refusal."""
-        while (response := self._responses[position]) is None:
-            await self._waiter.park()
-        if isinstance(response, EtcdError):
-            raise response
-        return response
-
-    def answer(self, call: UnaryCall, message: bytes | EtcdError) -> None:
-        self._responses[call.stream_id] = message
-        if self._waiter:
-            self._waiter.unpark()
-
-    def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
-        self.answer(call, b"".join(pieces))
-
-    def refuse(self, call: UnaryCall, status: Status, text: str) -> None:
-        self.answer(call, Refused(status, text))
-
-    def cork(self) -> None:
-        pass  # the stream's task sends the responses
-
-    def uncork(self) -> None:
-        pass
-
-    async def wait_for_backlog(self) -> None:
-        await trio.lowlevel.checkpoint()

@@ -1,6 +1,6 @@
-"""Unary requests from their headers to a complete call, and their validation.
+"""gRPC requests: unary ones from their headers to a complete call, and the frames of streams.
 
-The fast path of `ServerProtocol` does the same for requests that come in one frame.
+The fast path of `ServerProtocol` does the same for unary requests that come in one frame.
 The errors for requests that are truncated or too long are those of etcd 3.4.23 and 3.5.1.
 Source: RFC 9113 §5.1, §8.1; grpc/doc/PROTOCOL-HTTP2.md ("Requests").
 """
@@ -13,6 +13,7 @@ from trioetcd.wire.grpc.server.request_admission import BUFFER_FULL, RequestAdmi
 from trioetcd.wire.grpc.server.request_headers import CallBatch, CallHeaders, are_trailers
 from trioetcd.wire.grpc.server.responses import Responses
 from trioetcd.wire.grpc.server.service import BatchHandler, Method, Registry, UnaryCall
+from trioetcd.wire.grpc.server.streaming_call import StreamingCall
 from trioetcd.wire.http2.frames import (
     MAX_FRAME_BYTES,
     MAX_WINDOW,
@@ -31,12 +32,12 @@ _REMEMBERED = 1000  # streams that either side has reset
 _LATE_FRAME_BYTES = 64  # that a late frame is charged with at least
 
 
-class UnaryRequests:
-    """The receiving half of the streams that carry unary calls.
+class Requests:
+    """The receiving half of the streams that carry gRPC calls.
 
-    Invariant: a stream is in `incomplete` until its request is complete: as `CallHeaders` until
-    DATA comes in, then as an `IncompleteRequest`.  After that its call is in `responses.open` until
-    it is answered.
+    Invariant: a streaming call is in `streams` until it is closed.  A unary call is in
+    `incomplete` until its request is complete: as `CallHeaders` until DATA comes in, then as an
+    `IncompleteRequest`.  After that it is in `responses.open` until it is answered.
     """
 
     def __init__(
@@ -49,13 +50,15 @@ class UnaryRequests:
         resets: ResetBudget,
     ) -> None:
         self.incomplete: dict[int, CallHeaders | IncompleteRequest] = {}
+        self.streams: dict[int, StreamingCall] = {}
+        self.consumer: StreamingCall | None = None
         self.admission = admission
         self.ready: list[CallBatch] = []  # batches that have calls
         self.soonest = float("inf")  # no open call has a deadline before this Trio time
         self._window = limits.stream_window  # of a new stream, as the peer knows it
-        self._registry = registry
+        self.registry = registry
         self._limits = limits
-        self._responses = responses
+        self.responses = responses
         self._controls = controls
         self._resets = resets
         self._batches: dict[BatchHandler, CallBatch] = {}
@@ -63,24 +66,32 @@ class UnaryRequests:
 
     def batch_for(self, method: Method) -> CallBatch:
         """Return the batch that collects a method's calls."""
-        handler = method.batch or self._responses.transport
+        handler = method.batch or method.each_message or self.responses.transport
         found = self._batches.get(handler)
         if found is None:
             found = self._batches[handler] = CallBatch(handler)
         return found
 
     def __contains__(self, stream: int) -> bool:
-        """Whether a stream carries a unary call that is open."""
-        responses = self._responses
-        return stream in self.incomplete or stream in responses.open or stream in responses.queued
+        """Whether a stream carries a gRPC call that is open."""
+        responses = self.responses
+        return (
+            stream in self.streams
+            or stream in self.incomplete
+            or stream in responses.open
+            or stream in responses.queued
+        )
 
     # -- What the peer sends
 
     def open(self, stream: int, head: CallHeaders, flags: int, now: float) -> None:
-        """Begin a unary call that the fast path did not handle."""
-        self.incomplete[stream] = head
+        """Begin a call that the fast path did not handle."""
         head.counts.started += 1
         ended = bool(flags & _END_STREAM)
+        if head.is_streamed:
+            self._open_stream(stream, head, now, ended=ended)
+            return
+        self.incomplete[stream] = head
         if head.fault is not None:
             self._answer_early(stream, head, head.fault, ended=ended)
         elif ended:
@@ -90,7 +101,7 @@ class UnaryRequests:
         found = self.incomplete[stream]
         if isinstance(found, IncompleteRequest):
             return found
-        request = IncompleteRequest(stream, found, self._window, self.admission, self._responses)
+        request = IncompleteRequest(stream, found, self._window, self.admission, self.responses)
         self.incomplete[stream] = request
         return request
 
@@ -101,11 +112,16 @@ class UnaryRequests:
             if isinstance(request, IncompleteRequest):
                 request.window += difference
                 request.check_window()
+        for call in self.streams.values():
+            call.receive_window += difference
+            call.window_changed(self._limits.stream_window, size)
 
     def trailers(self, stream: int, flags: int, headers: Headers, now: float) -> None:
         """End the request with its trailers, whose fields mean nothing in gRPC."""
         if not flags & _END_STREAM or not are_trailers(headers):
             self.reset(stream, Code.PROTOCOL_ERROR)
+        elif stream in self.streams:
+            self.stream_data(self.streams[stream], _END_STREAM, b"")
         else:
             self._complete(stream, now)
 
@@ -137,23 +153,75 @@ class UnaryRequests:
 
     def peer_reset(self, stream: int) -> None:
         """Handle RST_STREAM for an open stream."""
-        self._resets.peer_reset(stream)
         self.close(stream)
+        self._resets.peer_reset(stream)
         self.note_reset(stream)
 
     def refuse(self, stream: int, code: Code = Code.REFUSED_STREAM) -> None:
         """Reset a closed stream a limit, or whose headers are, before it begins."""
         self._resets.spend()
-        self._responses.put(rst_stream(stream, code))
+        self.responses.put(rst_stream(stream, code))
         self.note_reset(stream, expect_late=True)
 
     def reset(self, stream: int, code: Code) -> None:
         """Reset a stream on which the peer has violated the protocol."""
         self._resets.spend()
-        is_uploading = stream in self.incomplete
+        is_uploading = stream in self.incomplete or stream in self.streams
         self.close(stream)
-        self._responses.put(rst_stream(stream, code))
+        self.responses.put(rst_stream(stream, code))
         self.note_reset(stream, expect_late=is_uploading)
+
+    # -- Streaming calls
+
+    def _open_stream(self, stream: int, head: CallHeaders, now: float, *, ended: bool) -> None:
+        limits = self._limits
+        call = StreamingCall(self, stream, head, self._window, limits.message_bytes)
+        self.streams[stream] = call
+        if head.timeout is not None:
+            call.deadline = now + head.timeout
+            self.soonest = min(self.soonest, call.deadline)
+        if self._window < limits.stream_window:
+            call.window_changed(limits.stream_window, self._window)
+        call.ended = ended
+        call.start()
+        if ended and stream in self.streams:
+            call.end()
+
+    def stream_data(self, call: StreamingCall, flags: int, payload: bytes) -> None:
+        """Handle DATA of a streaming call."""
+        count, ended = len(payload), flags & _END_STREAM
+        if flags & _PADDED:
+            payload = unpadded(payload, flags)
+        call.receive_window -= count
+        call.received += len(payload)
+        expected = call.head.body_bytes
+        if call.ended:
+            self.reset(call.stream_id, Code.STREAM_CLOSED)
+        elif count and call.receive_window < 0:
+            self.reset(call.stream_id, Code.FLOW_CONTROL_ERROR)
+        elif expected is not None and (
+            call.received != expected if ended else call.received > expected
+        ):
+            self.reset(call.stream_id, Code.PROTOCOL_ERROR)  # RFC 9113 §8.1.1
+        else:
+            if not payload and not ended:
+                self._controls.spend()
+            if count:
+                call.feed(payload, count)
+            if ended:
+                call.end()
+
+    def is_receiving(self, stream: int) -> bool:
+        """Whether the client may send more on the stream of a call."""
+        call = self.streams.get(stream)
+        return stream in self.incomplete if call is None else not call.ended
+
+    def stream_closed(self, call: StreamingCall, *, stop_client: bool) -> None:
+        """Forget a call; with `stop_client`, tell its client to stop sending, RFC 9113 §8.1."""
+        del self.streams[call.stream_id]
+        if stop_client:
+            self.responses.put(rst_stream(call.stream_id, Code.NO_ERROR))
+            self.note_reset(call.stream_id, expect_late=True)
 
     # -- Streams that were reset
 
@@ -194,13 +262,13 @@ class UnaryRequests:
         if context.timeout is not None:
             deadline = now + context.timeout
             self.soonest = min(self.soonest, deadline)
-        call = UnaryCall(self._responses, stream, head.method, context, message, deadline)
-        self._responses.open[stream] = call
+        call = UnaryCall(self.responses, stream, head.method, context, message, deadline)
+        self.responses.open[stream] = call
         if not batch.calls:
             self.ready.append(batch)
         batch.calls.append(call)
         head.counts.received += 1
-        self._registry.received_bytes += len(message)
+        self.registry.received_bytes += len(message)
 
     def _answer_early(
         self, stream: int, head: CallHeaders, error: EtcdError, *, ended: bool
@@ -208,19 +276,21 @@ class UnaryRequests:
         """Refuse a request that does not become a call; `ended`: the client has sent all of it."""
         self._forget(stream)
         head.method.counts.end(error.status)
-        self._responses.put_status(stream, error.status, str(error))
+        self.responses.put_status(stream, error.status, str(error))
         if not ended:
             self._resets.spend()
-            self._responses.put(rst_stream(stream, Code.NO_ERROR))  # stop sending, RFC 9113 §8.1
+            self.responses.put(rst_stream(stream, Code.NO_ERROR))  # stop sending, RFC 9113 §8.1
             self.note_reset(stream, expect_late=True)
 
     def close(self, stream: int) -> None:
+        if stream in self.streams:
+            self.streams[stream].close()
         found = self.incomplete.get(stream)
         if found is not None:
             head = found.head if isinstance(found, IncompleteRequest) else found
             head.method.counts.end(Status.CANCELLED)
         self._forget(stream)
-        self._responses.close(stream)
+        self.responses.close(stream)
 
     def _forget(self, stream: int) -> None:
         found = self.incomplete.pop(stream, None)
