@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import unquote
 
@@ -145,7 +146,7 @@ def dated(handler: HTTPHandler, unix_seconds: Callable[[], float]) -> HTTPHandle
 
     async def handle(request: HTTPRequest) -> HTTPResponse:
         response = await handler(request)
-        response.add_headers([_date(unix_seconds)])
+        response.add_headers([_date(int(unix_seconds()))])
         return response
 
     return handle
@@ -157,13 +158,14 @@ def dated_refusal(refuse: BodyRefusal, unix_seconds: Callable[[], float]) -> Bod
     def refuse_body(request: HTTPRequest, limit: int) -> HTTPResponse | None:
         response = refuse(request, limit)
         if response is not None:
-            response.add_headers([_date(unix_seconds)])
+            response.add_headers([_date(int(unix_seconds()))])
         return response
 
     return refuse_body
 
 
-def _date(unix_seconds: Callable[[], float]) -> tuple[bytes, bytes]:
+@lru_cache(maxsize=1)
+def _date(unix_seconds: int) -> tuple[bytes, bytes]:
     from email.utils import formatdate  # slow to import, and not needed at startup
 
-    return b"date", formatdate(unix_seconds(), usegmt=True).encode()
+    return b"date", formatdate(unix_seconds, usegmt=True).encode()

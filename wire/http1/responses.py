@@ -8,12 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import lru_cache
 from http import HTTPStatus
 
 import h11
 import trio
 
 from trioetcd.wire.http import HTTPResponse
+from trioetcd.wire.net.streams import sender_of
 
 JOINED_BYTES = 64 * 1024  # of a body, that are copied to be sent together with the headers
 WRITE_SECONDS = 60.0  # for the client to read one piece of a response
@@ -30,6 +32,7 @@ class ResponseWriter:
         self.wants_keep_alive = False  # the client has asked for it in HTTP/1.0
         self.keeps_alive = False  # the HTTP/1.0 connection stays open; h11 has no such state
         self._stream = stream
+        self._send_now = sender_of(stream)
         self._h11 = connection
         self._draining = draining
         self._head = b""  # status and headers, to be sent with the first piece of the body
@@ -46,17 +49,11 @@ class ResponseWriter:
         The headers are sent with the first piece of the body, because some clients stop reading
         after the headers.
         """
-        headers = [(name.title(), value) for name, value in headers]
-        names = {name.lower() for name, _ in headers}
-        bodiless = status in (204, 304)
-        if length is not None and not bodiless and b"content-length" not in names:
-            headers.append((b"Content-Length", b"%d" % length))
-        if self._draining.is_set() and b"connection" not in names:
-            headers.append(CLOSE)
-        is_last = self._draining.is_set() or b"connection" in names
+        response, is_last = _response(
+            status, tuple(headers), length, phrase, self._draining.is_set()
+        )
         self.keeps_alive = self.wants_keep_alive and length is not None and not is_last
-        reason = (phrase or phrase_of(status)).encode()
-        head = self._h11.send(h11.Response(status_code=status, reason=reason, headers=headers))
+        head = self._h11.send(response)
         is_old = self._h11.their_http_version == b"1.0"
         self._head = self._in_http_1_0(head) if is_old else head or b""
 
@@ -70,8 +67,11 @@ class ResponseWriter:
             await self._write(data)
 
     async def _write(self, data: bytes) -> None:
-        with trio.fail_after(WRITE_SECONDS):
-            await self._stream.send_all(data)
+        """Send without a checkpoint if the socket accepts everything, as it usually does."""
+        sent = self._send_now(data)
+        if sent < len(data):
+            with trio.fail_after(WRITE_SECONDS):
+                await self._stream.send_all(data[sent:])
 
     def _in_http_1_0(self, head: bytes | None) -> bytes:
         """Translate the headers to HTTP/1.0; h11 writes only 1.1, and closes 1.0 connections."""
@@ -81,6 +81,29 @@ class ResponseWriter:
             if self.keeps_alive
             else head
         )
+
+
+@lru_cache(maxsize=256)
+def _response(
+    status: int,
+    given: tuple[tuple[bytes, bytes], ...],
+    length: int | None,
+    phrase: str,
+    is_draining: bool,
+) -> tuple[h11.Response, bool]:
+    """Return h11's event for a response, and whether it is the connection's last.
+
+    Most responses within a second have the same headers, and h11 is slow to validate them.
+    """
+    headers = [(name.title(), value) for name, value in given]
+    names = {name.lower() for name, _ in headers}
+    if length is not None and status not in (204, 304) and b"content-length" not in names:
+        headers.append((b"Content-Length", b"%d" % length))
+    if is_draining and b"connection" not in names:
+        headers.append(CLOSE)
+    reason = (phrase or phrase_of(status)).encode()
+    response = h11.Response(status_code=status, reason=reason, headers=headers)
+    return response, is_draining or b"connection" in names
 
 
 class StreamedResponse:
@@ -96,6 +119,7 @@ class StreamedResponse:
     async def send(self, piece: bytes) -> None:
         if piece and not self._is_head:
             await self._writer.send(h11.Data(data=piece))
+            await trio.lowlevel.checkpoint()
 
 
 def phrase_of(status: int) -> str:

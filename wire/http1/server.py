@@ -8,6 +8,7 @@ Source: RFC 9112; Go net/http/server.go for the responses to invalid requests.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Awaitable, Callable
 from http import HTTPStatus
@@ -31,7 +32,7 @@ from trioetcd.wire.http1.responses import (
     phrase_of,
 )
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.net.streams import end_and_drain
+from trioetcd.wire.net.streams import end_and_drain, receiver_of
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import split
 from trioetcd.wire.websocket import (
@@ -48,17 +49,20 @@ HEADER_BYTES = 64 * 1024
 AHEAD_BYTES = 64 * 1024  # of later requests, that are read while one is answered
 REQUEST_SECONDS = 30.0  # for a whole request, from its first byte
 IDLE_SECONDS = 180.0  # between requests
+WATCH_SECONDS = 0.05  # of answering, after which a task watches for the client's disconnection
 HALF_CLOSED_SECONDS = 0.1  # for the response, after the client has closed its half
 LINGER_SECONDS = 0.5  # for the client to read the last response and close; Go's value
 UPLOAD_PAUSE_SECONDS = 5.0  # after which a refused client counts as having stopped sending
 
 Turn = Callable[[], Awaitable[None]]
+_Headers = tuple[tuple[bytes, bytes], ...]
 
 # Raised when the client has disconnected, or does not read its response.
 _GONE = (trio.BrokenResourceError, trio.ClosedResourceError, trio.TooSlowError)
 _REQUEST_LINE = re.compile(rb"[^ ]+ .* HTTP/\d\.\d\r?")
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _WEBSOCKET_VERSION = (b"sec-websocket-version", VERSION)
+_END = h11.EndOfMessage()
 _CONTINUE = h11.InformationalResponse(status_code=100, reason=b"Continue", headers=[])
 
 
@@ -116,11 +120,17 @@ class _Connection:
         self._writer = ResponseWriter(stream, self._h11, draining)
         self._idle: trio.CancelScope | None = None  # set while the connection waits for a request
         self._long_lived = LongLivedResponses(draining)
+        self._read = receiver_of(stream)
         self._eof = False
+        # For `_watch_slow_answers`
+        self._answering: trio.CancelScope | None = None
+        self._watcher = trio.CancelScope()  # ends its sleep, and later its reading
+        self._watched: trio.Event | None = None  # while it reads; set when it has stopped
 
     async def run(self, initial: bytes, answers_other_protocols: bool) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._end_when_draining)
+            nursery.start_soon(self._watch_slow_answers)
             try:
                 await self._serve(initial, answers_other_protocols)
             except BaseException as error:
@@ -143,7 +153,7 @@ class _Connection:
             try:
                 request = await self._next_request()
             except _BodyTooLarge as error:
-                await self._refuse(self._request(error.head, b""))
+                await self._refuse(self._request(error.head, _headers_of(error.head), b""))
                 return
             except _NotHTTP:
                 if answers_other_protocols:
@@ -193,6 +203,7 @@ class _Connection:
             _NotHTTP: the first line is no request line.
         """
         head: h11.Request | None = None
+        headers: _Headers = ()
         body = bytearray()
         with trio.CancelScope() as scope:
             await self._wait_for_request(scope)
@@ -203,17 +214,19 @@ class _Connection:
                 if event is h11.NEED_DATA:
                     await self._receive(scope)
                 elif isinstance(event, h11.Request):
-                    head = event
+                    head, headers = event, _headers_of(event)
                     self._writer.wants_keep_alive = wants_keep_alive(head)
-                    check_host(head)
-                    check_expectation(head)
-                    self._check_length(head, content_length(head))
+                    first = dict(reversed(headers))
+                    check_host(first.get(b"host", b""))
+                    check_expectation(first.get(b"expect", b""))
+                    # h11 has checked that this is one number.
+                    self._check_length(head, int(first.get(b"content-length", 0)))
                 elif isinstance(event, h11.Data) and head is not None:
                     body += event.data
                     self._check_length(head, len(body))
                 elif isinstance(event, h11.EndOfMessage) and head is not None:
                     self._idle = None
-                    return self._request(head, bytes(body))
+                    return self._request(head, headers, bytes(body))
                 else:
                     return None  # the client has closed
         return None
@@ -237,19 +250,19 @@ class _Connection:
     async def _receive(self, scope: trio.CancelScope) -> None:
         if self._h11.they_are_waiting_for_100_continue:
             await self._writer.send(_CONTINUE)
-        data = bytes(await self._stream.receive_some(READ_BYTES))
+        data = bytes(await self._read(READ_BYTES))
         self._h11.receive_data(data)
         if self._idle is not None and data:
             await self._wait_for_request(scope)
 
-    def _request(self, head: h11.Request, body: bytes) -> HTTPRequest:
+    def _request(self, head: h11.Request, headers: _Headers, body: bytes) -> HTTPRequest:
         return HTTPRequest(
             head.method.decode("ascii"),
             head.target.decode("ascii", "replace"),
-            tuple(head.headers),
+            headers,
             body,
             self._peer,
-            asks_for_websocket(head.method, tuple(head.headers)),
+            asks_for_websocket(head.method, headers),
         )
 
     # -- Answers
@@ -260,25 +273,42 @@ class _Connection:
         Without a `response` the handler is called first.
         """
         answered = False
-        async with trio.open_nursery() as nursery:
-
-            async def work() -> None:
-                nonlocal answered
-                answered = await self._respond(request, response or await self._handle(request))
-                nursery.cancel_scope.cancel()
-
-            nursery.start_soon(work)
-            await self._watch_for_eof()
-            # The client may have closed its half only, and still wait for a quick response.
-            nursery.cancel_scope.deadline = trio.current_time() + HALF_CLOSED_SECONDS
+        with trio.CancelScope() as self._answering:
+            self._watcher.deadline = trio.current_time() + WATCH_SECONDS
+            answered = await self._respond(request, response or await self._handle(request))
+        self._answering = None
+        self._watcher.deadline = math.inf
+        if self._watched is not None:
+            self._watcher.cancel()
+            await self._watched.wait()
         return answered and not self._eof
+
+    async def _watch_slow_answers(self) -> None:
+        """Cancel an answer whose client disconnects; quick ones are spared the task switches."""
+        while True:
+            with self._watcher:
+                await trio.sleep_forever()
+            self._watcher = trio.CancelScope()
+            if (answering := self._answering) is None:
+                continue
+            self._watched = watched = trio.Event()
+            with self._watcher:
+                try:
+                    await self._watch_for_eof()
+                except _GONE:
+                    self._eof = True
+                    answering.cancel()
+                # The client may have closed its half only, and still wait for a quick response.
+                answering.deadline = trio.current_time() + HALF_CLOSED_SECONDS
+            self._watcher, self._watched = trio.CancelScope(), None
+            watched.set()
 
     async def _watch_for_eof(self) -> None:
         """Read until the client closes its half.  Bytes of later requests are kept in h11."""
         while not self._eof:
             if len(self._h11.trailing_data[0]) > AHEAD_BYTES:
                 await trio.sleep_forever()  # sending will show if the client disconnects
-            data = bytes(await self._stream.receive_some(READ_BYTES))
+            data = bytes(await self._read(READ_BYTES))
             self._eof = not data
             if data:
                 self._h11.receive_data(data)
@@ -302,7 +332,7 @@ class _Connection:
             await self._writer.begin(response.status, response.headers, len(response.body))
             if response.body and request.method != "HEAD":
                 await self._writer.send(h11.Data(data=response.body))
-        await self._writer.send(h11.EndOfMessage())
+        await self._writer.send(_END)
         return True
 
     async def _serve_websocket(
@@ -360,7 +390,7 @@ class _Connection:
         body = f"{status} {phrase}".encode()
         await self._writer.begin(status, [_TEXT, CLOSE], len(body), phrase)
         await self._writer.send(h11.Data(data=body))
-        await self._writer.send(h11.EndOfMessage())
+        await self._writer.send(_END)
         await self._discard_request()
 
     async def _discard_request(self) -> None:
@@ -398,6 +428,10 @@ class _BodyTooLarge(h11.RemoteProtocolError):
         self.head = head
 
 
+def _headers_of(head: h11.Request) -> _Headers:
+    return tuple([(name.lower(), value) for name, value in head.headers.raw_items()])
+
+
 def _new_h11() -> h11.Connection:
     return h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES)
 
@@ -416,26 +450,21 @@ HOST_FAULTS = {  # h11's messages, and those of Go
 
 def wants_keep_alive(head: h11.Request) -> bool:
     """Whether an HTTP/1.0 client asks to keep the connection open, RFC 9112 §9.3."""
+    if head.http_version != b"1.0":
+        return False
     options = b",".join(value for name, value in head.headers if name == b"connection")
     names = [option.strip() for option in options.lower().split(b",")]
-    return head.http_version == b"1.0" and b"keep-alive" in names and b"close" not in names
+    return b"keep-alive" in names and b"close" not in names
 
 
-def check_host(head: h11.Request) -> None:
+def check_host(host: bytes) -> None:
     """Raise h11.RemoteProtocolError if the `host` header is not valid, RFC 9112 §3.2."""
-    host = next((value for name, value in head.headers if name == b"host"), b"")
     if not _HOST.fullmatch(host):
         raise h11.RemoteProtocolError(_MALFORMED_HOST, error_status_hint=HTTPStatus.BAD_REQUEST)
 
 
-def check_expectation(head: h11.Request) -> None:
+def check_expectation(expected: bytes) -> None:
     """Raise h11.RemoteProtocolError for an `expect` header other than 100-continue."""
-    expected = next((value for name, value in head.headers if name == b"expect"), b"")
     if expected.lower() not in (b"", b"100-continue"):
         message = "unknown expectation"
         raise h11.RemoteProtocolError(message, error_status_hint=HTTPStatus.EXPECTATION_FAILED)
-
-
-def content_length(head: h11.Request) -> int:
-    """Return content-length, or 0; h11 has checked that it is one number."""
-    return int(next((value for name, value in head.headers if name == b"content-length"), b"0"))

@@ -11,6 +11,7 @@ import trio.testing
 from tests.wire.http1.served import HEALTH, played, served
 from tests.wire.ports import read_all, read_exactly
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
+from trioetcd.wire.http1.server import WATCH_SECONDS
 
 # -- Requests
 
@@ -226,3 +227,20 @@ async def test_a_status_without_a_name_is_sent_too():
 
     async with served(handle) as server:
         assert (await server.ask(HEALTH)).startswith(b"HTTP/1.1 299 ")
+
+
+async def test_requests_follow_each_other_whether_their_answers_are_quick_or_slow(autojump_clock):
+    """A second task reads during a slow answer, and has to give the stream back."""
+
+    async def sleep(request: HTTPRequest) -> HTTPResponse:
+        await trio.sleep(float(request.query))
+        return HTTPResponse(200, request.query.encode())
+
+    pauses = [b"0", b"1", b"%a" % WATCH_SECONDS, b"0", b"1", b"1", b"0"]
+    requests = [b"GET /?%b HTTP/1.1\r\nHost: h\r\n\r\n" % pause for pause in pauses]
+    async with served(sleep) as server:
+        assert [server.body_of(await server.ask(request)) for request in requests] == pauses
+        for request in requests:
+            await server.client.send_all(request)
+            await trio.sleep(0.3)
+        assert [server.body_of(await server.answer()) for _ in requests] == pauses

@@ -11,6 +11,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.wire.errors import ClientStalled, EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import (
+    BatchHandler,
     Context,
     Method,
     ServerStream,
@@ -104,20 +105,31 @@ class ResponseSlot:
         await trio.lowlevel.checkpoint()
 
 
+Submit = Callable[[BatchHandler, UnaryCall], Awaitable[None]]
+
+
+async def submit_alone(handler: BatchHandler, call: UnaryCall) -> None:
+    await finish(handler.submit([call]))
+
+
 async def run_unary(
-    method: Method, context: Context, request: bytes, deadline: float | None, stream_id: int = 0
+    method: Method,
+    context: Context,
+    request: bytes,
+    deadline: float | None,
+    submit: Submit = submit_alone,
 ) -> bytes:
     """Run a unary method and return its response.  `deadline` is in Trio's time.
 
     Raises the refusal, or what the handler raises.
     """
     slot = ResponseSlot()
-    call = UnaryCall(slot, stream_id, method, context, request, deadline)
+    call = UnaryCall(slot, 0, method, context, request, deadline)
     try:
         if method.batch is None:
             assert method.unary is not None
             return await method.unary(call)
-        await finish(method.batch.submit([call]))
+        await submit(method.batch, call)
         await slot.answered.wait()
     finally:
         call.close()

@@ -148,8 +148,7 @@ class StreamingCall(StreamOutput):
         message = await self.receive()
         if message is None:
             raise Refused(Status.UNKNOWN, "EOF")
-        method, context = self.method, self.context
-        await self.send(await run_unary(method, context, message, self.deadline, self.stream_id))
+        await self.send(await run_unary(self.method, self.context, message, self.deadline))
 
     def _submit(self, calls: MessageCalls) -> None:
         """Add the messages to the connection's batch; start a task if the stream must wait."""

@@ -8,7 +8,6 @@ Source: grpc-gateway runtime (handler.go, errors.go, context.go); grpc-websocket
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import replace
 
 from trioetcd.server.api.gateway.json_messages import from_json
@@ -22,10 +21,9 @@ from trioetcd.server.api.gateway.responses import (
     refusal,
 )
 from trioetcd.server.api.gateway.routes import ROUTES, Route
-from trioetcd.server.api.pipeline.local_calls import call_unary
+from trioetcd.server.api.pipeline.local_calls import SharedBatch, call_unary
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import too_large
-from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import DEFAULT_MESSAGE_BYTES, Context, Method, Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 
@@ -45,6 +43,7 @@ class Gateway:
         """`message_bytes` is the largest request, as protobuf."""
         self._registry = registry
         self._message_bytes = message_bytes
+        self._batch = SharedBatch()
 
     async def handle(self, request: HTTPRequest) -> HTTPResponse:
         path = request.path
@@ -79,7 +78,7 @@ class Gateway:
             if route.waits:
                 waiting = WaitingCall(method, route, context, payload)
                 return HTTPResponse(stream_body=waiting.respond, long_lived=True, stop=waiting.stop)
-            answer = await call_unary(method, context, payload)
+            answer = await call_unary(method, context, payload, self._batch.submit)
         except BadJSON as error:
             return refusal(Refused(Status.INVALID_ARGUMENT, str(error)))
         except EtcdError as error:
@@ -152,11 +151,7 @@ def context_of(request: HTTPRequest, route: Route) -> Context:
             timeout = _seconds(value)
     # Marks a call of the gateway, for which the name in a certificate is not a user.
     metadata.setdefault("grpcgateway-accept", (b"*/*",))
-    return Context(route.method, _as_metadata(metadata), request.peer, timeout)
-
-
-def _as_metadata(found: Mapping[str, tuple[bytes, ...]]) -> Metadata:
-    return dict(found)
+    return Context(route.method, metadata, request.peer, timeout)
 
 
 def _seconds(value: bytes) -> float:

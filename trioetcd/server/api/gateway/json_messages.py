@@ -50,6 +50,7 @@ _LIMITS = {
     "uint64": (0, (1 << 64) - 1),
 }
 _LIMITS[_ENUM] = _LIMITS["int32"]
+_encoder = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False)
 
 
 PIECE_BYTES = 1 << 15  # of a message, converted in one step of the event loop: a few ms
@@ -96,7 +97,7 @@ def _list_in_pieces(messages: Sequence[Message]) -> Iterator[bytes]:
 
 
 def to_line(shown: Any) -> bytes:
-    return json.dumps(shown, separators=(",", ":"), ensure_ascii=False).encode()
+    return _encoder.encode(shown).encode()
 
 
 def _plain(message: Message) -> dict[str, Any]:
@@ -107,6 +108,7 @@ def _plain(message: Message) -> dict[str, Any]:
     return shown
 
 
+@lru_cache(maxsize=1024)
 def _value_encoder(field: FieldDescriptor) -> Callable[[Any], Any]:
     kind = field.type
     if kind == FieldDescriptor.TYPE_MESSAGE:

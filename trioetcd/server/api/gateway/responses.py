@@ -106,17 +106,14 @@ class StreamedCall:
         """Run the handler and write its messages, until it returns; a watch never does."""
         counts = self._method.counts
         counts.of(self._stream.context.metadata).started += 1
-        begun = False
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._stream.serve, self._method)
-            while (message := await self._stream.next()) is not None:
-                counts.sent += 1
-                if not begun:
-                    await sender.begin(200, [JSON, GRPC])
-                    begun = True
-                line = await encode_response(self._route, message)
-                await sender.send(b'{"result":' + line + b"}\n")
-            nursery.cancel_scope.cancel()
+        if self._method.each_message is not None and self._stream.unread == 1:
+            await self._stream.serve(self._method)  # one response, which needs no second task
+            begun = await self._write_lines(sender)
+        else:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._stream.serve, self._method)
+                begun = await self._write_lines(sender)
+                nursery.cancel_scope.cancel()
         error = self._stream.error
         counts.end(Status.OK if error is None else error.status)
         if not begun:
@@ -125,6 +122,18 @@ class StreamedCall:
             await sender.send(error_json(error))
         elif error is not None:
             await sender.send(stream_error(error))
+
+    async def _write_lines(self, sender: BodySender) -> bool:
+        """Write the handler's messages; return whether there was any."""
+        begun = False
+        while (message := await self._stream.next()) is not None:
+            self._method.counts.sent += 1
+            if not begun:
+                await sender.begin(200, [JSON, GRPC])
+                begun = True
+            line = await encode_response(self._route, message)
+            await sender.send(b'{"result":' + line + b"}\n")
+        return begun
 
 
 class WaitingCall:

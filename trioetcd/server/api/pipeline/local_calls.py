@@ -6,30 +6,31 @@ They pass the same filter, permissions, quotas and counters as calls over gRPC.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from math import inf
 
 import trio
 from google.protobuf.message import Message
 
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import MessageReader
-from trioetcd.wire.grpc.server.handlers import run_unary
-from trioetcd.wire.grpc.server.service import Context, Method, Registry
+from trioetcd.wire.grpc.server.handlers import Submit, run_unary, submit_alone
+from trioetcd.wire.grpc.server.service import BatchHandler, Context, Method, Registry, UnaryCall
 
 MESSAGE_BYTES = (1 << 31) - 1  # of a response; gRPC's own limit
 UNSENT_BYTES = 256 * 1024  # unread bytes at which `send` waits
 
 
-async def call_unary(method: Method, context: Context, request: bytes) -> bytes:
+async def call_unary(
+    method: Method, context: Context, request: bytes, submit: Submit = submit_alone
+) -> bytes:
     """Make a unary call and return the response's bytes.  Raises EtcdError."""
     arrivals = method.counts.of(context.metadata)
     arrivals.started += 1
     arrivals.received += 1
     try:
-        message = await _call(method, context, request)
+        message = await _call(method, context, request, submit)
     except EtcdError as error:
         method.counts.end(error.status)
         raise
@@ -37,11 +38,38 @@ async def call_unary(method: Method, context: Context, request: bytes) -> bytes:
     return message
 
 
-async def _call(method: Method, context: Context, request: bytes) -> bytes:
-    deadline = None if context.timeout is None else trio.current_time() + context.timeout
-    with trio.CancelScope(deadline=inf if deadline is None else deadline):
-        return await run_unary(method, context, request, deadline)
+async def _call(
+    method: Method, context: Context, request: bytes, submit: Submit = submit_alone
+) -> bytes:
+    if context.timeout is None:
+        return await run_unary(method, context, request, None, submit)
+    with trio.move_on_after(context.timeout) as scope:
+        return await run_unary(method, context, request, scope.deadline, submit)
     raise DeadlineExceeded
+
+
+class SharedBatch:
+    """Submits the calls that tasks make in one pass of the event loop in one step.
+
+    So their writes share a proposal, as do those that a port reads from HTTP/2 connections.
+    """
+
+    def __init__(self) -> None:
+        self._calls: dict[UnaryCall, BatchHandler] = {}
+        self._waits: dict[UnaryCall, Awaitable[None]] = {}  # of handlers that apply back-pressure
+
+    async def submit(self, handler: BatchHandler, call: UnaryCall) -> None:
+        """A `Submit`.  The first task that runs again submits for all."""
+        self._calls[call] = handler
+        await trio.lowlevel.cancel_shielded_checkpoint()
+        if call in self._calls:
+            calls, self._calls = self._calls, {}
+            rests = {one: its_handler.submit([one]) for one, its_handler in calls.items()}
+            for one, rest in rests.items():
+                if rest is not None and (wait := rest()) is not None:
+                    self._waits[one] = wait
+        if call in self._waits:
+            await self._waits.pop(call)
 
 
 class Caller:
