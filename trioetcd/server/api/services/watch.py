@@ -44,25 +44,21 @@ class WatchService:
         registry.stream("/etcdserverpb.Watch/Watch", self.watch, "bidi_stream", long_lived=True)
 
     async def watch(self, stream: ServerStream) -> None:
-        sink = StreamSink(stream)
-        hub_stream = self._hub.open(sink)
-        try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._serve, sink, hub_stream)
-                nursery.start_soon(self._unblock_when_drained, sink, hub_stream)
-                await sink.ended.wait()
-                nursery.cancel_scope.cancel()
-        finally:
-            self._hub.close(hub_stream)
+        async with trio.open_nursery() as nursery:
+            sink = StreamSink(stream, nursery, lambda: self._hub.unblock(hub_stream))
+            hub_stream: Stream = self._hub.open(sink)
+            try:
+                await self._forward(stream, hub_stream)
+                await trio.sleep_forever()
+            except EtcdError as error:
+                sink.reason = error
+            except ActorStopped:
+                pass
+            finally:
+                sink.stop()
+                self._hub.close(hub_stream)
+        await trio.lowlevel.checkpoint_if_cancelled()
         raise sink.reason
-
-    async def _serve(self, sink: StreamSink, hub_stream: Stream) -> None:
-        try:
-            await self._forward(sink.stream, hub_stream)
-        except EtcdError as error:
-            sink.end(error)
-        except ActorStopped:
-            sink.stop()
 
     async def _forward(self, stream: ServerStream, hub_stream: Stream) -> None:
         """Forward requests to the hub, as fast as the client reads the responses.
@@ -99,39 +95,39 @@ class WatchService:
         else:
             await self._hub.create(hub_stream, request)
 
-    async def _unblock_when_drained(self, sink: StreamSink, hub_stream: Stream) -> None:
-        while True:
-            await sink.filled.wait()
-            sink.filled = trio.Event()
-            await sink.stream.drained(RESUME_BYTES)
-            self._hub.unblock(hub_stream)
-
 
 class StreamSink:
     """A gRPC stream as the hub sees it; see `trioetcd.actors.watch.watcher.ResponseSink`."""
 
-    def __init__(self, stream: ServerStream) -> None:
-        self.stream = stream
-        self.filled = trio.Event()  # set when the stream is too full to accept a message
-        self.ended = trio.Event()
+    def __init__(
+        self, stream: ServerStream, nursery: trio.Nursery, unblock: Callable[[], None]
+    ) -> None:
+        """`nursery` is the call's; `unblock` tells the hub that a full stream accepts more."""
         self.reason: EtcdError = Stopped()
+        self._stream = stream
+        self._nursery = nursery
+        self._unblock = unblock
+        self._is_waiting = False  # a task waits until the stream has drained
 
     def offer(self, frame: bytes) -> bool:
-        if self.stream.unsent >= UNSENT_BYTES:
-            self.filled.set()
-            return False
-        self.stream.send_framed(frame)
-        return True
+        if self._stream.unsent < UNSENT_BYTES:
+            self._stream.send_framed(frame)
+            return True
+        if not self._is_waiting and not self._nursery.cancel_scope.cancel_called:
+            self._is_waiting = True
+            self._nursery.start_soon(self._unblock_when_drained)
+        return False
+
+    async def _unblock_when_drained(self) -> None:
+        await self._stream.drained(RESUME_BYTES)
+        self._is_waiting = False
+        self._unblock()
 
     def push(self, frame: bytes) -> None:
-        self.stream.send_framed(frame)
+        self._stream.send_framed(frame)
 
     def stop(self) -> None:
-        self.end(Stopped())
-
-    def end(self, reason: EtcdError) -> None:
-        self.reason = reason
-        self.ended.set()
+        self._nursery.cancel_scope.cancel()
 
 
 def go_error_text(error: EtcdError) -> str:
