@@ -91,12 +91,9 @@ def verify_chain(
         CertificateRejected: there is no such chain.
     """
     try:
-        verified = _ChainSearch(sent, roots, now).best_chain(purpose, host)
-        for certificate in sent:  # Go rejects a peer for a malformed certificate that is unused
-            certificate.parse_all()
+        return _ChainSearch(sent, roots, now).best_chain(purpose, host)
     except Malformed as error:
         raise CertificateRejected(f"x509: malformed certificate: {error}") from error
-    return verified
 
 
 def deprecations_of(certificate: Certificate, *, is_root: bool) -> list[Deprecation]:
@@ -110,6 +107,13 @@ def deprecations_of(certificate: Certificate, *, is_root: bool) -> list[Deprecat
         reasons.append("the signature is made with SHA-1")
     if isinstance(key, rsa.RSAPublicKey) and not MIN_RSA_BITS <= key.key_size <= MAX_RSA_BITS:
         reasons.append(f"the RSA key has {key.key_size} bits")
+    return [Deprecation(certificate, reason) for reason in reasons] + _bad_encodings(certificate)
+
+
+def _bad_encodings(certificate: Certificate) -> list[Deprecation]:
+    """List why etcd 3.6 cannot parse a certificate that 3.5 can.  Raises Malformed."""
+    certificate.parse_all()
+    reasons = []
     if certificate.serial < 0:
         reasons.append("the serial number is negative")
     if certificate.version < 3 and certificate.extensions.oids:
@@ -158,7 +162,7 @@ class _ChainSearch:
         deprecated = None
         for chain in [[leaf]] if leaf in self._roots.named(leaf.subject) else self._extend([leaf]):
             try:
-                verified = _validate(chain, purpose, host)
+                verified = _validate(chain, self._intermediates, purpose, host)
             except CertificateRejected as rejection:
                 self._error = str(rejection)
             except Malformed as error:
@@ -201,7 +205,7 @@ class _ChainSearch:
         return True
 
 
-def _validate(chain: Chain, purpose: Purpose, host: str | None) -> VerifiedChain:
+def _validate(chain: Chain, sent: Chain, purpose: Purpose, host: str | None) -> VerifiedChain:
     """Check everything but signatures and dates.  Raises CertificateRejected or Malformed."""
     for depth, certificate in enumerate(chain):
         extensions = certificate.extensions
@@ -220,6 +224,8 @@ def _validate(chain: Chain, purpose: Purpose, host: str | None) -> VerifiedChain
     if host is not None:
         verify_host(chain, host)
     deprecations = list(_deprecations_in(chain))
+    for certificate in sent:  # Go parses the unused certificates too
+        deprecations += [] if certificate in chain else _bad_encodings(certificate)
     if deprecations and any(one.extensions.rejected_by_etcd_35 for one in chain):
         certificate, reason = deprecations[0]  # no release of etcd accepts this combination
         raise CertificateRejected(f"x509: {certificate.display_name}: {reason}")

@@ -68,6 +68,14 @@ def test_a_chain_without_deprecations_is_preferred():
     assert not verify(Sample(f.make("leaf", weak).with_others(weak, renewed), [root])).deprecations
 
 
+def test_an_unused_certificate_that_etcd_36_cannot_parse_is_deprecated():
+    unused = f.authority("unused", serial=-1)
+    old, new = f.authority("old"), f.authority("new", None, f.inhibit_any_policy(1))
+    [deprecation] = verify(Sample(f.make("leaf", old).with_others(unused), [old])).deprecations
+    assert deprecation.certificate.der == unused.der
+    assert not is_accepted(Sample(f.make("leaf", new).with_others(unused), [new]))  # nor by 3.5
+
+
 def test_a_mesh_of_cross_signed_cas_is_searched_only_up_to_the_limit():
     signers = [f.authority(f"CA {number}") for number in range(6)]
     others = [f.authority(one.subject, by, key=one.key) for one in signers for by in signers]
