@@ -51,9 +51,9 @@ async def answer_all(socket: trio.socket.SocketType) -> None:
 async def test_a_service_is_offered_by_priority_and_then_by_weight():
     async with name_server() as names:
         assert await names.services("_etcd-server._tcp.example.com") == [
-            ServiceTarget("large.example.com", 2381),
-            ServiceTarget("small.example.com", 2380),
-            ServiceTarget("later.example.com", 2380),
+            ServiceTarget("large.example.com", 2381, priority=10, weight=9),
+            ServiceTarget("small.example.com", 2380, priority=10, weight=1),
+            ServiceTarget("later.example.com", 2380, priority=20, weight=0),
         ]
 
 
