@@ -400,7 +400,7 @@ class ServerProtocol:
             requests.trailers(stream, flags, head.headers, now)
         elif requests.is_late(stream):
             pass
-        elif stream in connection.streams:
+        elif self.h2_adapter.has_stream(stream):
             self.h2_adapter.trailers(stream, flags, head.headers)
         elif stream in requests or requests.was_reset(stream):
             requests.reset(stream, Code.STREAM_CLOSED)

@@ -470,3 +470,10 @@ def test_fast_path_and_h2_together_agree_with_h2_alone(wildness: float) -> None:
             check(data, cuts)
         except AssertionError as error:
             raise AssertionError(f"seed {wildness} {seed}, cuts {cuts}: {data.hex()}") from error
+
+
+def test_headers_on_a_reset_stream_of_plain_http_reset_only_that_stream() -> None:
+    fields = block([field for field in request_fields(PAGE) if field[0] != b"content-type"])
+    frames = raw(4, 0, 0), raw(1, 4, 1, fields), raw(3, 0, 1, bytes(4)), raw(1, 5, 1, fields)
+    outcome = laned(PREFACE + b"".join(frames), [])
+    assert (outcome.ended, outcome.resets) == ("", {1})
