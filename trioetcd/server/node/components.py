@@ -32,6 +32,7 @@ from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.admission import CallFilter, CommitTimes, FilteredRegistry, Quota
+from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.pipeline.dispatcher import Dispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.local_calls import Caller
@@ -224,9 +225,11 @@ class Components:
             request_seconds=settings.slow_request,
         )
         self.applier.times.slow_seconds = settings.slow_apply
+        self.clients = Clients(self._user_of)
         self.reads = Reads(
             self.raft,
             self.apply_actor,
+            self.clients,
             settings.request_timeout,
             self.log_to,
             self.slow.long_range,
@@ -261,6 +264,9 @@ class Components:
             self.permissions,
             self.slow,
         )
+
+    def _user_of(self, context: Context) -> str:
+        return self.permissions.name_of(context)
 
     def _count_puts(self) -> int:
         return self.store.counts.puts + self.applier.times.puts
@@ -443,7 +449,7 @@ def _register_all(parts: Components) -> FilteredRegistry:
         parts.auth_service,
         parts.cluster,
         parts.maintenance,
-        SnapshotService(parts.backend, parts.log_to),
+        SnapshotService(parts.backend, parts.clients, parts.log_to),
         DowngradeService(
             parts.membership, parts.links, parts.proposals, parts.reads, parts.headers
         ),

@@ -12,7 +12,7 @@ import trio.testing
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import RawPeer, attacked, data, headers, message, rst, window_update
-from trioetcd.server.api.pipeline.reads import LISTS_PER_CONNECTION, LONG_READS
+from trioetcd.server.api.pipeline.reads import LISTS_PER_CLIENT, LONG_READS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import ClientStalled, Compacted, TooManyRequests
@@ -266,8 +266,8 @@ async def test_a_watch_that_is_not_read_keeps_no_list_of_its_connection_waiting(
 
 async def test_one_connection_leaves_capacity_for_others(node: Node, autojump_clock):
     async with connected(node) as peer:
-        streams = await ask(peer, LISTS_PER_CONNECTION + AHEAD + 5)
-        assert held(node)[1] == LISTS_PER_CONNECTION
+        streams = await ask(peer, LISTS_PER_CLIENT + AHEAD + 5)
+        assert held(node)[1] == LISTS_PER_CLIENT
         assert (await peer.response(streams[-1])).text == TooManyRequests.text
         await lists(node)
 

@@ -31,6 +31,7 @@ from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN
 from trioetcd.actors.auth.tokens import JWTSettings
 from trioetcd.actors.kernel import InlineWorker
+from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.services.auth import MAX_WAITING, Passwords
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
@@ -456,15 +457,20 @@ async def test_the_queue_of_password_checks_is_bounded():
             await trio.sleep_forever()
 
     passwords = Passwords(Stuck(), random.Random(1), CHEAP)
+    clients = Clients(lambda _: "")
+    greedy, modest = (clients.named(name, Peer(), 0) for name in ("greedy", "modest"))
     async with trio.open_nursery() as nursery:
         for _ in range(MAX_WAITING):
-            nursery.start_soon(passwords.hash, "p")
+            nursery.start_soon(passwords.hash, "p", greedy)
         await trio.testing.wait_all_tasks_blocked()
         with pytest.raises(TooManyRequests):
-            await passwords.hash("p")
+            await passwords.hash("p", greedy)
+        nursery.start_soon(passwords.hash, "p", modest)
+        await trio.testing.wait_all_tasks_blocked()
+        assert (greedy.refused, modest.refused, modest.waiting) == (1, 0, 1)
         nursery.cancel_scope.cancel()
     with trio.move_on_after(0):
-        await passwords.hash("p")  # they have left the line
+        await passwords.hash("p", greedy)  # they have left the line
 
 
 class Meddling:

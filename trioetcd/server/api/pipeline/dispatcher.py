@@ -15,10 +15,12 @@ import trio
 
 from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.kernel import Reply
+from trioetcd.actors.mvcc.checks import KEY_BYTES
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, ReadIndexWait
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.admission import CallFilter, Quota
+from trioetcd.server.api.pipeline.clients import WRITE_WINDOW, Client
 from trioetcd.server.api.pipeline.permissions import RULES, NotYetApplied, Permissions, Rule
 from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, refuse_all
 from trioetcd.server.api.pipeline.reads import Reads
@@ -27,6 +29,7 @@ from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall, finish
 from trioetcd.wire.support.invariant import invariant
 
+LEASE_REVOKE = "/etcdserverpb.Lease/LeaseRevoke"
 MAX_DEFERRED = 1024  # calls with a token that the local log does not have yet
 
 T = TypeVar("T")
@@ -42,25 +45,33 @@ class Batch:
         "_metadata",
         "_permissions",
         "_shared",
-        "_user",
         "auth_enabled",
+        "began",
+        "cost",
         "entries",
         "gathered",
+        "is_spent",
         "key_reads",
+        "latest_user",
+        "sent_bytes",
         "waited",
         "writers",
     )
 
-    def __init__(self, permissions: Permissions, waited: float = 0.0) -> None:
+    def __init__(self, permissions: Permissions, began: float, waited: float = 0.0) -> None:
+        self.began = began
         self.auth_enabled = permissions.auth.enabled
         self.waited = waited  # seconds, for a read index
         self.entries: list[bytes] = []
         self.writers: list[UnaryCall] = []
+        self.cost = 0  # of `entries`, in the unit of WRITE_WINDOW
+        self.sent_bytes = 0  # of responses to lists
+        self.is_spent = False  # its reads have had their time; further ones wait for turns
         self.key_reads = 0  # answered reads of one key, which are timed together
         self.gathered: dict[Callable[[list[Any]], Rest | None], list[Any]] = {}
         self._permissions = permissions
-        self._metadata: Metadata | None = None  # of the calls that `_user` has made
-        self._user = ANONYMOUS
+        self._metadata: Metadata | None = None  # of the calls that `latest_user` has made
+        self.latest_user = ANONYMOUS
         self._shared: tuple[object, bytes] = None, b""
 
     def user(self, call: UnaryCall) -> Identity:
@@ -69,9 +80,9 @@ class Batch:
         Users and tokens cannot change within a step, so the result is never outdated.
         """
         if self.auth_enabled and call.context.metadata is not self._metadata:
-            self._user = self._permissions.identify(call.context)
+            self.latest_user = self._permissions.identify(call.context)
             self._metadata = call.context.metadata
-        return self._user
+        return self.latest_user
 
     def known_user(self, call: UnaryCall) -> Identity:
         """Like `user`, but raises EtcdError if authentication is on and there is none."""
@@ -105,6 +116,7 @@ class Dispatcher:
         self.pending = PendingProposals(proposals, write_header, slow)
         self._proposals = proposals
         self._reads = reads
+        self._clients = reads.clients
         self._status = status
         self._quota = quota
         self._filter = call_filter
@@ -141,38 +153,81 @@ class Dispatcher:
 
     def submit(self, calls: list[UnaryCall]) -> Rest | None:
         """`BatchHandler.submit`."""
-        batch, began = Batch(self._permissions), self._now()
+        batch = Batch(self._permissions, self._now())
         handlers, is_open = self._handlers, self._filter.is_open
         if len(calls) > 1 and is_open and calls[0].method.path in self._run_handlers:
             self._run_handlers[calls[0].method.path](calls, batch)
+        size = sum(map(len, batch.entries)) if batch.entries else 0
         for call in calls[len(batch.entries) :]:
+            size += len(call.payload)
             try:
                 if not is_open and call.method.kind == "unary":  # streams are filtered as a whole
                     self._filter.check(call)
                 handlers[call.method.path](call, batch)
             except (EtcdError, NotYetApplied) as error:
                 self._failed(call, error)
-        return self._finish(batch, began, len(calls))
+        if not calls:
+            return None
+        client = self._charge(batch, calls[-1], len(calls))
+        client.calls += len(calls)
+        client.bytes += size
+        return self._finish(batch, client)
 
     def resume(self, calls: list[tuple[UnaryCall, Handler]], waited: float = 0.0) -> Rest | None:
         """Like `submit`, for calls that have waited, each with its next step."""
-        batch, began = Batch(self._permissions, waited), self._now()
+        batch = Batch(self._permissions, self._now(), waited)
         for call, handler in calls:
             try:
                 handler(call, batch)
             except (EtcdError, NotYetApplied) as error:
                 self._failed(call, error)
-        return self._finish(batch, began, len(calls))
+        return self._finish(batch, self._charge(batch, calls[-1][0], len(calls))) if calls else None
 
-    def _finish(self, batch: Batch, began: float, calls: int) -> Rest | None:
+    def _charge(self, batch: Batch, last: UnaryCall, calls: int) -> Client:
+        """Charge a batch to the client of its last call."""
+        now = self._now()
+        took = now - batch.began
         if batch.key_reads:
-            mean = (self._now() - began) / calls
-            self._times.note_reads(RANGE, batch.waited, mean, True, batch.key_reads)
-        rest = self.pending.add(batch.entries, batch.writers) if batch.entries else None
+            self._times.note_reads(RANGE, batch.waited, took / calls, True, batch.key_reads)
+        client = self._clients.named(batch.latest_user.username, last.context.peer, now)
+        client.used += took
+        client.bytes += batch.sent_bytes
+        return client
+
+    def _finish(self, batch: Batch, client: Client) -> Rest | None:
+        rest: Rest | None
+        if not batch.entries:
+            rest = None
+        elif client.writing + batch.cost > WRITE_WINDOW and self._must_share(batch):
+            rest = partial(self._propose_in_parts, batch, client)
+        else:
+            rest = self.pending.add(batch.entries, batch.writers, client, batch.cost)
         for consumer, items in batch.gathered.items():
             if (more := consumer(items)) is not None:
                 rest = partial(_in_order, rest, more)
         return rest
+
+    def _must_share(self, batch: Batch) -> bool:
+        """Whether a batch's writes are subject to their client's window."""
+        return (
+            self._clients.is_contended(batch.began)
+            and self._status.leader != 0  # without one, pauses would make no capacity
+            and any(call.method.path != LEASE_REVOKE for call in batch.writers)
+        )
+
+    async def _propose_in_parts(self, batch: Batch, client: Client) -> None:
+        """Propose writes as the client's window admits them; its connection is not read meanwhile.
+
+        A part is half a window, so that one can be appended while the other is applied.
+        """
+        total = len(batch.entries)
+        count = max(1, total * WRITE_WINDOW // (2 * batch.cost))
+        for start in range(0, total, count):
+            await client.wait_for_write_window()
+            entries, calls = batch.entries[start:][:count], batch.writers[start:][:count]
+            cost = batch.cost * len(calls) // total
+            await finish(self.pending.add(entries, calls, client, cost))
+            await trio.lowlevel.checkpoint()  # inline steps may have applied the part already
 
     def _failed(self, call: UnaryCall, error: EtcdError | NotYetApplied) -> None:
         if isinstance(error, NoSpace):
@@ -203,6 +258,7 @@ class Dispatcher:
         entry = self._proposals.entry(tag, payload, user)
         if cost:
             self._quota.reserve(cost)
+        batch.cost += cost or KEY_BYTES + len(payload)
         batch.entries.append(entry)
         batch.writers.append(call)
 

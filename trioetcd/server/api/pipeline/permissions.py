@@ -16,7 +16,7 @@ import trio
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.kernel import ActorStopped
-from trioetcd.wire.errors import AuthOldRevision, InvalidAuthToken, Stopped, UserEmpty
+from trioetcd.wire.errors import AuthOldRevision, EtcdError, InvalidAuthToken, Stopped, UserEmpty
 from trioetcd.wire.grpc.server.service import Context, ServerStream, UnaryCall
 
 TOKEN, AUTHORIZATION = "token", "authorization"  # metadata, read in this order
@@ -145,6 +145,13 @@ class Permissions:
         if who.username in self.auth.users:  # unknown users are refused by the permission check
             self.auth.require_valid(who)
         return who
+
+    def name_of(self, context: Context) -> str:
+        """The name of a call's user; empty if there is none, or the credentials are not valid."""
+        try:
+            return self.identify(context).username
+        except (EtcdError, NotYetApplied):
+            return ""
 
     def _by_certificate(self, context: Context) -> Identity:
         """The user named by the client's certificate; none for gateways, which call for others."""

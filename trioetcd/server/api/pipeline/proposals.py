@@ -24,6 +24,7 @@ from trioetcd.actors.raft.proposals import ProposalTiming
 from trioetcd.actors.raft.types import Result, Results
 from trioetcd.server.api.observe.request_times import RequestTimes
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
+from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.wire.errors import EtcdError, RequestTimeout, RequestTooLarge, Stopped
 from trioetcd.wire.grpc.server.service import Context, Rest, UnaryCall
@@ -31,6 +32,8 @@ from trioetcd.wire.pb.varint import encode_length
 
 DEFAULT_MAX_REQUEST_BYTES = 1_572_864
 REQUEST_OVERHEAD_BYTES = 512 * 1024  # that gRPC accepts above the request limit
+
+_Charge = tuple[Client, int]  # the cost of a client's writes in one batch
 
 
 class Proposals:
@@ -156,31 +159,37 @@ class PendingProposals:
         self._now = trio.lowlevel.current_clock().current_time
         self._entries: list[bytes] = []  # of the next batch
         self._calls: list[UnaryCall] = []
-        self._open: dict[ProposalTiming, list[UnaryCall]] = {}  # proposed batches, oldest first
+        self._charges: list[_Charge] = []
+        # Proposed batches, oldest first.
+        self._open: dict[ProposalTiming, tuple[list[UnaryCall], list[_Charge]]] = {}
 
     def __len__(self) -> int:
         """The number of calls that wait for their results."""
-        return sum(map(len, self._open.values()))
+        return sum(len(calls) for calls, _ in self._open.values())
 
-    def add(self, entries: list[bytes], calls: list[UnaryCall]) -> Rest:
+    def add(self, entries: list[bytes], calls: list[UnaryCall], client: Client, cost: int) -> Rest:
         """Add one connection's writes to the next batch; returns the function that proposes it."""
+        client.writing += cost
         if not self._raft.inbox.has_capacity:  # each connection then waits for its own batch
-            return partial(self._propose, entries, calls)
+            return partial(self._propose, entries, calls, [(client, cost)])
         self._entries += entries
         self._calls += calls
+        self._charges.append((client, cost))
         return self._propose_next
 
     def _propose_next(self) -> Awaitable[None] | None:
-        entries, calls = self._entries, self._calls
+        entries, calls, charges = self._entries, self._calls, self._charges
         if not calls:
             return None  # another connection's call has proposed the batch
-        self._entries, self._calls = [], []
-        return self._propose(entries, calls)
+        self._entries, self._calls, self._charges = [], [], []
+        return self._propose(entries, calls, charges)
 
-    def _propose(self, entries: list[bytes], calls: list[UnaryCall]) -> Awaitable[None] | None:
+    def _propose(
+        self, entries: list[bytes], calls: list[UnaryCall], charges: list[_Charge]
+    ) -> Awaitable[None] | None:
         """Send a batch to raft.  If its inbox is full, returns the wait for capacity."""
         timing = ProposalTiming(self._now())
-        self._open[timing] = calls
+        self._open[timing] = calls, charges
         reply = Reply(partial(self._applied, timing), partial(self._refused, timing))
         message = Propose(entries, timing, reply=reply)
         if self._raft.inbox.try_send(message, inline=self._raft.is_quiet):
@@ -193,9 +202,16 @@ class PendingProposals:
         except ActorStopped as stopped:
             message.reply.refuse(stopped)
 
+    def _close(self, timing: ProposalTiming) -> list[UnaryCall]:
+        """Remove a batch and reopen its clients' windows; return its calls if it was open."""
+        calls, charges = self._open.pop(timing, None) or ([], [])
+        for client, cost in charges:
+            client.wrote(cost)
+        return calls
+
     def _applied(self, timing: ProposalTiming, results: Results) -> None:
-        calls = self._open.pop(timing, None)
-        if calls is None:
+        calls = self._close(timing)
+        if not calls:
             return  # `give_up` has refused them
         connection, header = calls[0].connection, self._header
         self._times.responding = timing
@@ -214,8 +230,8 @@ class PendingProposals:
         self._record(calls, results, timing)
 
     def _refused(self, timing: ProposalTiming, error: BaseException) -> None:
-        calls = self._open.pop(timing, None)
-        if calls is not None:
+        calls = self._close(timing)
+        if calls:
             refuse_all(calls, error)
             self._record(calls, (), timing)
 
@@ -239,10 +255,10 @@ class PendingProposals:
 
     def _refuse_late(self, now: float) -> None:
         while self._open:
-            timing, calls = next(iter(self._open.items()))
+            timing = next(iter(self._open))
             if timing.received + self._proposals.timeout > now:
                 break
-            del self._open[timing]
+            calls = self._close(timing)
             self._proposals.timed_out += len(calls)
             self._times.note_writes(calls, now - timing.received, False)
             self._slow.proposals(calls, (), ProposalTiming(timing.received))
@@ -251,7 +267,7 @@ class PendingProposals:
     def give_up(self) -> None:
         """Refuse all open proposals, because this member will not learn their results."""
         while self._open:
-            refuse_all(self._open.pop(next(iter(self._open))), Stopped())
+            refuse_all(self._close(next(iter(self._open))), Stopped())
 
 
 def refuse_all(calls: list[UnaryCall], error: BaseException) -> None:

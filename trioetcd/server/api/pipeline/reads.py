@@ -1,6 +1,6 @@
 """Two actors: `reads` waits for read indexes, and `long-reads` reads long lists in slices.
 
-Inbox     65,536 reads and 16,384 lists, 4096 of these per connection; more are rejected.
+Inbox     65,536 reads and 16,384 lists, 4096 of these per client; more are rejected.
 Waits on  raft, for a read index; mvcc, until that index is applied.
 Restarts  yes: waiting reads fail.
 
@@ -10,8 +10,8 @@ the request.  One request serves all waiting reads; reads that arrive meanwhile 
 A request may be lost, so it is repeated, but it may as well be slow, so it is never abandoned: the
 response to any attempt serves all reads that arrived before that attempt was sent.
 
-Long lists take turns, each at its own revision.  A list is not read while its connection has a
-backlog of unsent responses; other lists are read meanwhile.
+Long lists are read in their clients' turns, each at its own revision.  A list is not read while its
+connection has a backlog of unsent responses; other lists are read meanwhile.
 Source: Raft thesis §6.4; etcd server/etcdserver/v3_server.go (linearizableReadLoop).
 """
 
@@ -26,19 +26,29 @@ from functools import partial
 import trio
 
 from trioetcd.actors.apply.actor import ApplyActor, WaitApplied
-from trioetcd.actors.kernel import ActorStopped, Call, Continuation, Inbox, Notice, Reply
+from trioetcd.actors.kernel import ActorStopped, Call, Inbox, Notice, Reply
 from trioetcd.actors.mvcc.incremental_txn import Cursor
 from trioetcd.actors.raft.actor import RaftActor, ReadIndex
+from trioetcd.server.api.pipeline.clients import Client, Clients, FairLimiter
 from trioetcd.server.api.pipeline.sliced_work import read_through
-from trioetcd.wire.errors import EtcdError, NoLeader, RequestTimeout, Stopped, TooManyRequests
+from trioetcd.wire.errors import (
+    ClientStalled,
+    EtcdError,
+    NoLeader,
+    RequestTimeout,
+    Stopped,
+    TooManyRequests,
+)
 from trioetcd.wire.go import show_duration
-from trioetcd.wire.grpc.server.service import Responder, UnaryCall
+from trioetcd.wire.grpc.server.service import UnaryCall
 from trioetcd.wire.support.log import Log
 
 INBOX_CALLS = 65_536  # thousands a second, for the seconds of an election
 LONG_READS = 256  # lists that are read concurrently; others wait
+LISTS_AT_ONCE = 4  # of LONG_READS, for one client: each holds its response in memory
 OPEN_LISTS = 16_384  # lists that are read or wait; a waiting one takes about 5 KB
-LISTS_PER_CONNECTION = 4096  # of OPEN_LISTS, so that one client cannot take them all
+LISTS_PER_CLIENT = 4096  # of OPEN_LISTS
+ASSURED_LISTS = 16  # that a client may open even if others have used up OPEN_LISTS
 RETRY_SECONDS = 0.5  # after which a read index is requested again; etcd's
 POLL_SECONDS = 0.02  # between attempts while there is no leader, or another actor's inbox is full
 
@@ -84,6 +94,7 @@ class LongRead(Call[None]):
 
     cursor: Cursor
     call: UnaryCall
+    client: Client
     finish: Callable[[UnaryCall, Cursor], None]
 
 
@@ -94,6 +105,7 @@ class Reads:
         self,
         raft: RaftActor,
         apply_actor: ApplyActor,
+        clients: Clients,
         timeout: float,
         log: Log,
         list_finished: Callable[[UnaryCall, Cursor, float], None],
@@ -105,7 +117,7 @@ class Reads:
         self.attempts = 0  # requests for a read index; an attempt's number is never reused
         self.inbox = Inbox("reads", calls=INBOX_CALLS, inline_steps=inline_steps)
         self.long_inbox = Inbox("long-reads", calls=OPEN_LISTS)
-        self._lists: Counter[Responder] = Counter()  # open lists of each connection
+        self.clients = clients
         self.raft = raft
         self.apply_actor = apply_actor
         self.timeout = timeout
@@ -161,27 +173,25 @@ class Reads:
 
         The cursor is closed here, in the step in which the call is answered or its client gives up.
         """
-        connection = call.connection
+        client = self.clients.of(call.context)
 
         def end() -> None:
             call.on_close = None
             cursor.close()
-            self._lists[connection] -= 1
-            if not self._lists[connection]:
-                del self._lists[connection]
+            client.lists -= 1
 
         def refuse(error: BaseException) -> None:
             end()
             call.refuse(error if isinstance(error, EtcdError) else Stopped())
 
-        self._lists[connection] += 1
+        client.lists += 1
         reply: Reply[None] = Reply(lambda _: end(), refuse)
         call.on_close = partial(reply.answer, None)
-        is_full = (
-            self._lists[connection] > LISTS_PER_CONNECTION
-            or self.long_inbox.unanswered >= OPEN_LISTS
-        )
-        if is_full or not self.long_inbox.try_send(LongRead(cursor, call, finish, reply=reply)):
+        limit = LISTS_PER_CLIENT if self.long_inbox.unanswered < OPEN_LISTS else ASSURED_LISTS
+        if client.lists > limit:
+            client.note_refusal()
+            reply.refuse(TooManyRequests())
+        elif not self.long_inbox.try_send(LongRead(cursor, call, client, finish, reply=reply)):
             reply.refuse(Stopped() if self.long_inbox.closed else TooManyRequests())
 
 
@@ -344,10 +354,7 @@ async def run_long_reads(
 
 
 class _LongReader:
-    """Runs a task for each list; the tasks take turns after each slice.
-
-    The lists of a backlogged connection share one task, and occupy no slot while they wait.
-    """
+    """Runs up to LISTS_AT_ONCE tasks for each connection, which read its lists in order."""
 
     deadline = math.inf
 
@@ -356,55 +363,44 @@ class _LongReader:
     ) -> None:
         self._nursery = nursery
         self._finished = finished
-        self._slots = trio.Semaphore(LONG_READS)
-        self._arrived: deque[LongRead] = deque()
-        self._backlogged: dict[Responder, deque[LongRead]] = {}
+        self._slots = FairLimiter(LONG_READS, LISTS_AT_ONCE)
+        self._queues: dict[int, deque[LongRead]] = {}  # by the identity of the connection's `Peer`
+        self._tasks: Counter[int] = Counter()
 
-    def step(self, messages: list[LongRead]) -> Continuation | None:
-        """Start one list per pass of the loop, so that it sees the backlog of those before it."""
-        self._arrived += messages
-        if not self._arrived:
-            return None
-        read = self._arrived.popleft()
-        connection = read.call.connection
-        if connection in self._backlogged:
-            self._backlogged[connection].append(read)
-        elif connection.is_backlogged:
-            self._backlogged[connection] = deque((read,))
-            self._nursery.start_soon(self._read_in_turn, connection)
-        else:
-            self._nursery.start_soon(self._read, read)
-        return trio.lowlevel.checkpoint
+    def step(self, messages: list[LongRead]) -> None:
+        for read in messages:
+            connection = id(read.call.context.peer)
+            self._queues.setdefault(connection, deque()).append(read)
+            if self._tasks[connection] < LISTS_AT_ONCE:
+                self._tasks[connection] += 1
+                self._nursery.start_soon(self._read_queue, connection)
 
-    async def _read_in_turn(self, connection: Responder) -> None:
-        """Read the lists of a slow connection, one after the other."""
-        queue = self._backlogged[connection]
-        try:
-            while queue:
-                if queue[0].reply.done:
-                    queue.popleft()
-                    continue
-                await connection.wait_for_backlog()
-                await self._read(queue.popleft())
-        except EtcdError as stalled:
-            for read in queue:
-                if not read.reply.done:
-                    read.reply.refuse(stalled)
-        del self._backlogged[connection]
+    async def _read_queue(self, connection: int) -> None:
+        queue = self._queues[connection]
+        while queue:
+            read = queue.popleft()
+            if read.reply.done:
+                continue
+            try:
+                await self._read(read)
+            except EtcdError as refusal:
+                failed = [read, *queue] if isinstance(refusal, ClientStalled) else [read]
+                for one in failed:
+                    if not one.reply.done:
+                        one.reply.refuse(refusal)
+        self._tasks[connection] -= 1
+        if not self._tasks[connection]:
+            del self._tasks[connection], self._queues[connection]
 
     async def _read(self, read: LongRead) -> None:
-        """Read a list and send it, or refuse the call."""
+        """Read a list and send it.  It occupies no slot while its connection has a backlog."""
         cursor, call, reply = read.cursor, read.call, read.reply
-        try:
-            await call.connection.wait_for_backlog()  # responses of this step may have filled it
-            async with self._slots:
-                began = trio.current_time()
-                await read_through(lambda: not call.closed and cursor.step())
-                self._finished(call, cursor, trio.current_time() - began)
-                if not call.closed:
-                    read.finish(call, cursor)
-            if not reply.done:
-                reply.answer(None)
-        except EtcdError as refusal:
-            if not reply.done:
-                reply.refuse(refusal)
+        await call.connection.wait_for_backlog()
+        async with self._slots.slot(read.client):
+            began = trio.current_time()
+            await read_through(lambda: not call.closed and cursor.step(), read.client)
+            self._finished(call, cursor, trio.current_time() - began)
+            if not call.closed:
+                read.finish(call, cursor)
+        if not reply.done:
+            reply.answer(None)

@@ -1,4 +1,4 @@
-"""Runs long work in slices, between which the event loop runs other tasks."""
+"""Runs a client's long work in slices, each in the client's turn (see `clients.py`)."""
 
 from __future__ import annotations
 
@@ -8,32 +8,39 @@ from typing import TypeVar
 import trio
 
 from trioetcd.actors.mvcc.step_limits import Slices
+from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.wire.support.timing import long_steps
 
 T = TypeVar("T")
 
 
-async def read_through(step: Callable[[], bool]) -> None:
-    """Call `step` until it returns False, once in each pass of the event loop."""
-    steps, goes_on = long_steps(), True
-    while goes_on:
-        began = trio.current_time()
-        goes_on = step()
-        steps.ended("reads", began)
-        if goes_on:
-            await trio.lowlevel.checkpoint()
+async def run_slice(step: Callable[[], T], client: Client) -> T:
+    """Call `step` in the client's turn, and charge its time to the client."""
+    await client.turn()
+    began = trio.current_time()
+    try:
+        return step()
+    finally:
+        client.used += trio.current_time() - began
+        long_steps().ended("reads", began)
 
 
-async def in_turns(work: Slices[T]) -> T:
-    """Run an iterator to its end, one item in each pass of the event loop; return its value."""
-    steps = long_steps()
-    while True:
-        await trio.lowlevel.checkpoint()
-        began = trio.current_time()
+async def read_through(step: Callable[[], bool], client: Client) -> None:
+    """Call `step` until it returns False."""
+    while await run_slice(step, client):
+        pass
+
+
+async def in_turns(work: Slices[T], client: Client) -> T:
+    """Run an iterator to its end, one item in each turn; return its value."""
+    results: list[T] = []
+
+    def step() -> bool:
         try:
             next(work)
         except StopIteration as end:
-            result: T = end.value
-            return result
-        finally:
-            steps.ended("reads", began)
+            results.append(end.value)
+        return not results
+
+    await read_through(step, client)
+    return results[0]

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import base64
 import random
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager
-from typing import Protocol
+from typing import Protocol, TypeVar
 
 import trio
 from google.protobuf.message import Message
@@ -28,6 +29,7 @@ from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, MAX_NAME_BYTES, is_long
 from trioetcd.actors.cluster.versions import LONG_NAMES, Formats, is_below
 from trioetcd.actors.kernel import Worker
+from trioetcd.server.api.pipeline.clients import Client, FairLimiter
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
@@ -151,7 +153,7 @@ class AuthService:
         request = parse(etcdserverpb.AuthUserAddRequest, call)
         await self._check_new_name(request.name.encode())
         if not request.options.no_password:
-            await self._hash(request)
+            await self._hash(request, call)
         return await self._propose("auth_user_add", request.SerializeToString(), call)
 
     async def role_add(self, call: UnaryCall) -> bytes:
@@ -179,15 +181,16 @@ class AuthService:
     async def user_change_password(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.AuthUserChangePasswordRequest, call)
         if request.password:
-            await self._hash(request)
+            await self._hash(request, call)
         return await self._propose("auth_user_change_password", request.SerializeToString(), call)
 
     async def _hash(
         self,
         request: etcdserverpb.AuthUserAddRequest | etcdserverpb.AuthUserChangePasswordRequest,
+        call: UnaryCall,
     ) -> None:
         """Replace the password by its hash."""
-        hashed = await self.passwords.hash(request.password)
+        hashed = await self.passwords.hash(request.password, self._reads.clients.of(call.context))
         request.hashedPassword = base64.b64encode(hashed).decode()
         if not self._may_hold_3_4():
             request.password = ""
@@ -200,11 +203,12 @@ class AuthService:
         """
         request = parse(etcdserverpb.AuthenticateRequest, call)
         await self._reads.current()
+        client = self._reads.clients.of(call.context)
         verified: bytes | None = None  # the hash against which the password was checked
         for _ in range(MAX_TRIES):
             began_at = self._store.revision
             try:
-                verified = await self._check_password(request, verified)
+                verified = await self._check_password(request, verified, client)
             except (AuthFailed, NoPasswordUser) as refusal:
                 self._log_rejection(request.name, refusal)
                 raise
@@ -226,11 +230,11 @@ class AuthService:
         return etcdserverpb.AuthenticateResponse(token=shift_index(token, -1)).SerializeToString()
 
     async def _check_password(
-        self, given: etcdserverpb.AuthenticateRequest, verified: bytes | None
+        self, given: etcdserverpb.AuthenticateRequest, verified: bytes | None, client: Client
     ) -> bytes:
         """Check the password, and return the user's hash.  Raises EtcdError."""
         hashed = self._store.password_of(given.name)
-        if hashed != verified and not await self.passwords.check(given.password, hashed):
+        if hashed != verified and not await self.passwords.check(given.password, hashed, client):
             raise AuthFailed
         return hashed
 
@@ -240,35 +244,52 @@ class AuthService:
 
 THREADS = 2  # for hashing; the remaining CPU time is for other calls
 MAX_WAITING = 1024  # passwords; half a minute of work at the default cost
+ASSURED = 4  # passwords that a client may have waiting even if others have used up MAX_WAITING
+
+T = TypeVar("T")
 
 
 class Passwords:
-    """Hashes and checks passwords on worker threads, a few at a time."""
+    """Hashes and checks passwords on worker threads, a few at a time; clients take turns."""
 
     def __init__(self, worker: Worker, rng: random.Random, cost: int) -> None:
-        """`worker` limits how many hashes run at once; `rng` must be unpredictable."""
+        """`rng` must be unpredictable."""
         self._worker = worker
         self._rng = rng
         self._cost = effective_cost(cost)
-        self._waiting = 0
+        self._threads = FairLimiter(THREADS)
+        self._waiting: Counter[Client] = Counter()
+        self._all_waiting = 0
 
-    async def hash(self, password: str) -> bytes:
+    async def hash(self, password: str, client: Client) -> bytes:
         """Raises TooManyRequests, or Refused if the password is too long."""
         check_length(password)
-        with self._queued():
-            salt = self._rng.randbytes(SALT_BYTES)
-            return await self._worker.run(hash_password, password, self._cost, salt)
+        salt = self._rng.randbytes(SALT_BYTES)
+        return await self._run(client, hash_password, password, self._cost, salt)
 
-    async def check(self, password: str, hashed: bytes) -> bool:
-        with self._queued():
-            return await self._worker.run(matches_hash, password, hashed)
+    async def check(self, password: str, hashed: bytes, client: Client) -> bool:
+        return await self._run(client, matches_hash, password, hashed)
+
+    async def _run(self, client: Client, function: Callable[..., T], *arguments: object) -> T:
+        client.calls += 1
+        with self._queued(client):
+            async with self._threads.slot(client):
+                began = trio.current_time()
+                result = await self._worker.run(function, *arguments)
+                client.used += trio.current_time() - began
+                return result
 
     @contextmanager
-    def _queued(self) -> Iterator[None]:
-        if self._waiting >= MAX_WAITING:
+    def _queued(self, client: Client) -> Iterator[None]:
+        if self._all_waiting >= MAX_WAITING and self._waiting[client] >= ASSURED:
+            client.note_refusal()
             raise TooManyRequests
-        self._waiting += 1
+        self._all_waiting += 1
+        self._waiting[client] += 1
         try:
             yield
         finally:
-            self._waiting -= 1
+            self._all_waiting -= 1
+            self._waiting[client] -= 1
+            if not self._waiting[client]:
+                del self._waiting[client]

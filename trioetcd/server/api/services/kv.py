@@ -125,7 +125,7 @@ class KVService:
             with suppress(RequestTooLarge, NoSpace):
                 entries = self._proposals.anonymous_entries(PUT, payloads[:count])
                 self._quota.reserve(cost)
-                batch.entries, batch.writers = entries, calls[:count]
+                batch.entries, batch.writers, batch.cost = entries, calls[:count], cost
 
     def _delete_range(self, call: UnaryCall, batch: Batch) -> None:
         check_delete_range(parse_flat(etcdserverpb.DeleteRangeRequest, call))
@@ -163,8 +163,9 @@ class KVService:
 
         async def validate() -> None:
             for call, request, work in txns:
+                client = self._reads.clients.of(call.context)
                 try:
-                    accept = partial(self._accept_txn, request, await in_turns(work))
+                    accept = partial(self._accept_txn, request, await in_turns(work, client))
                 except EtcdError as refusal:
                     call.refuse(refusal)
                 else:
@@ -186,7 +187,8 @@ class KVService:
         """Answer a flat transaction that only reads."""
         if batch.auth_enabled:
             self._permissions.checks.flat_txn(batch.user(call), txn)
-        answer = None if self._store.has_unpublished else run_flat_txn(self._store, txn)
+        must_wait = self._store.has_unpublished or batch.is_spent
+        answer = None if must_wait else run_flat_txn(self._store, txn)
         if answer is None:
             return self._answer_txn(_TxnRequest.FromString(call.payload), call, batch)
         call.reply(self._header(answer[0]) + answer[1])
@@ -198,7 +200,7 @@ class KVService:
             self._permissions.checks.txn(batch.user(call), request)
         store = self._store
         try:
-            if not store.has_unpublished:
+            if not store.has_unpublished and not batch.is_spent:
                 revision, body = apply_txn(store, request)
                 call.reply(self._header(revision) + body)
                 return None
@@ -245,11 +247,11 @@ class KVService:
         """Answer a range, unless it is long."""
         if batch.auth_enabled:
             self._permissions.checks.range(batch.user(call), request)
-        immediate_keys = -1 if call.connection.is_backlogged else SLICE_KEYS
+        immediate_keys = -1 if call.connection.is_backlogged or batch.is_spent else SLICE_KEYS
         cursor = self._store.cursor(request, immediate_keys)
         if not cursor.is_complete:
             return cursor
-        call.reply_in_pieces(cursor.pieces(self._header(cursor.current)))
+        batch.sent_bytes += self._send_range(call, cursor)
         return None
 
     def _timed(
@@ -262,6 +264,7 @@ class KVService:
     ) -> None:
         """Run and time a read.  If `answer` returns a cursor, `Reads` continues it in slices."""
         began, waited = self._now(), batch.waited
+        batch.is_spent = began - batch.began > self._reads.clients.read_seconds(began)
 
         def note(success: bool) -> None:
             self._times.note_reads(kind, waited, self._now() - began, success)
@@ -287,7 +290,15 @@ class KVService:
             call.refuse(refusal)
         else:
             note(True)
-            call.reply_in_pieces(cursor.pieces(self._header(cursor.current)))
+            client = self._reads.clients.named(user.username, call.context.peer, self._now())
+            client.bytes += self._send_range(call, cursor)
+
+    def _send_range(self, call: UnaryCall, cursor: Cursor) -> int:
+        """Respond with a complete cursor; return the response's length."""
+        pieces = cursor.pieces(self._header(cursor.current))
+        size = sum(map(len, pieces))
+        call.reply_in_pieces(pieces)
+        return size
 
     # -- Compaction
 

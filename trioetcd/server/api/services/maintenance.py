@@ -184,7 +184,7 @@ class MaintenanceService:
 
     async def _compute(self, run: KVHash) -> bytes:
         began = trio.current_time()
-        await read_through(run.step)
+        await read_through(run.step, self._reads.clients.own)
         self.revision_hashes.note(trio.current_time() - began)
         return self._hash_response(run.result)
 

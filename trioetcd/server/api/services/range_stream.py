@@ -48,9 +48,10 @@ class RangeStream:
             await self._reads.current()
         key, end = request.key, request.range_end
         who = await self._permissions.require_read(stream.context, key, end)
+        client = self._reads.clients.of(stream.context)
         with closing(open_chunks(request, self._store, self._chunk_bytes)) as cursor:
             while not cursor.is_last:
-                await read_through(cursor.step)
+                await read_through(cursor.step, client)
                 self._permissions.recheck(who)
                 header = self._header(cursor.current) if cursor.is_last else b""
                 await send_unless_stalled(stream, _chunk(header + cursor.take_chunk()))

@@ -13,6 +13,7 @@ import trio
 
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.engine import Snapshot
+from trioetcd.server.api.pipeline.clients import Client, Clients, FairLimiter
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import ClientStalled, Refused, Status
 from trioetcd.wire.grpc.server.handlers import STALL_SECONDS, send_unless_stalled
@@ -30,10 +31,11 @@ PARALLEL = 4  # concurrent snapshots; each keeps old pages of the database in us
 
 
 class SnapshotService:
-    def __init__(self, backend: BackendActor, log: Log) -> None:
+    def __init__(self, backend: BackendActor, clients: Clients, log: Log) -> None:
+        self._clients = clients
         self._backend = backend
         self._log = log
-        self._slots = trio.CapacityLimiter(PARALLEL)
+        self._slots = FairLimiter(PARALLEL)
 
     def register(self, registry: Registry) -> None:
         registry.stream(PATH, self.snapshot, kind="server_stream")
@@ -41,33 +43,35 @@ class SnapshotService:
     async def snapshot(self, stream: ServerStream) -> None:
         """Send a file with all entries applied so far, then its SHA-256."""
         parse_streamed(etcdserverpb.SnapshotRequest, await stream.receive() or b"")
-        async with self._slots:
+        client = self._clients.of(stream.context)
+        async with self._slots.slot(client):
             snapshot = await self._backend.open_snapshot()
             began = trio.current_time()
             try:
                 with self._backend.large_writes():  # the client may write to the same disk
-                    await self._send(stream, snapshot)
+                    await self._send(stream, snapshot, client)
             finally:
                 snapshot.close()
                 self._backend.snapshots.note(trio.current_time() - began)
 
-    async def _send(self, stream: ServerStream, snapshot: Snapshot) -> None:
+    async def _send(self, stream: ServerStream, snapshot: Snapshot, client: Client) -> None:
         from trioetcd.actors.bolt.snapshot_contents import buckets_of  # not needed at startup
         from trioetcd.actors.bolt.writer import BoltWriter
 
         began = trio.current_time()
         writer = BoltWriter(lambda: buckets_of(snapshot, STORAGE_VERSION))
         for _ in writer.layout():
-            await trio.lowlevel.checkpoint()
+            await client.turn()
         total = remaining = writer.size
         self._log.info("sending database snapshot to client", total_bytes=total)
         digest = sha256()
         for number, blob in enumerate(_blobs(writer.pages()), 1):
             digest.update(blob)
             remaining -= len(blob)
+            client.bytes += len(blob)
             await _send(stream, blob, remaining)
             if number % STEP_BLOBS == 0:
-                await trio.lowlevel.checkpoint()
+                await client.turn()
         await _send(stream, digest.digest(), 0)
         took = f"{trio.current_time() - began:.3f}s"
         self._log.info(

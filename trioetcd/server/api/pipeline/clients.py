@@ -1,0 +1,246 @@
+"""Clients: what each has cost this member, and whose turn it is.
+
+A client is a user where a token or a certificate names one, and otherwise a connection.  Trio runs
+every runnable task in each pass of its loop, so a thousand lists with a task each would make every
+pass a thousand slices long.  Long work therefore waits for `Client.turn`, which admits one slice in
+a pass, from one client after the other.  Raft's messages, lease renewals, health probes and short
+calls need no turn, so they wait for one slice at most.
+
+Writes wait in raft's log, where nothing can overtake them.  So they are limited before they are
+proposed: while other clients are active, each has WRITE_WINDOW in flight.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from heapq import nlargest
+from itertools import islice
+
+import trio
+
+from trioetcd.wire.grpc.server.service import Context
+from trioetcd.wire.net.network import Peer
+
+MAX_CLIENTS = 4096  # that are remembered; beyond it, idle ones are forgotten, the oldest first
+ACTIVE_SECONDS = 5.0  # after its last call, for which others leave capacity for a client
+# In the quota's bytes, which count 256 for each row: about 450 small puts, a few ms of work.
+WRITE_WINDOW = 128 << 10
+MAX_PAUSE = 0.1  # seconds that writes wait for their window; a lost proposal must not block them
+# Of short reads from one chunk; the remaining ones take turns like long lists.
+SHARED_READ_SECONDS, LONE_READ_SECONDS = 0.002, 0.02
+
+
+class Client:
+    """One client's use of this member.  The counters start when the client is first seen."""
+
+    __slots__ = (
+        "_clients",
+        "_written",
+        "bytes",
+        "calls",
+        "lists",
+        "peer",
+        "refused",
+        "seen_at",
+        "throttled_at",
+        "used",
+        "user",
+        "waited",
+        "waiting",
+        "waiting_since",
+        "writing",
+    )
+
+    def __init__(self, clients: Clients, user: str, peer: Peer) -> None:
+        self.user = user  # empty: the client is a connection
+        self.peer = peer  # of its latest call
+        self.calls = 0
+        self.bytes = 0  # of requests, and of the responses to lists
+        self.used = 0.0  # seconds of work
+        self.waited = 0.0  # seconds during which any of its work waited
+        self.refused = 0  # calls, because its queue was full
+        self.seen_at = -math.inf
+        self.throttled_at = -math.inf  # when it last waited for the sake of other clients
+        self.lists = 0  # open ones
+        self.writing = 0  # cost of the writes that are proposed and not answered
+        self.waiting = 0  # tasks
+        self.waiting_since = 0.0
+        self._clients = clients
+        self._written: trio.lowlevel.ParkingLot | None = None
+
+    @property
+    def is_idle(self) -> bool:
+        return not (self.lists or self.writing or self.waiting)
+
+    async def turn(self) -> None:
+        """Wait until the caller may do one slice of long work, before its next `await`."""
+        turns = self._clients.turns
+        await turns.acquire(self)
+        try:
+            await trio.lowlevel.checkpoint()  # no other task gets a turn for the same pass
+        finally:
+            turns.release(self)
+
+    async def wait_for_write_window(self) -> None:
+        """Wait until less than WRITE_WINDOW is in flight, for MAX_PAUSE at most."""
+        if self.writing < WRITE_WINDOW:
+            return
+        if self._written is None:
+            self._written = trio.lowlevel.ParkingLot()
+        self.begin_wait()
+        try:
+            with trio.move_on_after(MAX_PAUSE):
+                while self.writing >= WRITE_WINDOW:
+                    await self._written.park()
+        finally:
+            self.end_wait()
+
+    def wrote(self, cost: int) -> None:
+        """Writes of this cost are answered."""
+        self.writing -= cost
+        if self._written:
+            self._written.unpark_all()
+
+    def note_refusal(self) -> None:
+        self.refused += 1
+        self._clients.refused += 1
+
+    def begin_wait(self) -> None:
+        if not self.waiting:
+            self.waiting_since = trio.current_time()
+        self.waiting += 1
+
+    def end_wait(self) -> None:
+        now, clients = trio.current_time(), self._clients
+        self.waited += now - self.waiting_since
+        clients.waited += now - self.waiting_since
+        self.waiting, self.waiting_since = self.waiting - 1, now
+        if clients.is_contended(now):
+            self.throttled_at = now
+
+
+class Clients:
+    """The clients of one member."""
+
+    def __init__(self, user_of: Callable[[Context], str]) -> None:
+        """`user_of` returns the name of a call's user, or an empty string."""
+        self.turns = FairLimiter(1)
+        self.own = Client(self, "", Peer())  # the member itself, and other members
+        self.waited = 0.0  # sums over all clients, also forgotten ones
+        self.refused = 0
+        self._user_of = user_of
+        # A connection's key is the identity of its `Peer`: Unix sockets have no distinct addresses.
+        self._known: dict[str | int, Client] = {}
+        self._latest: Client | None = None
+        self._other_seen_at = -math.inf  # of the client before `_latest`
+
+    def of(self, context: Context) -> Client:
+        """The client of a call."""
+        return self.named(self._user_of(context), context.peer, trio.current_time())
+
+    def named(self, user: str, peer: Peer, now: float) -> Client:
+        """Like `of`, for a caller that knows the user already."""
+        user = user or peer.common_name
+        client = self._known.get(user or id(peer)) or self._add(user, peer)
+        if client is not self._latest:
+            if self._latest is not None:
+                self._other_seen_at = self._latest.seen_at
+            self._latest = client
+        client.peer, client.seen_at = peer, now
+        return client
+
+    def _add(self, user: str, peer: Peer) -> Client:
+        known = self._known
+        if len(known) >= MAX_CLIENTS:
+            idle = (key for key, client in known.items() if client.is_idle)
+            for key in list(islice(idle, MAX_CLIENTS // 8)):
+                del known[key]
+        client = known[user or id(peer)] = Client(self, user, peer)
+        return client
+
+    def is_contended(self, now: float) -> bool:
+        """Whether more than one client has called lately."""
+        return now - self._other_seen_at < ACTIVE_SECONDS
+
+    def read_seconds(self, now: float) -> float:
+        """For how long one chunk's short reads may run without a turn."""
+        return SHARED_READ_SECONDS if self.is_contended(now) else LONE_READ_SECONDS
+
+    @property
+    def waiting(self) -> int:
+        """The number of clients that have work waiting."""
+        return sum(client.waiting > 0 for client in self._known.values())
+
+    def heaviest(self, count: int, since: float) -> list[Client]:
+        """The clients that have used the most time, among those active after `since`."""
+        known = self._known.values()
+        active = (client for client in known if client.seen_at > since or not client.is_idle)
+        return nlargest(count, active, key=lambda client: (client.used, client.calls))
+
+
+class FairLimiter:
+    """Like `trio.CapacityLimiter`, but clients take turns, however many tasks each has waiting.
+
+    Invariant: while a slot is free, only clients that hold their maximum are waiting.
+    """
+
+    def __init__(self, slots: int, per_client: int | None = None) -> None:
+        self._free = slots
+        self._per_client = per_client or slots
+        self._held: Counter[Client] = Counter()
+        self._queues: dict[Client, dict[trio.Event, None]] = {}  # the next client first
+
+    @asynccontextmanager
+    async def slot(self, client: Client) -> AsyncIterator[None]:
+        await self.acquire(client)
+        try:
+            yield
+        finally:
+            self.release(client)
+
+    async def acquire(self, client: Client) -> None:
+        """Take a slot.  This is no checkpoint if one is free."""
+        if self._free and self._held[client] < self._per_client:
+            self._take(client)
+            return
+        granted = trio.Event()
+        self._queues.setdefault(client, {})[granted] = None
+        client.begin_wait()
+        try:
+            await granted.wait()
+        except BaseException:
+            if granted.is_set():
+                self.release(client)
+            else:
+                self._dequeue(client, granted)
+            raise
+        finally:
+            client.end_wait()
+
+    def release(self, client: Client) -> None:
+        """Return a slot, which goes to the client that has not had one for longest."""
+        self._free += 1
+        self._held[client] -= 1
+        if not self._held[client]:
+            del self._held[client]
+        if client in self._queues:
+            self._queues[client] = self._queues.pop(client)
+        for following, queue in self._queues.items():
+            if self._held[following] < self._per_client:
+                granted = next(iter(queue))
+                self._dequeue(following, granted)
+                self._take(following)
+                granted.set()
+                return
+
+    def _take(self, client: Client) -> None:
+        self._free -= 1
+        self._held[client] += 1
+
+    def _dequeue(self, client: Client, granted: trio.Event) -> None:
+        del self._queues[client][granted]
+        if not self._queues[client]:
+            del self._queues[client]
