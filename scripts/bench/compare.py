@@ -13,6 +13,7 @@ when every watch has received every put.
     python scripts/bench.py --members 3 --follower put  # or through a follower
     python scripts/bench.py start               # CPU time from startup to the first response
     python scripts/bench.py beside --scale 0.1  # small calls during a large operation
+    python scripts/bench.py greedy --members 3  # a modest client next to a greedy one
     python scripts/bench.py beside:connections  # or during one such operation
     python scripts/bench.py lag                 # how late watches receive a large deletion
     python scripts/bench.py snapshots           # 3,000,000 keys saved under load, and restored
@@ -38,7 +39,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT))
 
-from scripts.bench import lag, snapshots  # noqa: E402
+from scripts.bench import greedy, lag, snapshots  # noqa: E402
 from scripts.bench.beside import HEADLINE, measure_beside  # noqa: E402
 from scripts.bench.servers import (  # noqa: E402
     PLAIN,
@@ -77,6 +78,11 @@ def main() -> None:
             print(HEADLINE.format(options.scale))
             measure_alone(servers, partial(measure_beside, word=options.beside), options.scale)
             return
+        if options.greedy is not None:
+            print(greedy.HEADLINE)
+            measure_one = partial(greedy.measure_greedy, word=options.greedy)
+            measure_alone(servers, measure_one, options.scale)
+            return
         if options.lag:
             print(lag.HEADLINE.format(options.scale))
             measure_alone(servers, lag.measure_lag, options.scale)
@@ -108,7 +114,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--members", type=int, default=1, help="of each server")
     parser.add_argument("--follower", action="store_true", help="call one, not the leader")
     parser.add_argument("--tls", choices=("clients", "all"), help="who speaks it; all: members too")
-    parser.add_argument("--scale", type=float, default=1.0, help="of beside, lag and snapshots")
+    parser.add_argument(
+        "--scale", type=float, default=1.0, help="of beside, greedy, lag, snapshots"
+    )
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--etcd-3.4", dest="etcd34", default=shutil.which("etcd", path="/usr/bin"))
     parser.add_argument("--etcd-3.5", dest="etcd35", default=find_etcd35())
@@ -121,6 +129,8 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"{PLAIN} is for runs with --tls")
     beside = [shape.partition(":")[2] for shape in options.shapes if shape.startswith("beside")]
     options.beside = beside[0] if beside else None
+    loads = [shape.partition(":")[2] for shape in options.shapes if shape.startswith("greedy")]
+    options.greedy = loads[0] if loads else None
     options.lag = "lag" in options.shapes
     options.snapshots = "snapshots" in options.shapes
     if options.snapshots and options.tls:

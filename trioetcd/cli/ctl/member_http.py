@@ -19,6 +19,8 @@ from trioetcd.wire.tls.stream import TLSStream
 READ_BYTES = 65_536
 MAX_BYTES = 64 << 20  # of a response body
 
+Headers = list[tuple[str, str]]
+
 
 @dataclass(frozen=True)
 class Page:
@@ -39,6 +41,7 @@ async def fetch_page(
     accept: str = "*/*",
     seconds: float = 0,
     access: Access | None = None,
+    token: str = "",
 ) -> Page:
     """GET a path, within `seconds` or the command's limit; `access` selects another cluster.
 
@@ -48,10 +51,11 @@ async def fetch_page(
     try:
         with session.limit(seconds, endpoint):
             network = session.network or RealNetwork()
-            return await _get(network, access or session.access, endpoint, target, accept)
+            headers = [("Accept", accept), *([("Authorization", token)] if token else [])]
+            return await _get(network, access or session.access, endpoint, target, headers)
     except (BadURL, TLSError) as error:
         raise CommandFailed(str(error)) from error
-    except (OSError, h11.RemoteProtocolError) as error:
+    except (OSError, h11.ProtocolError) as error:
         raise CommandFailed(f"{endpoint}: {reason(error)}") from error
     except trio.BrokenResourceError as error:
         raise CommandFailed(f"{endpoint}: {handshake_words(error)}") from error
@@ -66,7 +70,7 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
     network = session.network or RealNetwork()
     try:
         with trio.fail_after(limit):
-            await _get(network, access or session.access, endpoint, "/version", "*/*")
+            await _get(network, access or session.access, endpoint, "/version", [("Accept", "*/*")])
     except trio.TooSlowError:
         return TIMED_OUT
     except (BadURL, TLSError, CommandFailed) as error:
@@ -102,7 +106,9 @@ async def explain_unreachable(session: Session, said: str) -> None:
             session.console.complain(f"{endpoint}: {why}")
 
 
-async def _get(network: Network, access: Access, endpoint: str, target: str, accept: str) -> Page:
+async def _get(
+    network: Network, access: Access, endpoint: str, target: str, headers: Headers
+) -> Page:
     address = parse_url(access.url(endpoint))
     stream = await network.connect(address)
     if address.secure:
@@ -113,16 +119,20 @@ async def _get(network: Network, access: Access, endpoint: str, target: str, acc
         async with secure:
             await secure.do_handshake()
             certificates = tuple(engine.peer_chain())
-            return await _exchange(secure, address.authority, target, accept, certificates)
+            return await _exchange(secure, address.authority, target, headers, certificates)
     async with stream:
-        return await _exchange(stream, address.authority, target, accept, ())
+        return await _exchange(stream, address.authority, target, headers, ())
 
 
 async def _exchange(
-    stream: trio.abc.Stream, host: str, target: str, accept: str, certificates: tuple[bytes, ...]
+    stream: trio.abc.Stream,
+    host: str,
+    target: str,
+    headers: Headers,
+    certificates: tuple[bytes, ...],
 ) -> Page:
     connection = h11.Connection(h11.CLIENT)
-    headers = [("Host", host), ("Accept", accept), ("Connection", "close")]
+    headers = [("Host", host), *headers, ("Connection", "close")]
     request = connection.send(h11.Request(method="GET", target=target, headers=headers))
     await stream.send_all((request or b"") + (connection.send(h11.EndOfMessage()) or b""))
     status, body, clock = 0, bytearray(), None

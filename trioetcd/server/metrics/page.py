@@ -45,6 +45,7 @@ class MetricsPage:
         yield storage.families(self._parts)
         yield peers.families(self._parts)
         yield rpc.families(self._parts.registry, self._parts.handling)
+        yield rpc.fairness(self._parts.clients)
         yield process.families()
         yield self._scraping()
 

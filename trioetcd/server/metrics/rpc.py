@@ -9,7 +9,8 @@ from collections.abc import Iterator
 from functools import cache
 
 from trioetcd.server.api.observe.interceptors import HandlingTimes
-from trioetcd.server.metrics.families import Family, braces, counter, histogram
+from trioetcd.server.api.pipeline.clients import Clients
+from trioetcd.server.metrics.families import Family, braces, counter, gauge, histogram
 from trioetcd.wire.errors import Status, code_name
 from trioetcd.wire.grpc.server.service import Registry
 
@@ -61,6 +62,21 @@ def families(registry: Registry, handling: HandlingTimes) -> Iterator[Family]:
         "Bytes of responses sent to clients.",
         registry.sent_bytes,
     )
+
+
+def fairness(clients: Clients) -> Iterator[Family]:
+    """Sums over all clients: a label for each would have no bound."""
+    yield counter(
+        "trioetcd_client_wait_seconds_total",
+        "Time that clients have waited for their turn, summed over clients.",
+        clients.waited,
+    )
+    yield counter(
+        "trioetcd_client_refusals_total",
+        "Calls refused because their client's queue was full.",
+        clients.refused,
+    )
+    yield gauge("trioetcd_clients_waiting", "Clients that have work waiting.", clients.waiting)
 
 
 def _clients(registry: Registry) -> Family:

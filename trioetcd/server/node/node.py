@@ -334,6 +334,11 @@ def _add_lazy_endpoints(pages: ClientPages, parts: Components) -> None:
 
         return RevisionsPage(parts.revision_times, parts.unix_seconds)
 
+    def clients() -> Page:
+        from trioetcd.server.api.pages.debug import ClientsPage
+
+        return ClientsPage(parts.clients, parts.permissions)
+
     def variables() -> Page:
         from trioetcd.server.api.pages.debug import VariablesPage
 
@@ -346,6 +351,7 @@ def _add_lazy_endpoints(pages: ClientPages, parts: Components) -> None:
         return ProfilePage(ThreadWorker(1), Sampler)
 
     pages.add("/metrics", made_late(metrics))
+    pages.add("/debug/clients", made_late(clients))
     pages.add("/debug/revisions", made_late(revisions))
     pages.add("/debug/vars", made_late(variables))
     if parts.settings.profiles:

@@ -415,6 +415,25 @@ def long_steps(facts: ClusterFacts) -> Iterator[Finding]:
                 )
 
 
+THROTTLED_SECONDS = 1.0  # any client waits now and then
+
+
+def _throttled(facts: ClusterFacts) -> Iterator[Finding]:
+    for one in facts.members:
+        for client in one.clients:
+            if client.refused or (client.throttled and client.waited_seconds >= THROTTLED_SECONDS):
+                yield Finding(
+                    Severity.ADVICE,
+                    f"{client.name} was throttled by {name_of(one)}",
+                    f"it used {client.used_seconds:.1f} s and waited {client.waited_seconds:.1f} s;"
+                    f" {client.refused} of {client.calls} calls were refused",
+                    (
+                        "trioetcd ctl top --clients",
+                        "# have it send less at once, and list in pages",
+                    ),
+                )
+
+
 CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     _unreachable,
     _no_leader,
@@ -431,6 +450,7 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     _membership,
     _leader_changes,
     long_steps,
+    _throttled,
     mixed,
     _access,
 )

@@ -9,6 +9,7 @@ import trio
 
 from trioetcd.cli.ctl.endpoints import members, reason_of, status_of
 from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
+from trioetcd.cli.ctl.monitor.client_stats import ClientStats, clients_of
 from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
@@ -31,6 +32,8 @@ class MemberFacts:
     error: str = ""  # why it does not answer
     status: etcdserverpb.StatusResponse | None = None
     metrics: Samples | None = None  # None: the member serves none
+    clients: list[ClientStats] = field(default_factory=list)  # the heaviest first
+    clients_error: str = ""  # why they are missing
     probe_seconds: float | None = None  # duration of a read at this member
     # Hash of keys, its revision, the compaction's revision.
     hash: tuple[int, int, int] | None = None
@@ -148,6 +151,17 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
             one.certificate, one.intermediates = found.certificates[0], found.certificates[1:]
         if found.status == 200:
             one.metrics = parse(found.text)
+    await _ask_clients(session, one)
+
+
+async def _ask_clients(session: Session, one: MemberFacts) -> None:
+    if one.metrics is None or one.metrics.get("trioetcd_clients_waiting") is None:
+        one.clients_error = "it does not list its clients: it is etcd, or an older release"
+        return
+    try:
+        one.clients = await clients_of(session, one.endpoint)
+    except (EtcdError, CommandFailed) as error:
+        one.clients_error = reason_of(error)
 
 
 async def _ask_alarms(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
+from typing import Any
 
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.monitor.prometheus import Samples, quantile
@@ -45,6 +46,16 @@ def stats_of(facts: ClusterFacts, before: dict[str, Samples], seconds: float) ->
     rows = [_row(one, before.get(one.endpoint), seconds, furthest) for one in facts.members]
     rows += [MemberStats(", ".join(one.peerURLs), "not started") for one in facts.unstarted]
     return sorted(rows, key=lambda row: (row.role != "leader", row.name))
+
+
+def heaviest_clients(facts: ClusterFacts) -> list[dict[str, Any]]:
+    """The clients that members list, each with its member's name, by the time they have used."""
+    rows = [
+        {"member": one.name or one.endpoint, **asdict(client)}
+        for one in facts.members
+        for client in one.clients
+    ]
+    return sorted(rows, key=lambda row: -row["used_seconds"])
 
 
 def _row(one: MemberFacts, before: Samples | None, seconds: float, furthest: int) -> MemberStats:

@@ -10,7 +10,7 @@ import trio
 from trioetcd.cli.console import Colours, until_quit
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
-from trioetcd.cli.ctl.monitor.member_stats import MemberStats, stats_of
+from trioetcd.cli.ctl.monitor.member_stats import MemberStats, heaviest_clients, stats_of
 from trioetcd.cli.ctl.monitor.prometheus import Samples
 from trioetcd.cli.ctl.output.answer import safe_json_line
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
@@ -23,6 +23,7 @@ COLUMNS = (
     *("member", "role", "term", "index", "behind", "db", "in use", "puts/s", "reads/s"),
     *("fsync p99", "commit p99", "rtt p99", "read", "watchers", "leases", "version"),
 )
+CLIENT_COLUMNS = ("member", "user", "address", "calls", "bytes", "used", "waited", "refused")
 _DROPPED_FIRST = (
     *("version", "in use", "leases", "watchers", "index", "read", "term", "rtt p99", "commit p99"),
     *("reads/s", "db", "fsync p99"),
@@ -49,6 +50,7 @@ async def top(invocation: Invocation) -> None:
 
 async def _refresh(invocation: Invocation, interval: float) -> None:
     session, console = invocation.session, invocation.session.console
+    lists_clients = invocation.parsed.is_on("clients")
     before: dict[str, Samples] = {}
     looked = trio.current_time()
     while True:
@@ -59,9 +61,14 @@ async def _refresh(invocation: Invocation, interval: float) -> None:
         looked = now
         if session.style.format == "json":
             payload = {"members": [_json(row) for row in rows], "alarms": _alarms(facts)}
+            if lists_clients:
+                payload["clients"] = heaviest_clients(facts)
             console.print(safe_json_line(payload))
         else:
-            shown = _screen(facts, rows, Colours(console), console.width)
+            if lists_clients:
+                shown = _clients_screen(facts)
+            else:
+                shown = _screen(facts, rows, Colours(console), console.width)
             draw = console.print if invocation.parsed.is_on("once") else console.redraw
             draw(shown)
         if invocation.parsed.is_on("once"):
@@ -81,6 +88,24 @@ def _screen(facts: ClusterFacts, rows: list[MemberStats], colours: Colours, widt
     )
     lines += [one_line(f"{row.name}: {row.error}") for row in rows if row.error]
     return table + "\n".join(lines) + "\n"
+
+
+def _clients_screen(facts: ClusterFacts) -> str:
+    rows = [
+        [
+            *(one_line(one[name]) or "-" for name in ("member", "user", "address")),
+            *(str(one["calls"]), show_size(one["bytes"])),
+            *(f"{one['used_seconds']:.3f} s", f"{one['waited_seconds']:.3f} s"),
+            str(one["refused"]),
+        ]
+        for one in heaviest_clients(facts)
+    ]
+    errors = [
+        one_line(f"{one.name or one.endpoint}: {one.error or one.clients_error}") + "\n"
+        for one in facts.members
+        if one.error or one.clients_error
+    ]
+    return Table(list(CLIENT_COLUMNS), rows).draw() + "".join(errors)
 
 
 def fitting(rows: list[dict[str, str]], width: int) -> str:
@@ -129,6 +154,7 @@ COMMANDS = [
         "Shows the members of the cluster, their progress and latencies; q quits",
         top,
         flags={
+            "clients": Flag(False, "list the heaviest clients instead of the members"),
             "interval": Flag(2.0, "time between two refreshes"),
             "once": Flag(False, "print once, and exit"),
         },

@@ -17,7 +17,7 @@ from trioetcd.cli.ctl.doctor.examination import examine
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, finding_json
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts, gather_facts
-from trioetcd.cli.ctl.monitor.member_stats import MemberStats, stats_of
+from trioetcd.cli.ctl.monitor.member_stats import MemberStats, heaviest_clients, stats_of
 from trioetcd.cli.ctl.ui.protocol import JSONObject
 from trioetcd.cli.errors import CommandFailed
 
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 SECONDS, IDLE_SECONDS = 5.0, 30.0
 OPEN_SECONDS = 10.0  # a page counts as open for this long after its last request
 WAKE_SECONDS = 1.0  # pause after a page was opened, since the browser needs the CPU first
+CLIENTS = 10  # that the page lists
 SAMPLES = 120  # polls of ten minutes
 
 
@@ -97,6 +98,7 @@ class Monitor:
         self._samples.append(_sample(rows, trio.current_time()))
         self._event_json = {
             "members": [self._member(row, by_name.get(row.name)) for row in rows],
+            "clients": heaviest_clients(facts)[:CLIENTS],
             "findings": [_finding(one) for one in found],
             "health": _health(facts, found),
             "revision": max(

@@ -1,6 +1,7 @@
 """HTTP endpoints for debugging, imported with their first request.
 
     /debug/vars       command line, file descriptor limit and raft's status, as Go's expvar has them
+    /debug/clients    the heaviest clients, for `ctl top --clients`; root only
     /debug/revisions  the store's revision at a given time, for `ctl get --at`
     /debug/profile    stack samples for flame graphs; replaces /debug/pprof (`--enable-pprof`)
 
@@ -21,6 +22,10 @@ import trio
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.core.ready import Status
+from trioetcd.server.api.pipeline.clients import Client, Clients
+from trioetcd.server.api.pipeline.permissions import AUTHORIZATION, Permissions
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.support import portability
 
@@ -113,6 +118,42 @@ class RevisionsPage:
         if known is not None:
             visible |= {"revision": known.revision, "since": known.since}
         return HTTPResponse(200, json.dumps(visible).encode() + b"\n", list(_JSON))
+
+
+LISTED_CLIENTS = 20
+RECENT_SECONDS = 600.0  # for which a client is listed after its last call
+
+
+class ClientsPage:
+    """It shows names and addresses, so with authentication it needs root's token or certificate."""
+
+    def __init__(self, clients: Clients, permissions: Permissions) -> None:
+        self._clients = clients
+        self._permissions = permissions
+
+    async def __call__(self, request: HTTPRequest) -> HTTPResponse:
+        token = request.header(AUTHORIZATION.encode())
+        context = Context(request.path, {AUTHORIZATION: (token,)} if token else {}, request.peer)
+        try:
+            await self._permissions.require_root(context)
+        except EtcdError as refusal:
+            return HTTPResponse(403, f"{refusal}\n".encode(), list(_TEXT))
+        since = trio.current_time() - RECENT_SECONDS
+        listed = [_client_json(one, since) for one in self._clients.heaviest(LISTED_CLIENTS, since)]
+        return HTTPResponse(200, json.dumps(listed).encode() + b"\n", list(_JSON))
+
+
+def _client_json(client: Client, since: float) -> dict[str, object]:
+    return {
+        "user": client.user,
+        "address": client.peer.address,
+        "calls": client.calls,
+        "bytes": client.bytes,
+        "used_seconds": round(client.used, 6),
+        "waited_seconds": round(client.waited, 6),
+        "refused": client.refused,
+        "throttled": client.throttled_at > since,
+    }
 
 
 DEFAULT_SECONDS, MAX_SECONDS = 10.0, 60.0

@@ -157,9 +157,7 @@ class Dispatcher:
         handlers, is_open = self._handlers, self._filter.is_open
         if len(calls) > 1 and is_open and calls[0].method.path in self._run_handlers:
             self._run_handlers[calls[0].method.path](calls, batch)
-        size = sum(map(len, batch.entries)) if batch.entries else 0
         for call in calls[len(batch.entries) :]:
-            size += len(call.payload)
             try:
                 if not is_open and call.method.kind == "unary":  # streams are filtered as a whole
                     self._filter.check(call)
@@ -170,7 +168,7 @@ class Dispatcher:
             return None
         client = self._charge(batch, calls[-1], len(calls))
         client.calls += len(calls)
-        client.bytes += size
+        client.bytes += sum([len(call.payload) for call in calls])
         return self._finish(batch, client)
 
     def resume(self, calls: list[tuple[UnaryCall, Handler]], waited: float = 0.0) -> Rest | None:

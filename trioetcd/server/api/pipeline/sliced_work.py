@@ -17,12 +17,12 @@ T = TypeVar("T")
 async def run_slice(step: Callable[[], T], client: Client) -> T:
     """Call `step` in the client's turn, and charge its time to the client."""
     await client.turn()
-    began = trio.current_time()
+    steps, began = long_steps(), trio.current_time()
     try:
         return step()
     finally:
         client.used += trio.current_time() - began
-        long_steps().ended("reads", began)
+        steps.ended("reads", began)
 
 
 async def read_through(step: Callable[[], bool], client: Client) -> None:

@@ -71,7 +71,7 @@ export async function follow(signal, milliseconds_, look, isKnown = false) {
 export function overview({ cluster, main, signal }) {
   const body = el("div", { class: "overview" }, notice("loading", "Asking the members…"));
   fill(main, el("h1", {}, "Overview"), body);
-  followCluster(cluster, signal, body, (told) => [summary(told), findings(told), members(told), charts(told)]);
+  followCluster(cluster, signal, body, (told) => [summary(told), findings(told), members(told), charts(told), ...clients(told)]);
 }
 
 /** Several clusters side by side. */
@@ -155,6 +155,20 @@ function members(told) {
       ),
     ),
   );
+}
+
+/** A section with the heaviest clients, unless no member lists any. */
+function clients(told) {
+  if (!told.clients?.length) return [];
+  const columns = ["User", "Address", "Member", "Calls", "Bytes", "Time used", "Time waited", "Refused"];
+  const cells = (one) => [
+    ...[one.user || "–", one.address || "–", one.member, number(one.calls), size(one.bytes)],
+    ...[milliseconds(one.used_seconds * 1000), milliseconds(one.waited_seconds * 1000), number(one.refused)],
+  ];
+  const head = el("tr", {}, columns.map((name, at) => el("th", { scope: "col", class: at > 2 && "right" }, name)));
+  const rows = told.clients.map((one) => el("tr", {}, cells(one).map((text, at) => el("td", { class: at > 2 && "right" }, text))));
+  const table = el("table", { class: "clients" }, el("thead", {}, head), el("tbody", {}, rows));
+  return [el("section", { "aria-labelledby": "clients" }, el("h2", { id: "clients" }, "Heaviest clients"), el("div", { class: "scroll" }, table))];
 }
 
 function memberRow(one) {

@@ -1,0 +1,49 @@
+"""`top --clients`, `doctor` and the metrics show which client is heavy."""
+
+import json
+
+import pytest
+import trio
+
+from tests.cli.ctl.terminal import URL, Terminal
+from trioetcd import NodeSettings, open_node
+from trioetcd.actors.kernel import InlineWorker
+from trioetcd.server.node.embedded_node import serve_clients
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import Peer
+
+
+@pytest.fixture
+async def served():
+    network = MemoryNetwork()
+    async with (
+        open_node(NodeSettings(bcrypt_cost=4), password_worker=InlineWorker()) as node,
+        serve_clients(node, URL, network=network),
+    ):
+        yield node, Terminal(network)
+
+
+async def test_a_throttled_client_is_listed_first_and_named(served):
+    node, terminal = served
+    now = trio.current_time()
+    client = node.parts.clients.named("batch\x1b[2J", Peer("10.0.0.7:4100"), now)
+    client.used, client.waited, client.throttled_at = 9.0, 4.0, now
+    shown = (await terminal.run("top", "--clients", "--once")).out
+    assert "10.0.0.7:4100" in shown.splitlines()[3]
+    assert "\x1b" not in shown
+    found = (await terminal.run("doctor")).out
+    assert "at 10.0.0.7:4100 was throttled" in found
+    assert found.count("throttled") == 1
+
+
+async def test_only_root_may_list_clients(served):
+    _, terminal = served
+    for words in (("user", "add", "root:r"), ("user", "add", "ann:a"), ("auth", "enable")):
+        assert (await terminal.run(*words)).status == 0
+    await terminal.run("--user=ann:a", "put", "key", "value")
+    listed = await terminal.run("--user=root:r", "top", "--clients", "--once", "-w", "json")
+    [ann] = [one for one in json.loads(listed.out)["clients"] if one["user"] == "ann"]
+    assert (ann["calls"], ann["bytes"]) == (1, 12)
+    refused = await terminal.run("--user=ann:a", "top", "--clients", "--once")
+    assert "role root" in refused.out
+    assert "ann" not in refused.out

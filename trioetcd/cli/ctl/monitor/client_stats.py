@@ -1,0 +1,57 @@
+"""The heaviest clients of a member, from its /debug/clients, for `top`, `doctor` and the page."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass, fields
+
+from trioetcd.cli.ctl.member_http import fetch_page
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.wire.pb import etcdserverpb
+
+PATH = "/debug/clients"
+NEEDS_ROOT = 403
+
+
+@dataclass(frozen=True)
+class ClientStats:
+    """What one client has cost a member since the member first saw it."""
+
+    user: str  # empty: the client is a connection
+    address: str
+    calls: int
+    bytes: int
+    used_seconds: float
+    waited_seconds: float
+    refused: int
+    throttled: bool  # lately, for the sake of other clients
+
+    @property
+    def name(self) -> str:
+        address = self.address or "a local socket"
+        return f"user {self.user} at {address}" if self.user else f"the client at {address}"
+
+
+async def clients_of(session: Session, endpoint: str) -> list[ClientStats]:
+    """Ask a member for its heaviest clients.
+
+    Raises:
+        CommandFailed: the member does not list them, or not for this user.
+        EtcdError: the log-in has failed.
+    """
+    access = session.access
+    page = await fetch_page(session, endpoint, PATH, token=access.token)
+    if page.status == NEEDS_ROOT and access.user:
+        request = etcdserverpb.AuthenticateRequest(name=access.user, password=access.password)
+        login = await session.call_at(
+            endpoint, "/etcdserverpb.Auth/Authenticate", request, etcdserverpb.AuthenticateResponse
+        )
+        page = await fetch_page(session, endpoint, PATH, token=login.token)
+    if page.status == NEEDS_ROOT:
+        raise CommandFailed("only a user with the role root may list clients; see --user")
+    try:
+        names = [field.name for field in fields(ClientStats)]
+        return [ClientStats(*(one[name] for name in names)) for one in json.loads(page.body)]
+    except (ValueError, KeyError, TypeError):
+        raise CommandFailed(f"{PATH} has no list of clients (status {page.status})") from None
