@@ -90,7 +90,7 @@ async def test_a_modest_client_waits_for_few_slices_of_256_lists(node, slices, a
     await Greedy(node).flood(RANGE, SORTED, 256)
     slices.clear()
     await modest.put(b"a")
-    assert len(slices) <= 10
+    assert len(slices) <= 2
     slices.clear()
     assert (await modest.get(b"k", b"l")).count == KEYS
     assert len(slices) <= 2 * own + 4

@@ -29,6 +29,9 @@ ACTIVE_SECONDS = 5.0  # after its last call, for which others leave capacity for
 # In the quota's bytes, which count 256 for each row: about 450 small puts, a few ms of work.
 WRITE_WINDOW = 128 << 10
 MAX_PAUSE = 0.1  # seconds that writes wait for their window; a lost proposal must not block them
+# Passes of the loop between two slices while several clients are active.  A put may need as many,
+# and would otherwise wait for a slice in each; an empty pass takes a hundredth of a slice's time.
+SHARED_PASSES = 8
 # Of short reads from one chunk; the remaining ones take turns like long lists.
 SHARED_READ_SECONDS, LONE_READ_SECONDS = 0.002, 0.02
 
@@ -80,7 +83,9 @@ class Client:
         turns = self._clients.turns
         await turns.acquire(self)
         try:
-            await trio.lowlevel.checkpoint()  # no other task gets a turn for the same pass
+            # No other task gets a turn for these passes.
+            for _ in range(SHARED_PASSES if self._clients.is_contended(trio.current_time()) else 1):
+                await trio.lowlevel.checkpoint()
         finally:
             turns.release(self)
 

@@ -204,7 +204,7 @@ class PendingProposals:
 
     def _close(self, timing: ProposalTiming) -> list[UnaryCall]:
         """Remove a batch and reopen its clients' windows; return its calls if it was open."""
-        calls, charges = self._open.pop(timing, None) or ([], [])
+        calls, charges = self._open.pop(timing, ([], []))
         for client, cost in charges:
             client.wrote(cost)
         return calls
