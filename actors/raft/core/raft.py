@@ -211,14 +211,14 @@ class Raft:
         if self._published == (self.term, self.leader, role.role):
             if not (write or committed or self._outbox or self._read_states):
                 return None
-            news = None
+            soft = None
         else:
-            news = self._published = self.soft_state
+            soft = self._published = self.soft_state
         messages, self._outbox = self._outbox, []
         if messages:
             self.forwarder.sent()
         reads, self._read_states = self._read_states, []
-        return Ready(write, messages, committed, reads, news)
+        return Ready(write, messages, committed, reads, soft)
 
     def persisted(self, receipt: int, now: float) -> None:
         """Record that the write with this receipt, and every one before it, is durable."""
