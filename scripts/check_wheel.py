@@ -24,7 +24,7 @@ sys.path.insert(0, str(ROOT))
 
 from tests.free_port import free_port  # noqa: E402
 
-MOST_DEPENDENCIES = 20
+MAX_DEPENDENCIES = 20
 LIMITS_MS = {"trioetcd.client": 150, "trioetcd.server.node.node": 400}
 ROUNDS = 7  # the fastest counts: others may be at work on the machine
 TIMED = "import time; t = time.perf_counter(); import {}; print(time.perf_counter() - t)"
@@ -73,10 +73,10 @@ def check_contents(wheel: Path) -> list[str]:
         [metadata] = [name for name in names if name.endswith(".dist-info/METADATA")]
         fields = message_from_bytes(archive.read(metadata))
     needs = [need for need in fields.get_all("Requires-Dist", []) if "extra ==" not in need]
-    print(f"{len(needs)} direct dependencies (at most {MOST_DEPENDENCIES})")
+    print(f"{len(needs)} direct dependencies (at most {MAX_DEPENDENCIES})")
     print(f"{len(names)} files, {wheel.stat().st_size // 1024} KiB")
     failures = []
-    if len(needs) > MOST_DEPENDENCIES:
+    if len(needs) > MAX_DEPENDENCIES:
         failures.append(f"{len(needs)} dependencies: {needs}")
     if "trioetcd/py.typed" not in names:
         failures.append("py.typed is missing")

@@ -14,8 +14,8 @@ from pathlib import PurePath
 from types import FrameType
 
 INTERVAL_SECONDS = 0.01
-MOST_FRAMES = 100  # frames of one stack; the outermost of a deeper one are left out
-MOST_STACKS = 50_000  # different stacks; further ones are counted as "other"
+MAX_FRAMES = 100  # frames of one stack; the outermost of a deeper one are left out
+MAX_STACKS = 50_000  # different stacks; further ones are counted as "other"
 
 
 class Sampler:
@@ -41,7 +41,7 @@ class Sampler:
             if ident == own:
                 continue
             stack = ";".join([names.get(ident, "?"), *_frames(frame)])
-            if stack not in self._stacks and len(self._stacks) >= MOST_STACKS:
+            if stack not in self._stacks and len(self._stacks) >= MAX_STACKS:
                 stack = "other"
             self._stacks[stack] = self._stacks.get(stack, 0) + 1
 
@@ -53,7 +53,7 @@ class Sampler:
 
 def _frames(frame: FrameType | None) -> list[str]:
     names: list[str] = []
-    while frame is not None and len(names) < MOST_FRAMES:
+    while frame is not None and len(names) < MAX_FRAMES:
         path = PurePath(frame.f_code.co_filename)
         names.append(f"{path.parent.name}/{path.stem}.{frame.f_code.co_qualname}")
         frame = frame.f_back

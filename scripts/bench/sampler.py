@@ -27,7 +27,7 @@ from types import CodeType, FrameType
 from scripts.bench.part_table import CALLER, REST, part_of, place_of
 
 INTERVAL_NANOSECONDS = 1_000_000  # of CPU time; the kernel looks once per tick of its clock
-MOST_PLACES = 8192  # that are told apart; further ones are counted as the first
+MAX_PLACES = 8192  # that are told apart; further ones are counted as the first
 COUNT_BYTES = 8
 CLOCK_THREAD_CPUTIME_ID = 3
 
@@ -40,7 +40,7 @@ class Samples:
 
     def __init__(self, folder: Path) -> None:
         numbers, self._names = _files(folder, os.getpid())
-        numbers.write_bytes(bytes(COUNT_BYTES * MOST_PLACES))
+        numbers.write_bytes(bytes(COUNT_BYTES * MAX_PLACES))
         with open(numbers, "r+b") as file:
             self._counts = memoryview(mmap.mmap(file.fileno(), 0)).cast("Q")
         self._names.write_text(f"{REST}\tothers\n")
@@ -76,7 +76,7 @@ class Samples:
     def _enter(self, innermost: CodeType, counted: CodeType) -> int:
         """Give a place that is seen for the first time its number."""
         number = len(self._places) + 1
-        if number >= MOST_PLACES:
+        if number >= MAX_PLACES:
             return 0
         self._places[id(innermost), id(counted)] = number
         function = place_of(innermost.co_filename, innermost.co_qualname)

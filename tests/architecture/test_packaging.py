@@ -15,7 +15,7 @@ from packaging.utils import canonicalize_name
 
 from tests.architecture.source import ROOT, statements, tree_of
 
-MOST_DEPENDENCIES = 20
+MAX_DEPENDENCIES = 20
 OURS = {"trioetcd", "actors", "wire"}
 OF_PYPY = {"pypyjit"}  # in PyPy's standard library
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -26,7 +26,7 @@ DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["tracing"]]
 
 
 def test_dependencies_are_few_and_pinned():
-    assert len(NEEDS) <= MOST_DEPENDENCIES
+    assert len(NEEDS) <= MAX_DEPENDENCIES
     for need in (*NEEDS, *DEV_NEEDS):
         assert re.fullmatch(r"[\w.-]+>=[\d.]+,<[\d.]+", need), need
 

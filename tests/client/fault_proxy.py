@@ -17,7 +17,7 @@ from trio import socket as trio_socket
 
 from trioetcd.wire.http2.frames import HEADER_BYTES, STREAM_MASK, Type, frame
 
-MOST_BYTES = 20_000  # of a connection, before it is cut
+MAX_BYTES = 20_000  # of a connection, before it is cut
 CHUNK = 4096
 RESET, CLOSED, HALF_CLOSED, SILENT = "reset", "closed", "half-closed", "silent"
 LATE = "late"  # what is under way arrives after a while, and the connection goes on
@@ -33,7 +33,7 @@ FAREWELL_SECONDS = 0.2
 DRIP_CHANCE, DRIP_BYTES = 0.1, 64  # of a connection: so many of each chunk come one by one
 REFUSED_CHANCE = 0.05  # of a connection: a proxy has no server behind it
 REFUSAL = b"HTTP/1.1 502 Bad Gateway\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-MOST_STREAMS = frame(Type.GOAWAY, 0, 0, STREAM_MASK.to_bytes(4, "big") + bytes(4) + b"max_age")
+MAX_STREAMS = frame(Type.GOAWAY, 0, 0, STREAM_MASK.to_bytes(4, "big") + bytes(4) + b"max_age")
 
 
 class FaultProxy:
@@ -104,7 +104,7 @@ class _Connection:
         self._proxy = proxy
         self._client = client
         self._rng = rng
-        self._rest = rng.randrange(1, MOST_BYTES)  # bytes, until something befalls it
+        self._rest = rng.randrange(1, MAX_BYTES)  # bytes, until something befalls it
         self._drips = rng.random() < DRIP_CHANCE
         self._late_until = -float("inf")
         self._lost: trio.SocketStream | None = None  # nothing that comes from there arrives
@@ -124,7 +124,7 @@ class _Connection:
                 await self._proxy._while_silent()
                 is_due = self._rest <= len(data) and not self._proxy.is_quiet
                 passed = data[: self._rest] if is_due else data
-                self._rest = MOST_BYTES if is_due else self._rest - len(data)
+                self._rest = MAX_BYTES if is_due else self._rest - len(data)
                 await self._send(target, passed)
                 if is_due:
                     await self._befall(source, target, nursery)
@@ -174,7 +174,7 @@ class _Connection:
             case "garbage":
                 self._between = self._rng.randbytes(CHUNK)
             case "going away":
-                self._between = MOST_STREAMS
+                self._between = MAX_STREAMS
                 nursery.cancel_scope.deadline = trio.current_time() + FAREWELL_SECONDS
             case _:
                 nursery.cancel_scope.cancel()

@@ -23,7 +23,7 @@ from trioetcd.wire.pb import mvccpb
 
 WRITERS = 8
 KEYS = 50  # of each writer, so that most puts are not the first of their key
-MOST_ACKNOWLEDGED = 1500  # of all writers, before the kill
+MAX_ACKNOWLEDGED = 1500  # of all writers, before the kill
 LEAST_ACKNOWLEDGED = 50
 PROGRESS_SECONDS = 60.0  # for that many writes, on a slow disk
 COMPACT_EVERY = 5  # rounds
@@ -147,7 +147,7 @@ class Crashes:
         writers = [
             Writer(number, self.rounds, self._server.address, journal) for number in range(WRITERS)
         ]
-        enough = self._rng.randint(LEAST_ACKNOWLEDGED, MOST_ACKNOWLEDGED)
+        enough = self._rng.randint(LEAST_ACKNOWLEDGED, MAX_ACKNOWLEDGED)
         for writer in writers:
             writer.start()
         with journal.changed:

@@ -15,7 +15,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 
 MIB = 1 << 20
 LIMIT_BYTES = 72 * MIB  # more than a segment of the log, which is allocated at once
-MOST_PUTS = 200  # of a MiB each
+MAX_PUTS = 200  # of a MiB each
 
 
 class LimitedServer(Server):
@@ -52,7 +52,7 @@ def put_until_full(server: Server) -> dict[bytes, int]:
     """What was acknowledged: keys and their revisions."""
     client = Client(server.address)
     acknowledged = {}
-    for number in range(MOST_PUTS):
+    for number in range(MAX_PUTS):
         put = pb.PutRequest(key=b"%d" % number, value=b"%03d" % number * (MIB // 3))
         answer = client.call("etcdserverpb.KV/Put", put.SerializeToString())
         if answer.code != "OK":
@@ -60,7 +60,7 @@ def put_until_full(server: Server) -> dict[bytes, int]:
         revision = pb.PutResponse.FromString(answer.body).header.revision
         acknowledged[put.key] = revision
     client.close()
-    assert 0 < len(acknowledged) < MOST_PUTS
+    assert 0 < len(acknowledged) < MAX_PUTS
     return acknowledged
 
 

@@ -19,7 +19,7 @@ from tests.interop.trio_of_servers import Trio, started, until_one_leads
 
 QUOTA = 8 << 20  # bytes
 VALUE = base64.b64encode(bytes(1 << 20)).decode()
-MOST_PUTS = 40
+MAX_PUTS = 40
 PATIENCE = 30.0  # seconds, until the cluster agrees to what it will agree to
 LOOK_SECONDS = 0.2  # between two looks
 TIMES = re.compile(r"(?<=took)([ =\":]*)[\d.]+m?s|\b(ID|member|cluster) +[0-9a-f]{12,16}")
@@ -77,7 +77,7 @@ class Scene:
     def fill(self) -> None:
         """Put until there is no space."""
         body = json.dumps({"key": "Zg==", "value": VALUE}).encode()
-        for _ in range(MOST_PUTS):
+        for _ in range(MAX_PUTS):
             with suppress(urllib.error.HTTPError):
                 urllib.request.urlopen(f"http://{self.lead.address}/v3/kv/put", body).close()
                 continue

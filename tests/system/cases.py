@@ -35,7 +35,7 @@ LAG_SECONDS = 0.05  # longer than a write takes, far shorter than an election
 FAULT_OPERATIONS = 40
 BIG_MEGABYTES = 500
 BEFORE_SECONDS = 10.0
-MOST_SLOWER = 3.0  # the p99 of others, while a snapshot is sent
+MAX_SLOWER = 3.0  # the p99 of others, while a snapshot is sent
 GAP_SECONDS = 2 * ELECTION_TIMEOUT  # of which one is an election's, at most, by chance
 HEALTHY_SECONDS = 6.0  # after which connections count as healthy
 MEDIAN_OF = 10  # kills at least, before their median says something
@@ -339,7 +339,7 @@ async def big_snapshot(cluster: Cluster, load: Load, rng: random.Random) -> str:
         f"{what} {1000 * before[what]:.1f} -> {1000 * during[what]:.1f} ms" for what in before
     )
     for what in before:
-        if during[what] > MOST_SLOWER * before[what]:
+        if during[what] > MAX_SLOWER * before[what]:
             raise AssertionError(f"p99 of others: {figures}")
     await cluster.alike()
     return f"{BIG_MEGABYTES} MB in {ended - began:.1f} s; p99 of others: {figures}"

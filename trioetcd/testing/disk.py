@@ -40,7 +40,7 @@ class SimulatedDisk(FileTree["_Inode"]):
     def create(self, path: str, preallocate: int) -> _File:
         replaced = self._files.get(path)
         if replaced is not None:
-            self._give_back(replaced.size)
+            self._free(replaced.size)
         inode = self._new(path, _Inode())
         self._renamings.append(_Renaming(path, inode=inode))
         file = _File(self, path, inode, 0)
@@ -59,7 +59,7 @@ class SimulatedDisk(FileTree["_Inode"]):
         self._renamings.append(_Renaming(old, new))
 
     def unlink(self, path: str) -> None:
-        self._give_back(self._content(path).size)
+        self._free(self._content(path).size)
         super().unlink(path)
         self._renamings.append(_Renaming(path))
 
@@ -128,14 +128,14 @@ class SimulatedDisk(FileTree["_Inode"]):
             self.fail_next_sync = False
             raise OSError(errno.EIO, "input/output error")
 
-    def _take_room(self, count: int) -> int:
+    def _allocate(self, count: int) -> int:
         """How much of a growth by `count` bytes there is space for."""
         if self.room_bytes is not None:
             count = min(count, self.room_bytes)
             self.room_bytes -= count
         return count
 
-    def _give_back(self, count: int) -> None:
+    def _free(self, count: int) -> None:
         if self.room_bytes is not None:
             self.room_bytes += count
 
@@ -225,9 +225,9 @@ class _File:
             self._inode.write(self._offset, data[: max(0, middle - self._offset)])
             raise OSError(errno.EIO, "input/output error", self._path)
         growth = max(0, self._offset + len(data) - self._inode.size)
-        room = self._disk._take_room(growth)
-        if room < growth:
-            self._disk._give_back(room + self._inode.size - self._offset)
+        space = self._disk._allocate(growth)
+        if space < growth:
+            self._disk._free(space + self._inode.size - self._offset)
             self._inode.resize(self._offset)
             raise DiskFull(self._path)
         self._inode.write(self._offset, data)
@@ -253,12 +253,12 @@ class _File:
         self._check_open()
         growth = size - self._inode.size
         if growth > 0:
-            room = self._disk._take_room(growth)
-            if room < growth:
-                self._disk._give_back(room)
+            space = self._disk._allocate(growth)
+            if space < growth:
+                self._disk._free(space)
                 raise DiskFull(self._path)
         else:
-            self._disk._give_back(-growth)
+            self._disk._free(-growth)
         self._inode.resize(size)
 
     def close(self) -> None:

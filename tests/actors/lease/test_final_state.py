@@ -18,7 +18,7 @@ from trioetcd.trio_internals import repeatable
 from trioetcd.wire.errors import EtcdError, LeaseExists, RequestTimeout
 
 STEPS = 300
-MOST_TTL = 400  # seconds; some of them are longer than the interval between checkpoints
+MAX_TTL = 400  # seconds; some of them are longer than the interval between checkpoints
 INTERVAL = 100.0
 
 
@@ -42,14 +42,14 @@ class Run:
             log.gate.set()
             log.refusal = None
             self.lead(clients)
-            await trio.sleep(ELECTION + MOST_TTL + 10)
+            await trio.sleep(ELECTION + MAX_TTL + 10)
             assert self.renewals == 0
             assert log.lessor.inbox.unanswered == 0
             assert not list(log.table.leases())
 
     def grant(self, _: trio.Nursery) -> None:
         with suppress(LeaseExists):
-            self.log.grant(self.rng.randrange(1, 20), self.rng.choice([2, 30, MOST_TTL]))
+            self.log.grant(self.rng.randrange(1, 20), self.rng.choice([2, 30, MAX_TTL]))
 
     def renew(self, clients: trio.Nursery) -> None:
         self.renewals += 1

@@ -24,7 +24,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 
 QUOTA = 3 << 20
 VALUE = "x" * 100_000
-MOST_VALUES = 100  # which it has no room for
+MAX_VALUES = 100  # which it has no room for
 
 
 @asynccontextmanager
@@ -44,11 +44,11 @@ async def fill(client: Client, name: str) -> None:
     """Until a write is refused."""
     number = 0
     with suppress(NoSpace):
-        while number < MOST_VALUES:
+        while number < MAX_VALUES:
             await client.put(name.format(number), VALUE)
             number += 1
             await trio.sleep(0.01)  # a quota counts what is committed, up to 0.1 s later
-    assert number < MOST_VALUES
+    assert number < MAX_VALUES
 
 
 @pytest.mark.parametrize("kind", SERVERS)

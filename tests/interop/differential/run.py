@@ -58,7 +58,7 @@ from trioetcd.wire.version import ETCD_VERSION
 PEER_URL, CLIENT_URL = "http://127.0.0.1:2380", "http://127.0.0.1:2379"  # advertised only
 REFERENCES = [kind for kind in GO if kind != BACKPORTED]
 STREAMS = 3
-MOST_WATCHES = 25  # on one stream
+MAX_WATCHES = 25  # on one stream
 SETTLE_EVERY = 100  # calls
 INVALID, WATCH, KEEP_ALIVE = 0.08, 0.05, 0.03  # of all calls
 HASH_KV = "etcdserverpb.Maintenance/HashKV"
@@ -344,7 +344,7 @@ class Differential:
         self.report.by_method["etcdserverpb.Watch/Watch"] += 1
         stream = rng.choice(self.streams)
         kind = rng.random()
-        if kind < 0.6 and len(stream.watches) < MOST_WATCHES:
+        if kind < 0.6 and len(stream.watches) < MAX_WATCHES:
             self._create_watches(stream)
         elif kind < 0.85:
             self.settle()

@@ -31,7 +31,7 @@ from trioetcd.cli.util.data_dir import DataDir, bolt_pages, is_go, locked, opene
 from trioetcd.cli.util.in_place_move import Move, move
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.node.storage.restore import Restoration, restore
+from trioetcd.server.node.storage.restore import RestoreTask, restore
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.durable_files import copy_owner
@@ -100,7 +100,7 @@ def _from_go(invocation: Invocation, path: str, output: str) -> None:
     snap, wal = places(path)
     database = f"{snap}/db"
     parsed = invocation.parsed
-    task = Restoration(
+    task = RestoreTask(
         snapshot=database,
         data_dir=output,
         wal_dir=f"{output}/member/wal",

@@ -24,7 +24,7 @@ from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.node.storage.restore import Restoration, restore
+from trioetcd.server.node.storage.restore import RestoreTask, restore
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 
@@ -88,7 +88,7 @@ def restore_snapshot(invocation: Invocation) -> None:
         raise CommandFailed("--mark-compacted required if --revision-bump > 0", Exit.BAD_ARGUMENTS)
     name = parsed.text("name")
     data_dir = parsed.text("data-dir") or f"{name}.etcd"
-    task = Restoration(
+    task = RestoreTask(
         snapshot=path,
         data_dir=data_dir,
         wal_dir=parsed.text("wal-dir") or f"{data_dir}/member/wal",

@@ -54,7 +54,7 @@ AUTH_BUMP = 1_000_000  # more than the changes of users and roles between two ba
 
 
 @dataclass(frozen=True)
-class Restoration:
+class RestoreTask:
     """The settings of `snapshot restore`, named like its flags."""
 
     snapshot: str
@@ -73,7 +73,7 @@ Check = Callable[[], None]
 
 
 def restore(
-    task: Restoration,
+    task: RestoreTask,
     disk: Disk,
     open_engine: Callable[[Path], Engine],
     remove_tree: Callable[[str], None],
@@ -111,7 +111,7 @@ def restore(
     log.info("restored snapshot", **fields)
 
 
-def _check(task: Restoration, disk: Disk) -> None:
+def _check(task: RestoreTask, disk: Disk) -> None:
     """Check the hash of the file, and its rows, which includes the keys and their values."""
     source = disk.open(task.snapshot)
     try:
@@ -124,7 +124,7 @@ def _check(task: Restoration, disk: Disk) -> None:
 
 
 def _make_directory(
-    task: Restoration,
+    task: RestoreTask,
     members: list[Member],
     disk: Disk,
     open_engine: Callable[[Path], Engine],
@@ -156,7 +156,7 @@ def _make_directory(
         source.close()
 
 
-def _members(task: Restoration) -> list[Member]:
+def _members(task: RestoreTask) -> list[Member]:
     """The members of the new cluster, by id."""
     cluster = parse_initial_cluster(task.initial_cluster)
     check_bootstrap(cluster, task.name, check_urls(task.peer_urls), resolve_blocking)
@@ -167,7 +167,7 @@ def _members(task: Restoration) -> list[Member]:
     return sorted(members, key=lambda one: one.id)
 
 
-def _check_directories(task: Restoration, disk: Disk) -> None:
+def _check_directories(task: RestoreTask, disk: Disk) -> None:
     try:
         held = disk.list(task.data_dir)
     except OSError:
@@ -261,7 +261,7 @@ def _new_cluster_rows(
 # -- The log
 
 
-def _write_log(task: Restoration, members: list[Member], disk: Disk, snap: str) -> None:
+def _write_log(task: RestoreTask, members: list[Member], disk: Disk, snap: str) -> None:
     """Write the entries that add the members, and a snapshot at the last one."""
     own = next(member.id for member in members if member.name == task.name)
     ids = tuple(member.id for member in members)

@@ -1,7 +1,7 @@
 // Keys as text.  A byte that is no UTF-8 stands as a lone surrogate, U+DC80 to U+DCFF, as the
 // server sends it; in addresses it is that byte again, so that every key has an address.
 
-const MOST_SHOWN = 400; // characters of a name
+const MAX_SHOWN = 400; // characters of a name
 const UNSEEN = /[\u0000-\u001f\u007f-\u009f\u00ad\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g;
 const LONE = /[\ud800-\udbff](?![\udc00-\udfff])|(?<![\ud800-\udbff])[\udc00-\udfff]/g;
 
@@ -17,8 +17,8 @@ export function visible(text) {
 
 /** The same, of a name in a list: keys may be as long as values. */
 export function brief(text) {
-  const shown = visible(text.slice(0, MOST_SHOWN));
-  return text.length > MOST_SHOWN ? shown + "…" : shown;
+  const shown = visible(text.slice(0, MAX_SHOWN));
+  return text.length > MAX_SHOWN ? shown + "…" : shown;
 }
 
 function encode(text) {

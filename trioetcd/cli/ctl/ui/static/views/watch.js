@@ -7,7 +7,7 @@ import { markButton } from "../marks.js";
 import { address, go } from "../places.js";
 import { brief, number, plural, size } from "../text.js";
 
-const MOST_ROWS = 1000;
+const MAX_ROWS = 1000;
 
 export function watch({ cluster, parameters, main, signal }) {
   const { prefix = "" } = parameters;
@@ -56,9 +56,9 @@ function showStream(list, cluster, prefix, signal) {
   };
   const take = (fresh) => {
     events.unshift(...fresh.toReversed());
-    events.length = Math.min(events.length, MOST_ROWS);
+    events.length = Math.min(events.length, MAX_ROWS);
     rows.prepend(...fresh.filter(matches).toReversed().map((event) => row(event, cluster, prefix)));
-    while (rows.children.length > MOST_ROWS) rows.lastChild.remove();
+    while (rows.children.length > MAX_ROWS) rows.lastChild.remove();
   };
   const redraw = () => (fill(rows, events.filter(matches).map((event) => row(event, cluster, prefix))), say());
   filter.addEventListener("input", redraw);
@@ -74,7 +74,7 @@ function showStream(list, cluster, prefix, signal) {
   const hear = (told) => {
     if (told.failure) return fill(list, notice("error", "These keys cannot be watched", told.failure));
     const fresh = told.gap ? [{ gap: told.gap }] : (told.events ?? []);
-    if (isPaused) waiting = [...waiting, ...fresh].slice(-MOST_ROWS);
+    if (isPaused) waiting = [...waiting, ...fresh].slice(-MAX_ROWS);
     else take(fresh);
     say();
   };
