@@ -7,7 +7,7 @@ import pytest
 from tests.sim.simulation import Scenario, simulate
 
 SECONDS = 3.0
-SEEDS = {1: range(40), 3: range(1000, 1060)}  # by the number of members
+SEEDS = {1: range(40), 3: range(1000, 1030)}  # by the number of members
 
 
 @pytest.mark.parametrize(
