@@ -92,6 +92,7 @@ __all__ = [  # noqa: F405, RUF022
     "PermissionDenied",
     "PermissionNotGiven",
     "PermissionNotGranted",
+    "QuotaExceeded",
     "RangeStreamFiltered",
     "RangeStreamSorted",
     "Refused",

@@ -94,6 +94,15 @@ class Unanswered(Refused, NoAnswer):
 # KV
 
 
+class QuotaExceeded(Refused):
+    """A write would exceed the quota of a prefix, which the text names.  It has changed nothing."""
+
+    START = "etcdserver: quota exceeded: "  # of the text
+
+    def __init__(self, text: str) -> None:
+        super().__init__(Status.RESOURCE_EXHAUSTED, text)
+
+
 class KeyNotProvided(EtcdError):
     status, text = Status.INVALID_ARGUMENT, "etcdserver: key is not provided"
 
@@ -451,4 +460,6 @@ def from_status(status: Status, text: str) -> EtcdError:
     known = BY_TEXT.get(text)
     if known is not None:
         return known()
+    if text.startswith(QuotaExceeded.START):
+        return QuotaExceeded(text)
     return (Unanswered if status in _UNANSWERED else Refused)(status, text)

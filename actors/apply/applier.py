@@ -2,7 +2,7 @@
 
 Every member applies the same entries in the same order. So nothing here may depend on anything but
 the entry and the state: no clock, no random numbers, no setting that may differ between members.
-The quota is therefore checked before an entry is proposed, not here.
+The database's quota is therefore checked before an entry is proposed, not here.
 Source: etcd server/etcdserver/apply (uber_applier, backend, capped, corrupt).
 """
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from functools import partial
 from typing import ParamSpec, Protocol, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -26,6 +27,7 @@ from trioetcd.actors.apply.operation import (
     unwrap,
     user_of,
 )
+from trioetcd.actors.apply.quotas import Quotas
 from trioetcd.actors.apply.v2_request import UnknownEntry, apply_v2, v2_of
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.store import AuthStore
@@ -40,13 +42,14 @@ from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices, run_to
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.actors.raft.types import Entry, Result
 from trioetcd.wire.errors import Compacted, Corrupt, EtcdError, FutureRevision, NoSpace
-from trioetcd.wire.pb import etcdserverpb, membershippb
+from trioetcd.wire.pb import etcdserverpb, membershippb, quotapb
 from trioetcd.wire.pb.lenient_parser import parse
 from trioetcd.wire.pb.varint import encode, encode_signed
 from trioetcd.wire.support.timing import Histogram, doubling
 
 DOWNGRADE_VERSION_TEST = 9900  # a field of etcd 3.6's own tests; it changes nothing
 PUT, TXN = FIELDS["put"], FIELDS["txn"]
+QUOTA_SET, QUOTA_REMOVE = FIELDS["quota_set"], FIELDS["quota_remove"]
 _PUT_TAG = tag_of("put")
 BOUNDS = doubling(0.0001, 20)  # of the histograms of apply durations, in seconds
 MAX_CHECKED_TXNS = 1024  # entries that are lost with a leadership are dropped at this count
@@ -77,6 +80,7 @@ class Applier:
         store: Store,
         leases: LeaseTable,
         alarms: Alarms,
+        quotas: Quotas,
         members: Members,
         auth: AuthStore,
         auth_applied: Callable[[int, bytes], None],
@@ -85,6 +89,7 @@ class Applier:
         self.store = store
         self.leases = leases
         self.alarms = alarms
+        self.quotas = quotas
         self.members = members
         self.auth = auth
         self.checks = AccessChecks(auth, leases)
@@ -152,7 +157,7 @@ class Applier:
 
     def apply_leading_puts(self, entries: list[Entry]) -> list[Answer]:
         """Like `apply`, for the run of plain puts at the start of `entries`, which may be empty."""
-        if self.auth.enabled or self.alarms.active:
+        if self.auth.enabled or self.alarms.active or self.quotas.active:
             return []
         keys, values = decode_run(leading_requests(_PUT_TAG, entries))
         return apply_put_run(self.store, keys, values) if keys else []
@@ -172,9 +177,11 @@ class Applier:
         return answer
 
     def _apply_rare(self, number: int, payload: bytes, data: bytes, index: int) -> Result:
-        """Apply requests about users and roles, and those of the v2 API."""
+        """Apply requests about users, roles and quotas, and those of the v2 API."""
         if number == DOWNGRADE_VERSION_TEST:
             return self.store.revision, b""
+        if number in (QUOTA_SET, QUOTA_REMOVE):
+            return self._change_quota(number, payload, data)
         if number not in self._authority.steps:
             return self._apply_v2(data, index, f"its request is of unknown kind {number}")
         user = Identity(*user_of(data)) if self.auth.enabled else ANONYMOUS
@@ -182,6 +189,16 @@ class Applier:
         self._auth_applied(number, payload)
         self.times.count(number)
         return self.store.revision, body
+
+    def _change_quota(self, number: int, payload: bytes, data: bytes) -> Answer:
+        self.auth.require_root(Identity(*user_of(data)))
+        self._refuse_write()
+        if number == QUOTA_SET:
+            answer = self.quotas.set(quotapb.SetRequest.FromString(payload))
+        else:
+            answer = self.quotas.remove(quotapb.RemoveRequest.FromString(payload).prefix)
+        self.times.count(number)
+        return answer
 
     def _apply_v2(self, data: bytes, index: int, fault: str) -> Result:
         """Apply an entry that is no request of the v3 API, if it is one of the v2 API."""
@@ -200,24 +217,34 @@ class Applier:
         if self.alarms.active:
             self._refuse_write(grows=True)
         found = find_put(data, start, end)
-        if found is None:
-            return self.store.apply_put(etcdserverpb.PutRequest.FromString(data[start:end]))
+        if found is None or self.quotas.active:
+            return self._do_put(etcdserverpb.PutRequest.FromString(data[start:end]))
         key_end, value_start, value_end, lease = found
         key, value = data[start + 2 : key_end], data[value_start:value_end]
         return self.store.apply_plain_put(key, value, lease)
+
+    def _do_put(self, request: etcdserverpb.PutRequest) -> Answer:
+        if self.quotas.active:
+            return self.quotas.write(request, partial(self.store.apply_put, request))
+        return self.store.apply_put(request)
+
+    def _do_delete_range(self, request: etcdserverpb.DeleteRangeRequest) -> Answer:
+        if self.quotas.active:
+            return self.quotas.write(request, partial(self.store.apply_delete_range, request))
+        return self.store.apply_delete_range(request)
 
     def _range(self, payload: bytes) -> tuple[int, bytes]:
         return self.store.apply_range(etcdserverpb.RangeRequest.FromString(payload))
 
     def _delete_range(self, payload: bytes) -> tuple[int, bytes]:
         self._refuse_write()
-        return self.store.apply_delete_range(etcdserverpb.DeleteRangeRequest.FromString(payload))
+        return self._do_delete_range(etcdserverpb.DeleteRangeRequest.FromString(payload))
 
     def _txn(self, payload: bytes, data: bytes) -> tuple[int, bytes]:
         """Apply the TxnRequest `payload` of the entry `data`."""
         user = Identity(*user_of(data)) if self.auth.enabled else None
         flat = self.checked_txns.take(data) or decode_txn(payload)
-        if flat and not self.alarms.active:
+        if flat and not self.alarms.active and not self.quotas.active:
             if user is not None:
                 self.checks.flat_txn(user, flat, leases=not self._has_rules_of_3_5())
             answer = run_flat_txn(self.store, flat)
@@ -228,6 +255,8 @@ class Applier:
             self._refuse_txn(request)
         if user is not None:
             self.checks.txn(user, request, leases=not self._has_rules_of_3_5())
+        if self.quotas.active:
+            return self.quotas.write(request, partial(self._do_txn, request))
         return self._do_txn(request)
 
     def _do_txn(self, request: etcdserverpb.TxnRequest) -> tuple[int, bytes]:
@@ -317,7 +346,7 @@ class Applier:
         self._refuse_write(grows=True)
         request = etcdserverpb.PutRequest.FromString(payload)
         self.checks.put(user, request)
-        return self.store.apply_put(request)
+        return self._do_put(request)
 
     def _range_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
         request = etcdserverpb.RangeRequest.FromString(payload)
@@ -328,7 +357,7 @@ class Applier:
         self._refuse_write()
         request = etcdserverpb.DeleteRangeRequest.FromString(payload)
         self.checks.delete_range(user, request)
-        return self.store.apply_delete_range(request)
+        return self._do_delete_range(request)
 
     def _lease_revoke_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
         self._refuse_write()
@@ -337,6 +366,12 @@ class Applier:
         return self._revoke(lease)
 
     def _revoke(self, lease_id: LeaseID) -> tuple[int, bytes]:
+        if self.quotas.active:
+            keys = self.leases.unordered_keys_of(lease_id)
+            return self.quotas.delete_keys(keys, partial(self._do_revoke, lease_id))
+        return self._do_revoke(lease_id)
+
+    def _do_revoke(self, lease_id: LeaseID) -> tuple[int, bytes]:
         keys = self.leases.unordered_keys_of(lease_id)
         if len(keys) > self.store.step_keys:
             raise NeedsIncrementalRun(self._revoke_in_slices(lease_id, list(keys)))

@@ -183,3 +183,11 @@ def _is_long(data: bytes) -> bool:
         return is_long(etcdserverpb.AuthRoleAddRequest.FromString(payload).name.encode())
     except (Malformed, DecodeError):
         return False  # refused when it is applied
+
+
+_QUOTA_TAGS = (tag_of("quota_set"), tag_of("quota_remove"))
+
+
+def change_quotas(entries: Iterable[Entry]) -> bool:
+    """Whether an entry sets or removes a quota, which only members of format 3 can apply."""
+    return any(entry.data.startswith(_QUOTA_TAGS) for entry in entries)

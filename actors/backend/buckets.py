@@ -43,6 +43,15 @@ SCHEDULED_COMPACTION = b"scheduledCompactRev"  # a revision key
 FINISHED_COMPACTION = b"finishedCompactRev"  # a revision key
 STORAGE_VERSION = b"storageVersion"
 
+# The key of a quota's row is this and its prefix.  In a database the row is in bucket ALARM: the
+# key is no valid AlarmMember, so a release that would ignore the quota fails to start.  In a
+# snapshot file the row is in META, where etcd ignores it.
+QUOTA_ROW = b"\x00trioetcdQuota/"
+
+
+def is_quota(row: tuple[bytes, bytes]) -> bool:
+    return row[0].startswith(QUOTA_ROW)
+
 
 # -- Row keys of users and roles, whose names may be longer than a key.
 #

@@ -1,7 +1,7 @@
 """Converts rows between the backend and a bbolt file: for a backup, a restore or a migration.
 
 The buckets and rows are etcd's, so nearly all are copied unchanged.  Rows of long names have
-another key in the backend (`actors/backend/buckets.py`).
+another key in the backend, and those of quotas another bucket (`actors/backend/buckets.py`).
 Source: etcd server/storage/schema (bucket.go, schema.go, membership.go, confstate.go, cindex.go,
 auth*.go, lease.go).
 """
@@ -31,9 +31,11 @@ from trioetcd.actors.backend.buckets import (
     MEMBERS,
     MEMBERS_REMOVED,
     META,
+    QUOTA_ROW,
     SCHEDULED_COMPACTION,
     STORAGE_VERSION,
     TERM,
+    is_quota,
     name_key,
     name_of,
 )
@@ -43,7 +45,7 @@ from trioetcd.actors.cluster.member import conf_state_json, format_id
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY
 from trioetcd.actors.cluster.v2_store import V2Store
 from trioetcd.actors.raft.types import SnapshotMetadata
-from trioetcd.wire.pb import authpb, etcdserverpb, leasepb, mvccpb
+from trioetcd.wire.pb import authpb, etcdserverpb, leasepb, mvccpb, quotapb
 from trioetcd.wire.pb.lenient_parser import parse, text_of
 from trioetcd.wire.pb.varint import encode
 
@@ -61,7 +63,10 @@ def buckets_of(snapshot: Snapshot, storage_version: str) -> Iterator[tuple[bytes
     for name in sorted(ALL):
         if name == META:
             meta = dict(snapshot.rows(META)) | {STORAGE_VERSION: storage_version.encode()}
+            meta.update(filter(is_quota, snapshot.rows(ALARM)))
             yield META.encode(), sorted(meta.items())
+        elif name == ALARM:
+            yield ALARM.encode(), [row for row in snapshot.rows(ALARM) if not is_quota(row)]
         elif name in BUCKETS:
             yield name.encode(), _by_name(snapshot.rows(name))
         else:
@@ -97,7 +102,11 @@ def rows_for_new_cluster(
                     check_keys(rows)
                 yield bucket, rows
             elif is_kept:
-                yield bucket, _for_new_cluster(bucket, rows)
+                kept = _for_new_cluster(bucket, rows)
+                if bucket == META and any(map(is_quota, kept)):
+                    yield ALARM, [row for row in kept if is_quota(row)]
+                    kept = [row for row in kept if not is_quota(row)]
+                yield bucket, kept
 
 
 def check_keys(rows: list[Row]) -> None:
@@ -187,6 +196,10 @@ def _check_key(row: bytes, keyvalue: bytes) -> None:
 def _check_meta(name: bytes, value: bytes) -> None:
     if name in (SCHEDULED_COMPACTION, FINISHED_COMPACTION):
         check_revision(value)
+    elif (
+        is_quota((name, value)) and name != QUOTA_ROW + quotapb.SetRequest.FromString(value).prefix
+    ):
+        raise ValueError("the quota has another prefix")
 
 
 def _check_lease(row: bytes, value: bytes) -> None:

@@ -10,6 +10,7 @@ is refused until all members understand it.
 
     1  the first release: a user or role name of more than 511 bytes crashes the member
     2  names of any length
+    3  quotas per prefix, which Go's etcd does not have either
 
 Pure.
 Source: etcd server/etcdserver/version/monitor.go, downgrade.go.
@@ -138,7 +139,8 @@ def _lowest(servers: Iterable[str | None]) -> str | None:
 
 FIRST_FORMAT = 1
 LONG_NAMES = 2
-FORMAT = 2  # the format of this release
+QUOTAS = 3
+FORMAT = 3  # the format of this release
 
 
 class Formats:

@@ -11,7 +11,7 @@ from trioetcd.client.cluster import Member
 from trioetcd.client.errors import LeaseLost
 from trioetcd.client.kv import Order
 from trioetcd.client.lease import GrantedLease, TimeToLive
-from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, SavedSnapshot
+from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, SavedSnapshot
 from trioetcd.client.recipes.cache import Change
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
@@ -633,6 +633,10 @@ class Maintenance:
         """A hash of all keys and their history up to `revision`; 0 means the current revision."""
     def move_leader(self, member_id: int, endpoint: str | None = None) -> None:
         """Transfer the leadership to another member.  `endpoint` must be the leader's."""
+    def quotas(self) -> list[Quota]:
+        """All quotas with their current use, ordered by prefix."""
+    def remove_quota(self, prefix: Data) -> None:
+        """Remove the quota of a prefix.  It is refused with NOT_FOUND if there is none."""
     def save_snapshot(
         self,
         path: str | PathLike[str],
@@ -648,6 +652,14 @@ class Maintenance:
         Raises:
             SnapshotDamaged: the data is truncated or fails its checksum.
             OSError: the file cannot be written.
+        """
+    def set_quota(
+        self, prefix: Data, *, max_bytes: int | None = None, max_keys: int | None = None
+    ) -> Quota:
+        """Limit the keys with a prefix; a write beyond a limit raises `QuotaExceeded`.
+
+        It replaces both limits of the prefix, and None is no limit.  Only root manages quotas, and
+        Go's etcd has none.  Raises ValueError: a limit is negative.
         """
     def snapshot(self, endpoint: str | None = None) -> AbstractContextManager[SnapshotChunks]:
         """`with`: read the database of one member, in chunks.

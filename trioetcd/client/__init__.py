@@ -62,6 +62,7 @@ if TYPE_CHECKING:
         KeysHash,
         Maintenance,
         MemberStatus,
+        Quota,
         SavedSnapshot,
         SnapshotChunks,
     )
@@ -79,7 +80,7 @@ _HOMES = {
     **dict.fromkeys(("Alarm", "KeysHash", "Maintenance", "MemberStatus"), "maintenance"),
     "Presence": "recipes.presence",
     **dict.fromkeys(("Job", "PriorityQueue", "Queue"), "recipes.queue"),
-    **dict.fromkeys(("SavedSnapshot", "SnapshotChunks"), "maintenance"),
+    **dict.fromkeys(("Quota", "SavedSnapshot", "SnapshotChunks"), "maintenance"),
     "Terms": "recipes.lock",
 }
 
@@ -125,6 +126,7 @@ __all__ = [
     "PriorityQueue",
     "Put",
     "Queue",
+    "Quota",
     "Retry",
     "SavedSnapshot",
     "SnapshotChunks",

@@ -1,4 +1,4 @@
-"""Maintenance of members: status, alarms, hashes, defragmentation, snapshots.
+"""Maintenance of members: status, alarms, quotas, hashes, defragmentation, snapshots.
 
 Calls about one member go to `endpoint`, one of the URLs that the client was opened with; without
 it, to any of them.
@@ -22,13 +22,15 @@ import trio
 from trioetcd.client.errors import SnapshotDamaged
 from trioetcd.client.transport.calls import Calls, call
 from trioetcd.client.transport.endpoints import Endpoints, decoded
+from trioetcd.client.values import Data, to_bytes
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb import etcdserverpb, quotapb
 from trioetcd.wire.pb.pool import word_of
 from trioetcd.wire.support.durable_files import PendingFile
 
 _MAINTENANCE = "/etcdserverpb.Maintenance"
+_QUOTAS = "/quotapb.Quotas"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +70,23 @@ class KeysHash:
     hash: int
     revision: int
     compact_revision: int
+
+
+@dataclass(frozen=True, slots=True)
+class Quota:
+    """The limits of a prefix, and its use.  Bytes are those of live keys and their values."""
+
+    prefix: bytes
+    max_bytes: int | None  # None: no limit
+    max_keys: int | None
+    used_bytes: int
+    used_keys: int
+
+
+def _quota(one: quotapb.Quota) -> Quota:
+    max_bytes = one.max_bytes if one.HasField("max_bytes") else None
+    max_keys = one.max_keys if one.HasField("max_keys") else None
+    return Quota(one.prefix, max_bytes, max_keys, one.used_bytes, one.used_keys)
 
 
 class Maintenance(Calls):
@@ -123,6 +142,29 @@ class Maintenance(Calls):
         )
         kinds = etcdserverpb.AlarmType.DESCRIPTOR
         return [Alarm(one.memberID, word_of(kinds, one.alarm)) for one in answer.alarms]
+
+    async def set_quota(
+        self, prefix: Data, *, max_bytes: int | None = None, max_keys: int | None = None
+    ) -> Quota:
+        """Limit the keys with a prefix; a write beyond a limit raises `QuotaExceeded`.
+
+        It replaces both limits of the prefix, and None is no limit.  Only root manages quotas, and
+        Go's etcd has none.  Raises ValueError: a limit is negative.
+        """
+        request = quotapb.SetRequest(
+            prefix=to_bytes(prefix), max_bytes=max_bytes, max_keys=max_keys
+        )
+        return _quota(await self.call(f"{_QUOTAS}/Set", request, quotapb.Quota, is_write=True))
+
+    async def quotas(self) -> list[Quota]:
+        """All quotas with their current use, ordered by prefix."""
+        found = await self.call(f"{_QUOTAS}/List", quotapb.ListRequest(), quotapb.ListResponse)
+        return [_quota(one) for one in found.quotas]
+
+    async def remove_quota(self, prefix: Data) -> None:
+        """Remove the quota of a prefix.  It is refused with NOT_FOUND if there is none."""
+        request = quotapb.RemoveRequest(prefix=to_bytes(prefix))
+        await self.call(f"{_QUOTAS}/Remove", request, quotapb.RemoveResponse, is_write=True)
 
     async def defragment(self, endpoint: str | None = None) -> None:
         """Defragment one member's database, which returns free space to the file system."""

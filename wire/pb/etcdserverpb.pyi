@@ -14,6 +14,7 @@ from trioetcd.wire.pb import authpb as _authpb
 import builtins as _builtins
 from trioetcd.wire.pb import membershippb as _membershippb
 from trioetcd.wire.pb import mvccpb as _mvccpb
+from trioetcd.wire.pb import quotapb as _quotapb
 import sys
 import typing as _typing
 
@@ -28,9 +29,7 @@ class _AlarmType:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
 
-class _AlarmTypeEnumTypeWrapper(
-    _enum_type_wrapper._EnumTypeWrapper[_AlarmType.ValueType], _builtins.type
-):
+class _AlarmTypeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_AlarmType.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     NONE: _AlarmType.ValueType  # 0
     NOSPACE: _AlarmType.ValueType  # 1
@@ -65,16 +64,7 @@ class ResponseHeader(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "cluster_id",
-        b"cluster_id",
-        "member_id",
-        b"member_id",
-        "raft_term",
-        b"raft_term",
-        "revision",
-        b"revision",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "member_id", b"member_id", "raft_term", b"raft_term", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -88,10 +78,7 @@ class RangeRequest(_message.Message):
         ValueType = _typing.NewType("ValueType", _builtins.int)
         V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _SortOrderEnumTypeWrapper(
-        _enum_type_wrapper._EnumTypeWrapper[RangeRequest._SortOrder.ValueType],
-        _builtins.type,
-    ):
+    class _SortOrderEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[RangeRequest._SortOrder.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         NONE: RangeRequest._SortOrder.ValueType  # 0
         ASCEND: RangeRequest._SortOrder.ValueType  # 1
@@ -106,10 +93,7 @@ class RangeRequest(_message.Message):
         ValueType = _typing.NewType("ValueType", _builtins.int)
         V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _SortTargetEnumTypeWrapper(
-        _enum_type_wrapper._EnumTypeWrapper[RangeRequest._SortTarget.ValueType],
-        _builtins.type,
-    ):
+    class _SortTargetEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[RangeRequest._SortTarget.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         KEY: RangeRequest._SortTarget.ValueType  # 0
         VERSION: RangeRequest._SortTarget.ValueType  # 1
@@ -169,34 +153,7 @@ class RangeRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "count_only",
-        b"count_only",
-        "key",
-        b"key",
-        "keys_only",
-        b"keys_only",
-        "limit",
-        b"limit",
-        "max_create_revision",
-        b"max_create_revision",
-        "max_mod_revision",
-        b"max_mod_revision",
-        "min_create_revision",
-        b"min_create_revision",
-        "min_mod_revision",
-        b"min_mod_revision",
-        "range_end",
-        b"range_end",
-        "revision",
-        b"revision",
-        "serializable",
-        b"serializable",
-        "sort_order",
-        b"sort_order",
-        "sort_target",
-        b"sort_target",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count_only", b"count_only", "key", b"key", "keys_only", b"keys_only", "limit", b"limit", "max_create_revision", b"max_create_revision", "max_mod_revision", b"max_mod_revision", "min_create_revision", b"min_create_revision", "min_mod_revision", b"min_mod_revision", "range_end", b"range_end", "revision", b"revision", "serializable", b"serializable", "sort_order", b"sort_order", "sort_target", b"sort_target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -226,9 +183,7 @@ class RangeResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "count", b"count", "header", b"header", "kvs", b"kvs", "more", b"more"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "header", b"header", "kvs", b"kvs", "more", b"more"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -262,20 +217,7 @@ class PutRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ignore_lease",
-        b"ignore_lease",
-        "ignore_value",
-        b"ignore_value",
-        "key",
-        b"key",
-        "lease",
-        b"lease",
-        "prev_kv",
-        b"prev_kv",
-        "value",
-        b"value",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ignore_lease", b"ignore_lease", "ignore_value", b"ignore_value", "key", b"key", "lease", b"lease", "prev_kv", b"prev_kv", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -297,13 +239,9 @@ class PutResponse(_message.Message):
         header: Global___ResponseHeader | None = ...,
         prev_kv: _mvccpb.KeyValue | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "prev_kv", b"prev_kv"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "prev_kv", b"prev_kv"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "prev_kv", b"prev_kv"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "prev_kv", b"prev_kv"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -328,9 +266,7 @@ class DeleteRangeRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "key", b"key", "prev_kv", b"prev_kv", "range_end", b"range_end"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "prev_kv", b"prev_kv", "range_end", b"range_end"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -347,9 +283,7 @@ class DeleteRangeResponse(_message.Message):
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
-    def prev_kvs(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[_mvccpb.KeyValue]: ...
+    def prev_kvs(self) -> _containers.RepeatedCompositeFieldContainer[_mvccpb.KeyValue]: ...
     def __init__(
         self,
         *,
@@ -359,9 +293,7 @@ class DeleteRangeResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "deleted", b"deleted", "header", b"header", "prev_kvs", b"prev_kvs"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["deleted", b"deleted", "header", b"header", "prev_kvs", b"prev_kvs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -391,39 +323,13 @@ class RequestOp(_message.Message):
         request_delete_range: Global___DeleteRangeRequest | None = ...,
         request_txn: Global___TxnRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "request",
-        b"request",
-        "request_delete_range",
-        b"request_delete_range",
-        "request_put",
-        b"request_put",
-        "request_range",
-        b"request_range",
-        "request_txn",
-        b"request_txn",
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "request_delete_range", b"request_delete_range", "request_put", b"request_put", "request_range", b"request_range", "request_txn", b"request_txn"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "request",
-        b"request",
-        "request_delete_range",
-        b"request_delete_range",
-        "request_put",
-        b"request_put",
-        "request_range",
-        b"request_range",
-        "request_txn",
-        b"request_txn",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["request", b"request", "request_delete_range", b"request_delete_range", "request_put", b"request_put", "request_range", b"request_range", "request_txn", b"request_txn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_request: _TypeAlias = _typing.Literal[
-        "request_range", "request_put", "request_delete_range", "request_txn"
-    ]  # noqa: Y015
+    _WhichOneofReturnType_request: _TypeAlias = _typing.Literal["request_range", "request_put", "request_delete_range", "request_txn"]  # noqa: Y015
     _WhichOneofArgType_request: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015
-    def WhichOneof(
-        self, oneof_group: _WhichOneofArgType_request
-    ) -> _WhichOneofReturnType_request | None: ...
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_request) -> _WhichOneofReturnType_request | None: ...
 
 Global___RequestOp: _TypeAlias = RequestOp  # noqa: Y015
 
@@ -451,39 +357,13 @@ class ResponseOp(_message.Message):
         response_delete_range: Global___DeleteRangeResponse | None = ...,
         response_txn: Global___TxnResponse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "response",
-        b"response",
-        "response_delete_range",
-        b"response_delete_range",
-        "response_put",
-        b"response_put",
-        "response_range",
-        b"response_range",
-        "response_txn",
-        b"response_txn",
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["response", b"response", "response_delete_range", b"response_delete_range", "response_put", b"response_put", "response_range", b"response_range", "response_txn", b"response_txn"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "response",
-        b"response",
-        "response_delete_range",
-        b"response_delete_range",
-        "response_put",
-        b"response_put",
-        "response_range",
-        b"response_range",
-        "response_txn",
-        b"response_txn",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["response", b"response", "response_delete_range", b"response_delete_range", "response_put", b"response_put", "response_range", b"response_range", "response_txn", b"response_txn"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_response: _TypeAlias = _typing.Literal[
-        "response_range", "response_put", "response_delete_range", "response_txn"
-    ]  # noqa: Y015
+    _WhichOneofReturnType_response: _TypeAlias = _typing.Literal["response_range", "response_put", "response_delete_range", "response_txn"]  # noqa: Y015
     _WhichOneofArgType_response: _TypeAlias = _typing.Literal["response", b"response"]  # noqa: Y015
-    def WhichOneof(
-        self, oneof_group: _WhichOneofArgType_response
-    ) -> _WhichOneofReturnType_response | None: ...
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_response) -> _WhichOneofReturnType_response | None: ...
 
 Global___ResponseOp: _TypeAlias = ResponseOp  # noqa: Y015
 
@@ -495,10 +375,7 @@ class Compare(_message.Message):
         ValueType = _typing.NewType("ValueType", _builtins.int)
         V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _CompareResultEnumTypeWrapper(
-        _enum_type_wrapper._EnumTypeWrapper[Compare._CompareResult.ValueType],
-        _builtins.type,
-    ):
+    class _CompareResultEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Compare._CompareResult.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         EQUAL: Compare._CompareResult.ValueType  # 0
         GREATER: Compare._CompareResult.ValueType  # 1
@@ -515,10 +392,7 @@ class Compare(_message.Message):
         ValueType = _typing.NewType("ValueType", _builtins.int)
         V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _CompareTargetEnumTypeWrapper(
-        _enum_type_wrapper._EnumTypeWrapper[Compare._CompareTarget.ValueType],
-        _builtins.type,
-    ):
+    class _CompareTargetEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Compare._CompareTarget.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         VERSION: Compare._CompareTarget.ValueType  # 0
         CREATE: Compare._CompareTarget.ValueType  # 1
@@ -564,53 +438,13 @@ class Compare(_message.Message):
         lease: _builtins.int = ...,
         range_end: _builtins.bytes = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "create_revision",
-        b"create_revision",
-        "lease",
-        b"lease",
-        "mod_revision",
-        b"mod_revision",
-        "target_union",
-        b"target_union",
-        "value",
-        b"value",
-        "version",
-        b"version",
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["create_revision", b"create_revision", "lease", b"lease", "mod_revision", b"mod_revision", "target_union", b"target_union", "value", b"value", "version", b"version"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "create_revision",
-        b"create_revision",
-        "key",
-        b"key",
-        "lease",
-        b"lease",
-        "mod_revision",
-        b"mod_revision",
-        "range_end",
-        b"range_end",
-        "result",
-        b"result",
-        "target",
-        b"target",
-        "target_union",
-        b"target_union",
-        "value",
-        b"value",
-        "version",
-        b"version",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_revision", b"create_revision", "key", b"key", "lease", b"lease", "mod_revision", b"mod_revision", "range_end", b"range_end", "result", b"result", "target", b"target", "target_union", b"target_union", "value", b"value", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_target_union: _TypeAlias = _typing.Literal[
-        "version", "create_revision", "mod_revision", "value", "lease"
-    ]  # noqa: Y015
-    _WhichOneofArgType_target_union: _TypeAlias = _typing.Literal[
-        "target_union", b"target_union"
-    ]  # noqa: Y015
-    def WhichOneof(
-        self, oneof_group: _WhichOneofArgType_target_union
-    ) -> _WhichOneofReturnType_target_union | None: ...
+    _WhichOneofReturnType_target_union: _TypeAlias = _typing.Literal["version", "create_revision", "mod_revision", "value", "lease"]  # noqa: Y015
+    _WhichOneofArgType_target_union: _TypeAlias = _typing.Literal["target_union", b"target_union"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_target_union) -> _WhichOneofReturnType_target_union | None: ...
 
 Global___Compare: _TypeAlias = Compare  # noqa: Y015
 
@@ -622,17 +456,11 @@ class TxnRequest(_message.Message):
     SUCCESS_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
     @_builtins.property
-    def compare(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___Compare]: ...
+    def compare(self) -> _containers.RepeatedCompositeFieldContainer[Global___Compare]: ...
     @_builtins.property
-    def success(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___RequestOp]: ...
+    def success(self) -> _containers.RepeatedCompositeFieldContainer[Global___RequestOp]: ...
     @_builtins.property
-    def failure(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___RequestOp]: ...
+    def failure(self) -> _containers.RepeatedCompositeFieldContainer[Global___RequestOp]: ...
     def __init__(
         self,
         *,
@@ -642,9 +470,7 @@ class TxnRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "compare", b"compare", "failure", b"failure", "success", b"success"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare", b"compare", "failure", b"failure", "success", b"success"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -661,9 +487,7 @@ class TxnResponse(_message.Message):
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
-    def responses(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___ResponseOp]: ...
+    def responses(self) -> _containers.RepeatedCompositeFieldContainer[Global___ResponseOp]: ...
     def __init__(
         self,
         *,
@@ -673,9 +497,7 @@ class TxnResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "responses", b"responses", "succeeded", b"succeeded"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "responses", b"responses", "succeeded", b"succeeded"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -697,9 +519,7 @@ class CompactionRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "physical", b"physical", "revision", b"revision"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["physical", b"physical", "revision", b"revision"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -782,16 +602,7 @@ class HashKVResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "compact_revision",
-        b"compact_revision",
-        "hash",
-        b"hash",
-        "hash_revision",
-        b"hash_revision",
-        "header",
-        b"header",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compact_revision", b"compact_revision", "hash", b"hash", "hash_revision", b"hash_revision", "header", b"header"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -814,9 +625,7 @@ class HashResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "hash", b"hash", "header", b"header"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hash", b"hash", "header", b"header"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -860,16 +669,7 @@ class SnapshotResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "blob",
-        b"blob",
-        "header",
-        b"header",
-        "remaining_bytes",
-        b"remaining_bytes",
-        "version",
-        b"version",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blob", b"blob", "header", b"header", "remaining_bytes", b"remaining_bytes", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -895,37 +695,13 @@ class WatchRequest(_message.Message):
         cancel_request: Global___WatchCancelRequest | None = ...,
         progress_request: Global___WatchProgressRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "cancel_request",
-        b"cancel_request",
-        "create_request",
-        b"create_request",
-        "progress_request",
-        b"progress_request",
-        "request_union",
-        b"request_union",
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cancel_request", b"cancel_request", "create_request", b"create_request", "progress_request", b"progress_request", "request_union", b"request_union"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "cancel_request",
-        b"cancel_request",
-        "create_request",
-        b"create_request",
-        "progress_request",
-        b"progress_request",
-        "request_union",
-        b"request_union",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cancel_request", b"cancel_request", "create_request", b"create_request", "progress_request", b"progress_request", "request_union", b"request_union"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_request_union: _TypeAlias = _typing.Literal[
-        "create_request", "cancel_request", "progress_request"
-    ]  # noqa: Y015
-    _WhichOneofArgType_request_union: _TypeAlias = _typing.Literal[
-        "request_union", b"request_union"
-    ]  # noqa: Y015
-    def WhichOneof(
-        self, oneof_group: _WhichOneofArgType_request_union
-    ) -> _WhichOneofReturnType_request_union | None: ...
+    _WhichOneofReturnType_request_union: _TypeAlias = _typing.Literal["create_request", "cancel_request", "progress_request"]  # noqa: Y015
+    _WhichOneofArgType_request_union: _TypeAlias = _typing.Literal["request_union", b"request_union"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_request_union) -> _WhichOneofReturnType_request_union | None: ...
 
 Global___WatchRequest: _TypeAlias = WatchRequest  # noqa: Y015
 
@@ -937,10 +713,7 @@ class WatchCreateRequest(_message.Message):
         ValueType = _typing.NewType("ValueType", _builtins.int)
         V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _FilterTypeEnumTypeWrapper(
-        _enum_type_wrapper._EnumTypeWrapper[WatchCreateRequest._FilterType.ValueType],
-        _builtins.type,
-    ):
+    class _FilterTypeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[WatchCreateRequest._FilterType.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         NOPUT: WatchCreateRequest._FilterType.ValueType  # 0
         NODELETE: WatchCreateRequest._FilterType.ValueType  # 1
@@ -965,11 +738,7 @@ class WatchCreateRequest(_message.Message):
     watch_id: _builtins.int
     fragment: _builtins.bool
     @_builtins.property
-    def filters(
-        self,
-    ) -> _containers.RepeatedScalarFieldContainer[
-        Global___WatchCreateRequest.FilterType.ValueType
-    ]: ...
+    def filters(self) -> _containers.RepeatedScalarFieldContainer[Global___WatchCreateRequest.FilterType.ValueType]: ...
     def __init__(
         self,
         *,
@@ -977,32 +746,14 @@ class WatchCreateRequest(_message.Message):
         range_end: _builtins.bytes = ...,
         start_revision: _builtins.int = ...,
         progress_notify: _builtins.bool = ...,
-        filters: _abc.Iterable[Global___WatchCreateRequest.FilterType.ValueType]
-        | None = ...,
+        filters: _abc.Iterable[Global___WatchCreateRequest.FilterType.ValueType] | None = ...,
         prev_kv: _builtins.bool = ...,
         watch_id: _builtins.int = ...,
         fragment: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "filters",
-        b"filters",
-        "fragment",
-        b"fragment",
-        "key",
-        b"key",
-        "prev_kv",
-        b"prev_kv",
-        "progress_notify",
-        b"progress_notify",
-        "range_end",
-        b"range_end",
-        "start_revision",
-        b"start_revision",
-        "watch_id",
-        b"watch_id",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["filters", b"filters", "fragment", b"fragment", "key", b"key", "prev_kv", b"prev_kv", "progress_notify", b"progress_notify", "range_end", b"range_end", "start_revision", b"start_revision", "watch_id", b"watch_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1078,24 +829,7 @@ class WatchResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "cancel_reason",
-        b"cancel_reason",
-        "canceled",
-        b"canceled",
-        "compact_revision",
-        b"compact_revision",
-        "created",
-        b"created",
-        "events",
-        b"events",
-        "fragment",
-        b"fragment",
-        "header",
-        b"header",
-        "watch_id",
-        b"watch_id",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cancel_reason", b"cancel_reason", "canceled", b"canceled", "compact_revision", b"compact_revision", "created", b"created", "events", b"events", "fragment", b"fragment", "header", b"header", "watch_id", b"watch_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1146,9 +880,7 @@ class LeaseGrantResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ID", b"ID", "TTL", b"TTL", "error", b"error", "header", b"header"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "TTL", b"TTL", "error", b"error", "header", b"header"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1209,9 +941,7 @@ class LeaseCheckpoint(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ID", b"ID", "remaining_TTL", b"remaining_TTL"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "remaining_TTL", b"remaining_TTL"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1223,9 +953,7 @@ class LeaseCheckpointRequest(_message.Message):
 
     CHECKPOINTS_FIELD_NUMBER: _builtins.int
     @_builtins.property
-    def checkpoints(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___LeaseCheckpoint]: ...
+    def checkpoints(self) -> _containers.RepeatedCompositeFieldContainer[Global___LeaseCheckpoint]: ...
     def __init__(
         self,
         *,
@@ -1298,9 +1026,7 @@ class LeaseKeepAliveResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ID", b"ID", "TTL", b"TTL", "header", b"header"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "TTL", b"TTL", "header", b"header"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1355,18 +1081,7 @@ class LeaseTimeToLiveResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ID",
-        b"ID",
-        "TTL",
-        b"TTL",
-        "grantedTTL",
-        b"grantedTTL",
-        "header",
-        b"header",
-        "keys",
-        b"keys",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "TTL", b"TTL", "grantedTTL", b"grantedTTL", "header", b"header", "keys", b"keys"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1415,9 +1130,7 @@ class LeaseLeasesResponse(_message.Message):
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
-    def leases(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___LeaseStatus]: ...
+    def leases(self) -> _containers.RepeatedCompositeFieldContainer[Global___LeaseStatus]: ...
     def __init__(
         self,
         *,
@@ -1426,9 +1139,7 @@ class LeaseLeasesResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "leases", b"leases"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "leases", b"leases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1461,18 +1172,7 @@ class Member(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ID",
-        b"ID",
-        "clientURLs",
-        b"clientURLs",
-        "isLearner",
-        b"isLearner",
-        "name",
-        b"name",
-        "peerURLs",
-        b"peerURLs",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "clientURLs", b"clientURLs", "isLearner", b"isLearner", "name", b"name", "peerURLs", b"peerURLs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1495,9 +1195,7 @@ class MemberAddRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "isLearner", b"isLearner", "peerURLs", b"peerURLs"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["isLearner", b"isLearner", "peerURLs", b"peerURLs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1515,9 +1213,7 @@ class MemberAddResponse(_message.Message):
     @_builtins.property
     def member(self) -> Global___Member: ...
     @_builtins.property
-    def members(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     def __init__(
         self,
         *,
@@ -1525,13 +1221,9 @@ class MemberAddResponse(_message.Message):
         member: Global___Member | None = ...,
         members: _abc.Iterable[Global___Member] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "member", b"member"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "member", b"member"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "member", b"member", "members", b"members"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "member", b"member", "members", b"members"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1565,9 +1257,7 @@ class MemberRemoveResponse(_message.Message):
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
-    def members(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     def __init__(
         self,
         *,
@@ -1576,9 +1266,7 @@ class MemberRemoveResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "members", b"members"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "members", b"members"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1601,9 +1289,7 @@ class MemberUpdateRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ID", b"ID", "peerURLs", b"peerURLs"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "peerURLs", b"peerURLs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1618,9 +1304,7 @@ class MemberUpdateResponse(_message.Message):
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
-    def members(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     def __init__(
         self,
         *,
@@ -1629,9 +1313,7 @@ class MemberUpdateResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "members", b"members"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "members", b"members"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1665,9 +1347,7 @@ class MemberListResponse(_message.Message):
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
-    def members(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     def __init__(
         self,
         *,
@@ -1676,9 +1356,7 @@ class MemberListResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "members", b"members"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "members", b"members"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1712,9 +1390,7 @@ class MemberPromoteResponse(_message.Message):
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
-    def members(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]: ...
     def __init__(
         self,
         *,
@@ -1723,9 +1399,7 @@ class MemberPromoteResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "members", b"members"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "members", b"members"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1813,10 +1487,7 @@ class AlarmRequest(_message.Message):
         ValueType = _typing.NewType("ValueType", _builtins.int)
         V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _AlarmActionEnumTypeWrapper(
-        _enum_type_wrapper._EnumTypeWrapper[AlarmRequest._AlarmAction.ValueType],
-        _builtins.type,
-    ):
+    class _AlarmActionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[AlarmRequest._AlarmAction.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         GET: AlarmRequest._AlarmAction.ValueType  # 0
         ACTIVATE: AlarmRequest._AlarmAction.ValueType  # 1
@@ -1842,9 +1513,7 @@ class AlarmRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "action", b"action", "alarm", b"alarm", "memberID", b"memberID"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "alarm", b"alarm", "memberID", b"memberID"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1866,9 +1535,7 @@ class AlarmMember(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "alarm", b"alarm", "memberID", b"memberID"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "memberID", b"memberID"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1883,9 +1550,7 @@ class AlarmResponse(_message.Message):
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
-    def alarms(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___AlarmMember]: ...
+    def alarms(self) -> _containers.RepeatedCompositeFieldContainer[Global___AlarmMember]: ...
     def __init__(
         self,
         *,
@@ -1894,9 +1559,7 @@ class AlarmResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "alarms", b"alarms", "header", b"header"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarms", b"alarms", "header", b"header"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1910,20 +1573,13 @@ class DowngradeRequest(_message.Message):
         ValueType = _typing.NewType("ValueType", _builtins.int)
         V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _DowngradeActionEnumTypeWrapper(
-        _enum_type_wrapper._EnumTypeWrapper[
-            DowngradeRequest._DowngradeAction.ValueType
-        ],
-        _builtins.type,
-    ):
+    class _DowngradeActionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[DowngradeRequest._DowngradeAction.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         VALIDATE: DowngradeRequest._DowngradeAction.ValueType  # 0
         ENABLE: DowngradeRequest._DowngradeAction.ValueType  # 1
         CANCEL: DowngradeRequest._DowngradeAction.ValueType  # 2
 
-    class DowngradeAction(
-        _DowngradeAction, metaclass=_DowngradeActionEnumTypeWrapper
-    ): ...
+    class DowngradeAction(_DowngradeAction, metaclass=_DowngradeActionEnumTypeWrapper): ...
     VALIDATE: DowngradeRequest.DowngradeAction.ValueType  # 0
     ENABLE: DowngradeRequest.DowngradeAction.ValueType  # 1
     CANCEL: DowngradeRequest.DowngradeAction.ValueType  # 2
@@ -1940,9 +1596,7 @@ class DowngradeRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "action", b"action", "version", b"version"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1965,9 +1619,7 @@ class DowngradeResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "version", b"version"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2057,38 +1709,9 @@ class StatusResponse(_message.Message):
         dbSizeQuota: _builtins.int = ...,
         downgradeInfo: Global___DowngradeInfo | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "downgradeInfo", b"downgradeInfo", "header", b"header"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["downgradeInfo", b"downgradeInfo", "header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "dbSize",
-        b"dbSize",
-        "dbSizeInUse",
-        b"dbSizeInUse",
-        "dbSizeQuota",
-        b"dbSizeQuota",
-        "downgradeInfo",
-        b"downgradeInfo",
-        "errors",
-        b"errors",
-        "header",
-        b"header",
-        "isLearner",
-        b"isLearner",
-        "leader",
-        b"leader",
-        "raftAppliedIndex",
-        b"raftAppliedIndex",
-        "raftIndex",
-        b"raftIndex",
-        "raftTerm",
-        b"raftTerm",
-        "storageVersion",
-        b"storageVersion",
-        "version",
-        b"version",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dbSize", b"dbSize", "dbSizeInUse", b"dbSizeInUse", "dbSizeQuota", b"dbSizeQuota", "downgradeInfo", b"downgradeInfo", "errors", b"errors", "header", b"header", "isLearner", b"isLearner", "leader", b"leader", "raftAppliedIndex", b"raftAppliedIndex", "raftIndex", b"raftIndex", "raftTerm", b"raftTerm", "storageVersion", b"storageVersion", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2110,9 +1733,7 @@ class DowngradeInfo(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "enabled", b"enabled", "targetVersion", b"targetVersion"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["enabled", b"enabled", "targetVersion", b"targetVersion"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2179,9 +1800,7 @@ class AuthenticateRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "name", b"name", "password", b"password"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "password", b"password"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2210,16 +1829,7 @@ class AuthUserAddRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "hashedPassword",
-        b"hashedPassword",
-        "name",
-        b"name",
-        "options",
-        b"options",
-        "password",
-        b"password",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hashedPassword", b"hashedPassword", "name", b"name", "options", b"options", "password", b"password"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2282,9 +1892,7 @@ class AuthUserChangePasswordRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "hashedPassword", b"hashedPassword", "name", b"name", "password", b"password"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hashedPassword", b"hashedPassword", "name", b"name", "password", b"password"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2463,9 +2071,7 @@ class AuthRoleRevokePermissionRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "key", b"key", "range_end", b"range_end", "role", b"role"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "range_end", b"range_end", "role", b"role"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2531,9 +2137,7 @@ class AuthStatusResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "authRevision", b"authRevision", "enabled", b"enabled", "header", b"header"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authRevision", b"authRevision", "enabled", b"enabled", "header", b"header"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2556,9 +2160,7 @@ class AuthenticateResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "token", b"token"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2602,9 +2204,7 @@ class AuthUserGetResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "roles", b"roles"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "roles", b"roles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2719,9 +2319,7 @@ class AuthRoleGetResponse(_message.Message):
     @_builtins.property
     def header(self) -> Global___ResponseHeader: ...
     @_builtins.property
-    def perm(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[_authpb.Permission]: ...
+    def perm(self) -> _containers.RepeatedCompositeFieldContainer[_authpb.Permission]: ...
     def __init__(
         self,
         *,
@@ -2730,9 +2328,7 @@ class AuthRoleGetResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "perm", b"perm"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "perm", b"perm"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2756,9 +2352,7 @@ class AuthRoleListResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "roles", b"roles"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "roles", b"roles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2782,9 +2376,7 @@ class AuthUserListResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "header", b"header", "users", b"users"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2864,9 +2456,7 @@ class RangeStreamResponse(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["range_response", b"range_response"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "range_response", b"range_response"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["range_response", b"range_response"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2893,9 +2483,7 @@ class RequestHeader(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ID", b"ID", "auth_revision", b"auth_revision", "username", b"username"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "auth_revision", b"auth_revision", "username", b"username"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2920,9 +2508,7 @@ class InternalAuthenticateRequest(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "name", b"name", "password", b"password", "simple_token", b"simple_token"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "password", b"password", "simple_token", b"simple_token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2968,6 +2554,8 @@ class InternalRaftRequest(_message.Message):
     CLUSTER_VERSION_SET_FIELD_NUMBER: _builtins.int
     CLUSTER_MEMBER_ATTR_SET_FIELD_NUMBER: _builtins.int
     DOWNGRADE_INFO_SET_FIELD_NUMBER: _builtins.int
+    QUOTA_SET_FIELD_NUMBER: _builtins.int
+    QUOTA_REMOVE_FIELD_NUMBER: _builtins.int
     ID: _builtins.int
     @_builtins.property
     def header(self) -> Global___RequestHeader: ...
@@ -3024,15 +2612,19 @@ class InternalRaftRequest(_message.Message):
     @_builtins.property
     def auth_role_grant_permission(self) -> Global___AuthRoleGrantPermissionRequest: ...
     @_builtins.property
-    def auth_role_revoke_permission(
-        self,
-    ) -> Global___AuthRoleRevokePermissionRequest: ...
+    def auth_role_revoke_permission(self) -> Global___AuthRoleRevokePermissionRequest: ...
     @_builtins.property
     def cluster_version_set(self) -> _membershippb.ClusterVersionSetRequest: ...
     @_builtins.property
     def cluster_member_attr_set(self) -> _membershippb.ClusterMemberAttrSetRequest: ...
     @_builtins.property
     def downgrade_info_set(self) -> _membershippb.DowngradeInfoSetRequest: ...
+    @_builtins.property
+    def quota_set(self) -> _quotapb.SetRequest:
+        """Of trioetcd alone, far from etcd's numbers."""
+
+    @_builtins.property
+    def quota_remove(self) -> _quotapb.RemoveRequest: ...
     def __init__(
         self,
         *,
@@ -3063,145 +2655,17 @@ class InternalRaftRequest(_message.Message):
         auth_role_add: Global___AuthRoleAddRequest | None = ...,
         auth_role_delete: Global___AuthRoleDeleteRequest | None = ...,
         auth_role_get: Global___AuthRoleGetRequest | None = ...,
-        auth_role_grant_permission: Global___AuthRoleGrantPermissionRequest
-        | None = ...,
-        auth_role_revoke_permission: Global___AuthRoleRevokePermissionRequest
-        | None = ...,
+        auth_role_grant_permission: Global___AuthRoleGrantPermissionRequest | None = ...,
+        auth_role_revoke_permission: Global___AuthRoleRevokePermissionRequest | None = ...,
         cluster_version_set: _membershippb.ClusterVersionSetRequest | None = ...,
         cluster_member_attr_set: _membershippb.ClusterMemberAttrSetRequest | None = ...,
         downgrade_info_set: _membershippb.DowngradeInfoSetRequest | None = ...,
+        quota_set: _quotapb.SetRequest | None = ...,
+        quota_remove: _quotapb.RemoveRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "alarm",
-        b"alarm",
-        "auth_disable",
-        b"auth_disable",
-        "auth_enable",
-        b"auth_enable",
-        "auth_role_add",
-        b"auth_role_add",
-        "auth_role_delete",
-        b"auth_role_delete",
-        "auth_role_get",
-        b"auth_role_get",
-        "auth_role_grant_permission",
-        b"auth_role_grant_permission",
-        "auth_role_list",
-        b"auth_role_list",
-        "auth_role_revoke_permission",
-        b"auth_role_revoke_permission",
-        "auth_status",
-        b"auth_status",
-        "auth_user_add",
-        b"auth_user_add",
-        "auth_user_change_password",
-        b"auth_user_change_password",
-        "auth_user_delete",
-        b"auth_user_delete",
-        "auth_user_get",
-        b"auth_user_get",
-        "auth_user_grant_role",
-        b"auth_user_grant_role",
-        "auth_user_list",
-        b"auth_user_list",
-        "auth_user_revoke_role",
-        b"auth_user_revoke_role",
-        "authenticate",
-        b"authenticate",
-        "cluster_member_attr_set",
-        b"cluster_member_attr_set",
-        "cluster_version_set",
-        b"cluster_version_set",
-        "compaction",
-        b"compaction",
-        "delete_range",
-        b"delete_range",
-        "downgrade_info_set",
-        b"downgrade_info_set",
-        "header",
-        b"header",
-        "lease_checkpoint",
-        b"lease_checkpoint",
-        "lease_grant",
-        b"lease_grant",
-        "lease_revoke",
-        b"lease_revoke",
-        "put",
-        b"put",
-        "range",
-        b"range",
-        "txn",
-        b"txn",
-        "v2",
-        b"v2",
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "auth_disable", b"auth_disable", "auth_enable", b"auth_enable", "auth_role_add", b"auth_role_add", "auth_role_delete", b"auth_role_delete", "auth_role_get", b"auth_role_get", "auth_role_grant_permission", b"auth_role_grant_permission", "auth_role_list", b"auth_role_list", "auth_role_revoke_permission", b"auth_role_revoke_permission", "auth_status", b"auth_status", "auth_user_add", b"auth_user_add", "auth_user_change_password", b"auth_user_change_password", "auth_user_delete", b"auth_user_delete", "auth_user_get", b"auth_user_get", "auth_user_grant_role", b"auth_user_grant_role", "auth_user_list", b"auth_user_list", "auth_user_revoke_role", b"auth_user_revoke_role", "authenticate", b"authenticate", "cluster_member_attr_set", b"cluster_member_attr_set", "cluster_version_set", b"cluster_version_set", "compaction", b"compaction", "delete_range", b"delete_range", "downgrade_info_set", b"downgrade_info_set", "header", b"header", "lease_checkpoint", b"lease_checkpoint", "lease_grant", b"lease_grant", "lease_revoke", b"lease_revoke", "put", b"put", "quota_remove", b"quota_remove", "quota_set", b"quota_set", "range", b"range", "txn", b"txn", "v2", b"v2"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ID",
-        b"ID",
-        "alarm",
-        b"alarm",
-        "auth_disable",
-        b"auth_disable",
-        "auth_enable",
-        b"auth_enable",
-        "auth_role_add",
-        b"auth_role_add",
-        "auth_role_delete",
-        b"auth_role_delete",
-        "auth_role_get",
-        b"auth_role_get",
-        "auth_role_grant_permission",
-        b"auth_role_grant_permission",
-        "auth_role_list",
-        b"auth_role_list",
-        "auth_role_revoke_permission",
-        b"auth_role_revoke_permission",
-        "auth_status",
-        b"auth_status",
-        "auth_user_add",
-        b"auth_user_add",
-        "auth_user_change_password",
-        b"auth_user_change_password",
-        "auth_user_delete",
-        b"auth_user_delete",
-        "auth_user_get",
-        b"auth_user_get",
-        "auth_user_grant_role",
-        b"auth_user_grant_role",
-        "auth_user_list",
-        b"auth_user_list",
-        "auth_user_revoke_role",
-        b"auth_user_revoke_role",
-        "authenticate",
-        b"authenticate",
-        "cluster_member_attr_set",
-        b"cluster_member_attr_set",
-        "cluster_version_set",
-        b"cluster_version_set",
-        "compaction",
-        b"compaction",
-        "delete_range",
-        b"delete_range",
-        "downgrade_info_set",
-        b"downgrade_info_set",
-        "header",
-        b"header",
-        "lease_checkpoint",
-        b"lease_checkpoint",
-        "lease_grant",
-        b"lease_grant",
-        "lease_revoke",
-        b"lease_revoke",
-        "put",
-        b"put",
-        "range",
-        b"range",
-        "txn",
-        b"txn",
-        "v2",
-        b"v2",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ID", b"ID", "alarm", b"alarm", "auth_disable", b"auth_disable", "auth_enable", b"auth_enable", "auth_role_add", b"auth_role_add", "auth_role_delete", b"auth_role_delete", "auth_role_get", b"auth_role_get", "auth_role_grant_permission", b"auth_role_grant_permission", "auth_role_list", b"auth_role_list", "auth_role_revoke_permission", b"auth_role_revoke_permission", "auth_status", b"auth_status", "auth_user_add", b"auth_user_add", "auth_user_change_password", b"auth_user_change_password", "auth_user_delete", b"auth_user_delete", "auth_user_get", b"auth_user_get", "auth_user_grant_role", b"auth_user_grant_role", "auth_user_list", b"auth_user_list", "auth_user_revoke_role", b"auth_user_revoke_role", "authenticate", b"authenticate", "cluster_member_attr_set", b"cluster_member_attr_set", "cluster_version_set", b"cluster_version_set", "compaction", b"compaction", "delete_range", b"delete_range", "downgrade_info_set", b"downgrade_info_set", "header", b"header", "lease_checkpoint", b"lease_checkpoint", "lease_grant", b"lease_grant", "lease_revoke", b"lease_revoke", "put", b"put", "quota_remove", b"quota_remove", "quota_set", b"quota_set", "range", b"range", "txn", b"txn", "v2", b"v2"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3270,42 +2734,7 @@ class Request(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "Dir",
-        b"Dir",
-        "Expiration",
-        b"Expiration",
-        "ID",
-        b"ID",
-        "Method",
-        b"Method",
-        "Path",
-        b"Path",
-        "PrevExist",
-        b"PrevExist",
-        "PrevIndex",
-        b"PrevIndex",
-        "PrevValue",
-        b"PrevValue",
-        "Quorum",
-        b"Quorum",
-        "Recursive",
-        b"Recursive",
-        "Refresh",
-        b"Refresh",
-        "Since",
-        b"Since",
-        "Sorted",
-        b"Sorted",
-        "Stream",
-        b"Stream",
-        "Time",
-        b"Time",
-        "Val",
-        b"Val",
-        "Wait",
-        b"Wait",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["Dir", b"Dir", "Expiration", b"Expiration", "ID", b"ID", "Method", b"Method", "Path", b"Path", "PrevExist", b"PrevExist", "PrevIndex", b"PrevIndex", "PrevValue", b"PrevValue", "Quorum", b"Quorum", "Recursive", b"Recursive", "Refresh", b"Refresh", "Since", b"Since", "Sorted", b"Sorted", "Stream", b"Stream", "Time", b"Time", "Val", b"Val", "Wait", b"Wait"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3329,9 +2758,7 @@ class Metadata(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "ClusterID", b"ClusterID", "NodeID", b"NodeID"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ClusterID", b"ClusterID", "NodeID", b"NodeID"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -64,3 +64,36 @@ def member_id(text: str) -> int:
         return parse_unsigned_hex(text)
     except BadNumber as error:
         raise Misused(f"bad member ID arg ({error}), expecting ID in Hex") from error
+
+
+MAX_LIMIT = (1 << 63) - 1  # of a quota
+_SIZE = re.compile(
+    r"([0-9]{1,20}(?:\.[0-9]{1,20})?) *(?:([kmgt])(i?))?b?", re.IGNORECASE | re.ASCII
+)
+
+
+def parse_limits(size: str, keys: str) -> tuple[int | None, int | None]:
+    """The limits of a quota, such as `100MiB` and `10000`; an empty text is no limit.
+
+    Raises Misused.
+    """
+    size, keys = size.strip(), keys.strip()
+    if not size and not keys:
+        raise Misused("a quota needs a limit of bytes, of keys, or both (--bytes, --keys)")
+    if keys and not re.fullmatch("[0-9]{1,18}", keys):
+        raise Misused(f"{keys!r} is no number of keys; write it like 10000")
+    return _parse_size(size) if size else None, int(keys) if keys else None
+
+
+def _parse_size(text: str) -> int:
+    """Bytes of a size: kB, MB, GB and TB are powers of 1000, KiB to TiB powers of 1024."""
+    found = _SIZE.fullmatch(text)
+    if found is None:
+        raise Misused(f"{text!r} is no size; write it like 4096, 500kB or 100MiB")
+    number, unit, binary = found.groups()
+    whole, _, fraction = number.partition(".")
+    factor = (1024 if binary else 1000) ** (" kmgt".index(unit.lower()) if unit else 0)
+    size: int = int(whole + fraction) * factor // 10 ** len(fraction)
+    if size > MAX_LIMIT:
+        raise Misused(f"{text!r} is too large; the limit is {MAX_LIMIT} bytes")
+    return size

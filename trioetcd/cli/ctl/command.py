@@ -27,7 +27,19 @@ Command = command.Command[Run]
 
 
 _ADDITIONS = frozenset(
-    ("actors", "diff", "doctor", "export", "history", "import", "migrate", "reclaim", "top", "ui")
+    (
+        "actors",
+        "diff",
+        "doctor",
+        "export",
+        "history",
+        "import",
+        "migrate",
+        "quota",
+        "reclaim",
+        "top",
+        "ui",
+    )
 )
 CATALOG = Catalog[Run](
     "trioetcd.cli.ctl",
@@ -61,6 +73,7 @@ CATALOG = Catalog[Run](
         "history": "commands.history",
         "import": "commands.export_import",
         "migrate": "doctor.migrate",
+        "quota": "commands.maintenance",
         "reclaim": "doctor.reclaim",
         "top": "monitor.top",
         "ui": "ui.command",

@@ -20,15 +20,17 @@ from pathlib import Path
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.apply.applier import DOWNGRADE_VERSION_TEST
-from trioetcd.actors.apply.operation import FIELDS, NAMES, Malformed, unwrap
+from trioetcd.actors.apply.operation import FIELDS, NAMES, Malformed, change_quotas, unwrap
 from trioetcd.actors.apply.v2_request import apply_v2, v2_of
 from trioetcd.actors.backend.buckets import (
+    ALARM,
     CLUSTER,
     CONF_STATE,
     CONSISTENT_INDEX,
     MEMBERS,
     MEMBERS_REMOVED,
     META,
+    is_quota,
 )
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.bolt.reader import BoltCorrupt
@@ -348,6 +350,11 @@ def write_for_etcd(
     """
     if engine.get(META, CONF_STATE) is None:
         raise CannotMove(f"the database is empty: {_APPLY_FIRST}")
+    if any(map(is_quota, engine.scan(ALARM, b"", None, 1))):  # their rows come first
+        raise CannotMove(
+            "the cluster has quotas, which etcd cannot enforce: start the member, remove them with "
+            "`trioetcd ctl quota remove`, stop it, and repeat this command"
+        )
     snapshot = engine.snapshot()
     try:
         applied = metadata_of(snapshot)
@@ -404,7 +411,8 @@ def unreadable(entries: Iterable[Entry], version: Version) -> Iterator[tuple[int
         except (Malformed, DecodeError) as error:
             yield entry.index, str(error)
             continue
-        if kind not in NAMES or (version < (3, 5, 0) and kind in _SINCE_3_5):
+        is_unknown = kind not in NAMES or change_quotas([entry])
+        if is_unknown or (version < (3, 5, 0) and kind in _SINCE_3_5):
             yield entry.index, NAMES.get(kind, f"request {kind}")
         elif kind == _VERSION and parse_version(_version_in(payload)) > version:
             yield entry.index, f"cluster version {_version_in(payload)}"

@@ -23,6 +23,7 @@ from google.protobuf.message import DecodeError
 from trioetcd.actors.auth.tokens import NoTokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import (
+    ALARM,
     ALL,
     AUTH,
     AUTH_ROLES,
@@ -40,6 +41,7 @@ from trioetcd.actors.backend.buckets import (
     SCHEDULED_COMPACTION,
     STORAGE_VERSION,
     TERM,
+    is_quota,
     name_of,
 )
 from trioetcd.actors.backend.engine import Engine, MemoryEngine, Row
@@ -244,6 +246,9 @@ class Replay:
                 "not replayed: users have changed since the snapshot, and the old ones are gone"
             )
             return
+        if requests & {"quota_set", "quota_remove"}:
+            verdict.notes.append("not replayed: quotas have changed since the snapshot")
+            return
         now = _newest(self._engine)
         guess = max(FIRST_REVISION, now - len(entries))
         for _ in range(GUESSES):
@@ -304,6 +309,7 @@ def _base(engine: Engine, revision: int, entries: Sequence[Entry]) -> Engine:
     """The base: the store as it was at a revision, and other buckets as they are."""
     base = MemoryEngine()
     rows: dict[str, list[Row]] = {bucket: list(rows_of(engine, bucket)) for bucket in _STANDING}
+    rows[ALARM] = list(filter(is_quota, rows_of(engine, ALARM)))
     compaction = engine.get(META, SCHEDULED_COMPACTION)
     if compaction is not None and revision_of(compaction) <= revision:
         rows[META] = [(SCHEDULED_COMPACTION, compaction), (FINISHED_COMPACTION, compaction)]

@@ -48,6 +48,7 @@ from trioetcd.server.api.services.kv import KVService
 from trioetcd.server.api.services.lease import LeaseService
 from trioetcd.server.api.services.maintenance import DowngradeService, MaintenanceService
 from trioetcd.server.api.services.peer_rpcs import PeerRPCs
+from trioetcd.server.api.services.quotas import QuotaService
 from trioetcd.server.api.services.reflection import ReflectionService
 from trioetcd.server.api.services.snapshot import SnapshotService
 from trioetcd.server.api.services.watch import WatchService
@@ -161,6 +162,7 @@ class Components:
                 release=settings.release,
                 log=self.log_to,
                 on_membership_change=self._follow_members,
+                on_last_quota_removed=self._drop_log,
             )
         self.leases, self.alarms, self.membership = state.leases, state.alarms, state.membership
         self.store, self.auth, self.applier = state.store, state.auth, state.applier
@@ -325,7 +327,7 @@ class Components:
                 election_timeout=self.settings.election_timeout,
                 removed=self.removed.set,
                 formats=self.formats,
-                needed_format=self.auth.needed_format,
+                needed_format=self.state.needed_format,
                 release=self.settings.release,
             )
         )
@@ -346,7 +348,7 @@ class Components:
             log,
             self.links.traffic,
             self.formats,
-            self.auth.needed_format,
+            self.state.needed_format,
         )
         questions = PeerRPCs(
             self.member_id,
@@ -390,6 +392,10 @@ class Components:
         if chosen.by_revision:
             return ByCount(int(chosen.retention))
         return ByAge(chosen.retention, trio.current_time())
+
+    def _drop_log(self) -> None:
+        """Let older releases and etcd join again: they get a snapshot instead of quota entries."""
+        self.snapshotter.drop_log()
 
     def _follow_members(self) -> None:
         membership = self.membership
@@ -452,6 +458,15 @@ def _register_all(parts: Components) -> FilteredRegistry:
         SnapshotService(parts.backend, parts.clients, parts.log_to),
         DowngradeService(
             parts.membership, parts.links, parts.proposals, parts.reads, parts.headers
+        ),
+        QuotaService(
+            parts.member_id,
+            parts.state.quotas,
+            parts.proposals,
+            parts.reads,
+            parts.membership,
+            parts.links,
+            parts.formats,
         ),
         HealthService(),
         ReflectionService(lambda: registry.services),

@@ -21,8 +21,8 @@ from typing import TYPE_CHECKING, Literal, Protocol
 
 import trio
 
-from trioetcd.actors.apply.operation import make_long_names
-from trioetcd.actors.cluster.versions import LONG_NAMES, Formats
+from trioetcd.actors.apply.operation import change_quotas, make_long_names
+from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS, Formats
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import Message, MessageType, NodeID, SnapshotMetadata
 from trioetcd.actors.snapshot.transfer import SnapshotSource
@@ -269,9 +269,10 @@ class PeerLink(MemberLink):
 
     def _can_apply(self, message: Message) -> bool:
         """Whether the member can apply all entries; some would crash an older release."""
-        if self._settings.formats.of(self.peer) >= LONG_NAMES or not make_long_names(
-            message.entries
-        ):
+        known, entries = self._settings.formats.of(self.peer), message.entries
+        if known >= QUOTAS:
+            return True
+        if not change_quotas(entries) and (known >= LONG_NAMES or not make_long_names(entries)):
             return True
         self._log.debug("an entry waits until the member runs a later release")
         return False

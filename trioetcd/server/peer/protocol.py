@@ -102,8 +102,8 @@ class TooOld(Refused):
     def __init__(self) -> None:
         super().__init__(
             Status.FAILED_PRECONDITION,
-            f"the cluster has user or role names of more than {MAX_KEY_BYTES} bytes, which this "
-            "release cannot store: start the member with the release of the others",
+            f"the cluster has quotas, or user or role names of more than {MAX_KEY_BYTES} bytes, "
+            "which this release cannot store: start the member with the release of the others",
         )
 
 

@@ -252,3 +252,15 @@ async def test_a_member_dies_and_returns(page: Page, scene: Scene):
     await page.shows("does not answer")
     scene.members[0].start()
     await page.shows("3 of 3")
+
+
+async def test_a_quota_is_set_and_removed(scene: Scene, page: Page):
+    await page.go(scene.address.partition("/?")[0] + "/c/three/quotas")
+    await page.shows("No prefix has a quota")
+    await page.write("input[aria-label=Prefix]", MARKUP)
+    await page.write("input[aria-label='Limit of keys']", "12")
+    await page.click("button", "Set")
+    await page.shows("0 of 12")
+    await page.shows(MARKUP)
+    await page.click("button", "Remove")
+    await page.shows("No prefix has a quota")

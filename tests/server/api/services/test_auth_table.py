@@ -26,7 +26,7 @@ from trioetcd.wire.errors import (
 )
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.pb import authpb, etcdserverpb, healthpb, v3electionpb, v3lockpb
+from trioetcd.wire.pb import authpb, etcdserverpb, healthpb, quotapb, v3electionpb, v3lockpb
 
 pb = etcdserverpb
 CALLERS = ("no token", "bad token", "expired token", "bob", "alice", "root")
@@ -125,6 +125,9 @@ TABLE: dict[str, Row] = {
     "etcdserverpb.Auth/RoleRevokePermission": Row(
         pb.AuthRoleRevokePermissionRequest(role="r", key=b"a", range_end=b"b"), ROOT
     ),
+    "quotapb.Quotas/Set": Row(quotapb.SetRequest(prefix=KEY, max_keys=1), ROOT),
+    "quotapb.Quotas/Remove": Row(quotapb.RemoveRequest(prefix=KEY), ROOT),
+    "quotapb.Quotas/List": Row(quotapb.ListRequest(), ROOT),
     # Made of puts, ranges and watches of keys under the given one.
     "v3lockpb.Lock/Lock": Row(v3lockpb.LockRequest(name=KEY, lease=LEASE), BY_RIGHT),
     "v3lockpb.Lock/Unlock": Row(v3lockpb.UnlockRequest(key=KEY), BY_RIGHT),

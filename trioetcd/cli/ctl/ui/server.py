@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 
 import trio
 
-from trioetcd.cli.ctl.ui import keys, leases, members, static_files, watch_stream
+from trioetcd.cli.ctl.ui import keys, leases, members, quotas, static_files, watch_stream
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import (
     JSONObject,
@@ -45,6 +45,7 @@ READS: Mapping[str, Callable[[Cluster, Query], Awaitable[JSONObject]]] = {
     "value": keys.value,
     "differences": keys.differences,
     "leases": leases.leases,
+    "quotas": quotas.quotas,
     "actors": members.actors,
     "access": members.access,
     "times": members.times,
@@ -58,6 +59,8 @@ STREAMS: Mapping[str, Callable[[Cluster, Query, Send], Awaitable[None]]] = {
 CHANGES: Mapping[str, Callable[[Cluster, JSONObject], Awaitable[JSONObject]]] = {
     "put": keys.put,
     "delete": keys.remove,
+    "set-quota": quotas.set_quota,
+    "remove-quota": quotas.remove_quota,
 }
 _ATTACHMENT = (b"content-disposition", b'attachment; filename="changes.jsonl"')
 

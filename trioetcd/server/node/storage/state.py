@@ -7,12 +7,13 @@ from collections.abc import Callable
 from trioetcd.actors.apply.alarms import BUCKET as ALARM
 from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.apply.applier import Applier
+from trioetcd.actors.apply.quotas import Quotas, Use, read_use
 from trioetcd.actors.auth.store import AuthStore
 from trioetcd.actors.auth.tokens import Tokens
 from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.backend.buckets import CLUSTER, LEASE, MEMBERS, MEMBERS_REMOVED
+from trioetcd.actors.backend.buckets import CLUSTER, LEASE, MEMBERS, MEMBERS_REMOVED, is_quota
 from trioetcd.actors.cluster.membership import DOWNGRADE_KEY, VERSION_KEY, Membership
-from trioetcd.actors.cluster.versions import is_below
+from trioetcd.actors.cluster.versions import QUOTAS, is_below
 from trioetcd.actors.lease.table import LeaseTable, min_ttl
 from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Store, StoredState, read_state
@@ -22,7 +23,7 @@ from trioetcd.wire.version import ETCD_VERSION
 
 
 class ReplicatedState:
-    """Keys, leases, users, members and alarms, restored from the backend."""
+    """Keys, leases, users, members, alarms and quotas, restored from the backend."""
 
     def __init__(
         self,
@@ -35,6 +36,7 @@ class ReplicatedState:
         release: str = ETCD_VERSION,
         log: Log | None = None,
         on_membership_change: Callable[[], None] | None = None,
+        on_last_quota_removed: Callable[[], None] | None = None,
     ) -> None:
         """Times in seconds, with etcd's defaults; the shortest TTL of leases depends on them.
 
@@ -52,21 +54,28 @@ class ReplicatedState:
         self._on_membership_change = on_membership_change
         self.store = Store(rows, self.leases, follows_3_7=not is_below(release, "3.7.0"))
         self.auth = AuthStore(rows, tokens)
-        self._prepared: StoredState | None = None
+        self.quotas = Quotas(self.store, on_last_quota_removed)
+        self._prepared: tuple[StoredState, Use] | None = None
         self._load()
         self.applier = Applier(
             self.store,
             self.leases,
             self.alarms,
+            self.quotas,
             self.membership,
             self.auth,
             AuthLog(self.auth, log).applied,
         )
 
+    def needed_format(self) -> int:
+        """The format version that a member must understand to receive this state."""
+        return QUOTAS if self.quotas.active else self.auth.needed_format()
+
     def prepare(self, rows: Backend) -> Slices[None]:
         """Read the keys of a received database, for the next `restore`."""
         self._log.info("applySnapshot: opened snapshot backend")
-        self._prepared = yield from read_state(rows)
+        stored = yield from read_state(rows)
+        self._prepared = stored, (yield from read_use(rows, stored.index))
 
     def restore(self) -> None:
         """Replace the state by that in the backend, in one step."""
@@ -77,7 +86,7 @@ class ReplicatedState:
     def _load(self) -> None:
         rows = self.rows
         self.leases.restore(value for _, value in rows.scan(LEASE))
-        self.alarms.restore(key for key, _ in rows.scan(ALARM))
+        self.alarms.restore(row[0] for row in rows.scan(ALARM) if not is_quota(row))
         self.membership.restore(
             (value for _, value in rows.scan(MEMBERS)),
             (key for key, _ in rows.scan(MEMBERS_REMOVED)),
@@ -85,5 +94,7 @@ class ReplicatedState:
             rows.get(CLUSTER, DOWNGRADE_KEY),
         )
         self.auth.restore()
-        prepared, self._prepared = self._prepared, None
-        self.store.restore(prepared)
+        stored, use = self._prepared or (None, None)
+        self._prepared = None
+        self.store.restore(stored)
+        self.quotas.restore(use)

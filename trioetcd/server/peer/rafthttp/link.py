@@ -14,7 +14,8 @@ from dataclasses import replace
 
 import trio
 
-from trioetcd.actors.cluster.versions import is_below
+from trioetcd.actors.apply.operation import change_quotas
+from trioetcd.actors.cluster.versions import QUOTAS, is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import DeclineReason, Message, MessageType, NodeID
 from trioetcd.server.peer.link import LinkSettings, MemberLink
@@ -86,6 +87,9 @@ class EtcdLink(MemberLink):
             if not self._is_sending_snapshot:
                 self._is_sending_snapshot = True
                 self._snapshots_in.send_nowait(message)
+            return
+        if is_append and change_quotas(message.entries):  # etcd cannot apply them
+            self._settings.raft.unreachable(self.peer)
             return
         stream = self._streams.get(APPENDS) if is_append else None
         stream = stream or self._streams.get(MESSAGE)
@@ -244,6 +248,10 @@ class EtcdLink(MemberLink):
             self._settings.raft.snapshot_sent(self.peer, arrived=arrived)
 
     async def _send_snapshot(self, message: Message) -> bool:
+        if self._settings.needed_format() >= QUOTAS:
+            reason = "the cluster has quotas, which etcd cannot enforce: remove them or the member"
+            self._log.warning("failed to send database snapshot", error=reason)
+            return False
         introduction = self._caller.introduction(self.peer)
         sending = send_snapshot(
             self._dialer,

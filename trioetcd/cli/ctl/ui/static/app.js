@@ -12,6 +12,7 @@ const VIEWS = {
   keys: ["Keys", async () => (await import("./views/keys.js")).keys],
   watch: ["Watch", async () => (await import("./views/watch.js")).watch],
   leases: ["Leases & locks", async () => (await import("./views/leases.js")).leases],
+  quotas: ["Quotas", async () => (await import("./views/quotas.js")).quotas],
   actors: ["Actors", async () => (await import("./views/actors.js")).actors],
   access: ["Users & roles", async () => (await import("./views/access.js")).access],
 };

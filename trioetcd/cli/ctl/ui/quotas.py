@@ -1,0 +1,49 @@
+"""Reads, sets and removes quotas per prefix."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from http import HTTPStatus
+
+from trioetcd.cli.ctl.arguments import parse_limits
+from trioetcd.cli.ctl.ui.cluster import Cluster
+from trioetcd.cli.ctl.ui.protocol import JSONObject, Query, Refusal, key_of, text_of
+from trioetcd.cli.errors import Misused
+from trioetcd.wire.errors import EtcdError, Status
+
+
+async def quotas(cluster: Cluster, query: Query) -> JSONObject:
+    try:
+        with cluster.session.limit():
+            found = await cluster.client.maintenance.quotas()
+    except EtcdError as error:
+        if error.status is not Status.UNIMPLEMENTED:
+            raise
+        return {"supported": False, "quotas": []}
+    rows = [{**asdict(one), "prefix": text_of(one.prefix)} for one in found]
+    return {"supported": True, "quotas": rows}
+
+
+async def set_quota(cluster: Cluster, body: JSONObject) -> JSONObject:
+    try:
+        max_bytes, max_keys = parse_limits(_text(body, "bytes"), _text(body, "keys"))
+    except Misused as error:
+        raise Refusal(HTTPStatus.BAD_REQUEST, error.text) from error
+    prefix = key_of(_text(body, "prefix"))
+    with cluster.session.limit():
+        await cluster.client.maintenance.set_quota(prefix, max_bytes=max_bytes, max_keys=max_keys)
+    return {}
+
+
+async def remove_quota(cluster: Cluster, body: JSONObject) -> JSONObject:
+    with cluster.session.limit():
+        await cluster.client.maintenance.remove_quota(key_of(_text(body, "prefix")))
+    return {}
+
+
+def _text(body: JSONObject, name: str) -> str:
+    """Raises Refusal."""
+    text = body.get(name)
+    if not isinstance(text, str):
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"the request has no text `{name}`")
+    return text

@@ -1,0 +1,70 @@
+// Quotas per prefix: limits and use.  With --write they can be set and removed.
+
+import { change, isAbort, read } from "../api.js";
+import { el, fill, notice } from "../dom.js";
+import { follow } from "./overview.js";
+import { address } from "../places.js";
+import { number, size, visible } from "../text.js";
+
+const REFRESH_MS = 3000;
+
+export function quotas({ cluster, main, signal, write }) {
+  const body = el("div", { class: "stack" }, notice("loading", "Reading the quotas…"));
+  const failure = el("div", { role: "alert" });
+
+  async function refresh() {
+    try {
+      fill(body, table(await read(cluster, "quotas", {}, signal), cluster, write && submit));
+    } catch (error) {
+      if (!isAbort(error)) fill(body, notice("error", "The quotas cannot be read", error.message));
+    }
+  }
+
+  async function submit(what, request) {
+    fill(failure);
+    try {
+      await change(cluster, what, request);
+    } catch (error) {
+      fill(failure, notice("error", "The quota cannot be changed", error.message));
+    }
+    await refresh();
+  }
+
+  fill(main, el("h1", {}, "Quotas"), el("div", { class: "stack" }, body, write && form(submit), failure));
+  follow(signal, REFRESH_MS, refresh);
+}
+
+function table({ supported, quotas: all }, cluster, submit) {
+  if (!supported) return notice("empty", "This cluster has no quotas", "They need trioetcd 0.2.0 or later on every member.");
+  if (!all.length) return notice("empty", "No prefix has a quota", "To set one:", el("code", {}, "trioetcd ctl quota set PREFIX --bytes 100MiB --keys 10000"));
+  const columns = ["Prefix", "Bytes", "Keys", ...(submit ? ["Change"] : [])];
+  const rows = all.map((one) =>
+    el(
+      "tr",
+      {},
+      el("td", {}, el("a", { href: address(cluster, "keys", { prefix: one.prefix }) }, el("bdi", {}, one.prefix ? visible(one.prefix) : "all keys"))),
+      use(one.used_bytes, one.max_bytes, size),
+      use(one.used_keys, one.max_keys, number),
+      submit && el("td", {}, el("button", { "data-focus": `remove ${one.prefix}`, onclick: () => submit("remove-quota", { prefix: one.prefix }) }, "Remove")),
+    ),
+  );
+  return el("div", { class: "scroll" }, el("table", {}, el("thead", {}, el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)))), el("tbody", {}, rows)));
+}
+
+function use(used, limit, format) {
+  if (limit === null) return el("td", {}, format(used), el("span", { class: "muted" }, ", no limit"));
+  const bar = el("span", { class: "bar", "aria-hidden": "true" }, el("span", {}));
+  bar.firstChild.style.width = `${limit ? Math.min(100, (100 * used) / limit) : 100}%`;
+  return el("td", {}, el("span", { class: "room" }, bar, `${format(used)} of ${format(limit)}`));
+}
+
+function form(submit) {
+  const field = (label, placeholder) => el("input", { type: "text", "aria-label": label, placeholder });
+  const [prefix, bytes, keys] = [field("Prefix", "Prefix"), field("Limit of bytes", "Bytes, such as 100MiB"), field("Limit of keys", "Keys")];
+  prefix.required = true; // a forgotten prefix would limit all keys
+  const onsubmit = (event) => {
+    event.preventDefault();
+    submit("set-quota", { prefix: prefix.value, bytes: bytes.value, keys: keys.value });
+  };
+  return el("form", { class: "card", onsubmit }, el("h2", {}, "Set a quota"), prefix, " ", bytes, " ", keys, " ", el("button", { type: "submit" }, "Set"));
+}
