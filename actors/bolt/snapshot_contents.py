@@ -256,7 +256,10 @@ def rows_of_member(
     Raises:
         BoltCorrupt: the file is broken, or a row is not what etcd writes into its bucket.
     """
-    yield from rows_for_new_cluster(reader)
+    for bucket, rows in rows_for_new_cluster(reader):
+        # etcd keeps the quotas of a restored backup without enforcing them, so neither may this
+        # member, which shares its log.
+        yield bucket, [row for row in rows if not is_quota(row)] if bucket == ALARM else rows
     yield (
         MEMBERS,
         [(format_id(member.id).encode(), member.to_json()) for member in members.members],
