@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 
 from trioetcd.actors.raft.types import NodeID, Role
@@ -19,6 +20,7 @@ class RaftStatus:
     commit_index: int = 0
     unapplied: int = 0  # entries in the log that are not applied yet
     reads_open: bool = False  # local reads are linearizable without a read index
+    others_wrote_at: float = -math.inf  # when a request from another member was last applied
     leader_changes: int = 0
     proposals_failed: int = 0
     late_heartbeats: int = 0  # heartbeats that this leader sent at least one interval late

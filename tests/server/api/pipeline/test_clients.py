@@ -17,6 +17,7 @@ from trioetcd.server.api.pipeline import reads
 from trioetcd.server.api.pipeline.clients import WRITE_WINDOW, Clients, FairLimiter
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
+from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import TooManyRequests
 from trioetcd.wire.grpc.server.service import Context, UnaryCall, finish
 from trioetcd.wire.net.network import Peer
@@ -152,6 +153,27 @@ async def test_the_writes_of_a_lone_client_are_one_proposal(node, monkeypatch, a
     await Greedy(node).flood(PUT, pb.PutRequest(key=b"g", value=b"v"), 2000)
     [cost] = costs
     assert cost > WRITE_WINDOW
+
+
+@pytest.mark.parametrize("floods_leader", [True, False])
+async def test_only_writes_at_another_member_slow_a_flood(floods_leader, autojump_clock):
+    async with open_cluster(3) as cluster:
+        leader = await cluster.wait_leader()
+        follower = next(node for node in cluster if node is not leader)
+        flooded, other = (leader, follower) if floods_leader else (follower, leader)
+        greedy, put = Greedy(flooded), pb.PutRequest(key=b"g", value=b"v")
+        client = flooded.parts.clients.named("", greedy.peer, 0)
+        await trio.sleep(4 * module.ACTIVE_SECONDS)
+        for _ in range(2):
+            await greedy.flood(PUT, put, 1200)
+            assert client.writing > 2 * WRITE_WINDOW
+            await trio.sleep(0.5)
+        await Caller(other).put(b"a")
+        await trio.sleep(0.5)
+        await greedy.flood(PUT, put, 1200)
+        assert client.writing < 2 * WRITE_WINDOW
+        await trio.sleep(0.5)
+        assert greedy.errors == [""] * 3600
 
 
 async def test_a_lost_proposal_only_pauses_the_next_writes(autojump_clock):

@@ -20,7 +20,7 @@ from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, ReadIndexWait
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.admission import CallFilter, Quota
-from trioetcd.server.api.pipeline.clients import WRITE_WINDOW, Client
+from trioetcd.server.api.pipeline.clients import ACTIVE_SECONDS, WRITE_WINDOW, Client
 from trioetcd.server.api.pipeline.permissions import RULES, NotYetApplied, Permissions, Rule
 from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, refuse_all
 from trioetcd.server.api.pipeline.reads import Reads
@@ -168,7 +168,8 @@ class Dispatcher:
             return None
         client = self._charge(batch, calls[-1], len(calls))
         client.calls += len(calls)
-        client.bytes += sum([len(call.payload) for call in calls])
+        for call in calls:
+            client.bytes += len(call.payload)
         return self._finish(batch, client)
 
     def resume(self, calls: list[tuple[UnaryCall, Handler]], waited: float = 0.0) -> Rest | None:
@@ -196,7 +197,7 @@ class Dispatcher:
         rest: Rest | None
         if not batch.entries:
             rest = None
-        elif client.writing + batch.cost > WRITE_WINDOW and self._must_share(batch):
+        elif client.writing + batch.cost > WRITE_WINDOW and self._must_share(batch, client):
             rest = partial(self._propose_in_parts, batch, client)
         else:
             rest = self.pending.add(batch.entries, batch.writers, client, batch.cost)
@@ -205,10 +206,12 @@ class Dispatcher:
                 rest = partial(_in_order, rest, more)
         return rest
 
-    def _must_share(self, batch: Batch) -> bool:
+    def _must_share(self, batch: Batch, client: Client) -> bool:
         """Whether a batch's writes are subject to their client's window."""
+        others_write = batch.began - self._status.others_wrote_at < ACTIVE_SECONDS
         return (
-            self._clients.is_contended(batch.began)
+            (len(batch.entries) > 1 or client.writing >= WRITE_WINDOW)
+            and (others_write or self._clients.is_contended(batch.began))
             and self._status.leader != 0  # without one, pauses would make no capacity
             and any(call.method.path != LEASE_REVOKE for call in batch.writers)
         )
