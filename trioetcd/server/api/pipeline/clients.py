@@ -29,9 +29,10 @@ ACTIVE_SECONDS = 5.0  # after its last call, for which others leave capacity for
 # In the quota's bytes, which count 256 for each row: about 450 small puts, a few ms of work.
 WRITE_WINDOW = 128 << 10
 MAX_PAUSE = 0.1  # seconds that writes wait for their window; a lost proposal must not block them
-# Passes of the loop between two slices while several clients are active.  A put may need as many,
-# and would otherwise wait for a slice in each; an empty pass takes a hundredth of a slice's time.
+# Passes of the loop between two slices while another client waits for a write.  A put may need
+# as many, and would otherwise wait for a slice in each.
 SHARED_PASSES = 8
+SHARED_PASSES_SECONDS = 0.0003  # for all of them: busy passes must not starve long work
 # Of short reads from one chunk; the remaining ones take turns like long lists.
 SHARED_READ_SECONDS, LONE_READ_SECONDS = 0.002, 0.02
 
@@ -80,14 +81,18 @@ class Client:
 
     async def turn(self) -> None:
         """Wait until the caller may do one slice of long work, before its next `await`."""
-        turns = self._clients.turns
-        await turns.acquire(self)
+        clients = self._clients
+        has_waited = await clients.turns.acquire(self)
         try:
-            # No other task gets a turn for these passes.
-            for _ in range(SHARED_PASSES if self._clients.is_contended(trio.current_time()) else 1):
+            if not has_waited:  # the previous slice may have run in this pass
+                await trio.lowlevel.checkpoint()
+            until = trio.current_time() + SHARED_PASSES_SECONDS
+            for _ in range(SHARED_PASSES):
+                if clients.writing <= self.writing or trio.current_time() > until:
+                    break
                 await trio.lowlevel.checkpoint()
         finally:
-            turns.release(self)
+            clients.turns.release(self)
 
     async def wait_for_write_window(self) -> None:
         """Wait until less than WRITE_WINDOW is in flight, for MAX_PAUSE at most."""
@@ -103,9 +108,15 @@ class Client:
         finally:
             self.end_wait()
 
+    def proposes(self, cost: int) -> None:
+        """Writes of this cost go to raft."""
+        self.writing += cost
+        self._clients.writing += cost
+
     def wrote(self, cost: int) -> None:
         """Writes of this cost are answered."""
         self.writing -= cost
+        self._clients.writing -= cost
         if self._written:
             self._written.unpark_all()
 
@@ -135,6 +146,7 @@ class Clients:
         self.turns = FairLimiter(1)
         self.own = Client(self, "", Peer())  # the member itself, and other members
         self.waited = 0.0  # sums over all clients, also forgotten ones
+        self.writing = 0
         self.refused = 0
         self._user_of = user_of
         # A connection's key is the identity of its `Peer`: Unix sockets have no distinct addresses.
@@ -206,11 +218,11 @@ class FairLimiter:
         finally:
             self.release(client)
 
-    async def acquire(self, client: Client) -> None:
-        """Take a slot.  This is no checkpoint if one is free."""
+    async def acquire(self, client: Client) -> bool:
+        """Take a slot; return whether the caller had to wait.  If not, this is no checkpoint."""
         if self._free and self._held[client] < self._per_client:
             self._take(client)
-            return
+            return False
         granted = trio.Event()
         self._queues.setdefault(client, {})[granted] = None
         client.begin_wait()
@@ -224,6 +236,7 @@ class FairLimiter:
             raise
         finally:
             client.end_wait()
+        return True
 
     def release(self, client: Client) -> None:
         """Return a slot, which goes to the client that has not had one for longest."""

@@ -169,7 +169,7 @@ class PendingProposals:
 
     def add(self, entries: list[bytes], calls: list[UnaryCall], client: Client, cost: int) -> Rest:
         """Add one connection's writes to the next batch; returns the function that proposes it."""
-        client.writing += cost
+        client.proposes(cost)
         if not self._raft.inbox.has_capacity:  # each connection then waits for its own batch
             return partial(self._propose, entries, calls, [(client, cost)])
         self._entries += entries
