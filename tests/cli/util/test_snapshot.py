@@ -91,7 +91,7 @@ def test_a_long_restore_shows_its_progress_on_a_terminal(
     rows = [(row_key(at, 0), encode_put(b"key", b"", at, at, 1, 0)) for at in range(2, 1000)]
     words = ["util", "snapshot", "restore", str(write_file(tmp_path / "file", rows))]
     for least_bytes, is_told in ((read_progress.MIN_BYTES, False), (0, True)):
-        monkeypatch.setattr(read_progress, "LEAST_BYTES", least_bytes)
+        monkeypatch.setattr(read_progress, "MIN_BYTES", least_bytes)
         monkeypatch.setattr("sys.stderr", screen := Screen())
         assert main([*words, f"--data-dir={tmp_path / str(is_told)}"]) == 0
         shown = re.findall(r"\r\x1b\[Kreading \S+: (\d+) %", screen.getvalue())
