@@ -120,6 +120,20 @@ async def test_a_rolling_upgrade_and_the_way_back_lose_nothing(sources, tmp_path
             assert "Traceback" not in member.log
 
 
+@pytest.mark.parametrize("release", RELEASES)
+async def test_leases_are_renewed_under_a_leader_of_either_release(release, sources, tmp_path):
+    async with cluster_of(f"trioetcd:{sources[release]}", tmp_path) as cluster:
+        new, old, _ = cluster.members.values()
+        await replace(cluster, new, "trioetcd")
+        for leader, follower in ((old, new), (new, old)):
+            await cluster.move_leader(leader)
+            async with client_of(follower) as client:
+                lease, _ = await client.grant_lease(600)
+                assert [await client.keep_alive_once(one) for one in (lease, -1)] == [600, 0]
+                assert (await client.time_to_live(lease)).granted == 600
+                assert (await client.time_to_live(-1)).remaining == -1
+
+
 async def test_long_names_wait_until_no_member_of_the_first_release_is_left(
     first_release: str, tmp_path: Path
 ):
