@@ -47,12 +47,14 @@ from trioetcd.wire.errors import (
     RequestTimeout,
     Status,
     Stopped,
+    TooManyRequests,
 )
 from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unavailable
 from trioetcd.wire.pb import etcdserverpb
 
 RETRY_SECONDS = 0.05  # between attempts without a reachable leader; etcd's
 BATCH_QUERIES = 1024  # in one RPC: a step of a few milliseconds at the leader
+OPEN_QUERIES = 131_072  # without a response, about 1 KB each; further ones are refused
 SINGLE_RPCS = 512  # under way at a time; each one to an etcd leader takes a connection
 
 # LEASE_QUERIES is a sequence of records each way.  A granted TTL is positive, so other values of it
@@ -129,9 +131,9 @@ class PrimaryLessor:
 
     def ask(self, queries: list[_Open]) -> None:
         """Start queries.  Never waits; a sole voter usually responds before this returns."""
-        if self._nursery is None:
+        if self._nursery is None or len(self._deadlines) >= OPEN_QUERIES:
             for query in queries:
-                query.respond(Stopped())
+                query.respond(Stopped() if self._nursery is None else TooManyRequests())
             return
         self._deadlines.update(dict.fromkeys(queries, trio.current_time() + self._timeout))
         self._attempt(queries, self._nursery)
@@ -164,9 +166,15 @@ class PrimaryLessor:
             query.respond(result)
 
     async def _retry(self, nursery: trio.Nursery) -> None:
-        await trio.sleep(RETRY_SECONDS)
-        queries, self._to_retry = self._to_retry, []
-        for batch in _batches([query for query in queries if query in self._deadlines]):
+        """Repeat queries; during an election they only wait, since there may be very many."""
+        status = self._status
+        while True:
+            await trio.sleep(RETRY_SECONDS)
+            queries = self._to_retry = list(filter(self._deadlines.__contains__, self._to_retry))
+            if not queries or status.is_leader or self._links.channel(status.leader) is not None:
+                break
+        self._to_retry = []
+        for batch in _batches(queries):
             self._attempt(batch, nursery)
 
     async def leases(self) -> list[LeaseID]:
