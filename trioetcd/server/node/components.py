@@ -35,7 +35,7 @@ from trioetcd.server.api.pipeline.admission import CallFilter, CommitTimes, Filt
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.pipeline.dispatcher import Dispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
-from trioetcd.server.api.pipeline.local_calls import Caller
+from trioetcd.server.api.pipeline.local_calls import Caller, SharedBatch
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.pipeline.proposals import Proposals
@@ -432,8 +432,10 @@ class Components:
 def _register_all(parts: Components) -> FilteredRegistry:
     """A registry with all services: those that `parts` already has, and the others."""
 
+    local_batch = SharedBatch()
+
     def in_the_name_of(context: Context) -> Caller:
-        return Caller(registry, context)
+        return Caller(registry, context, local_batch.submit)
 
     async def permissions_applied() -> None:
         if parts.auth.enabled:
@@ -526,7 +528,6 @@ def _make_maintenance(parts: Components) -> MaintenanceService:
         parts.raft,
         parts.membership,
         parts.alarms,
-        parts.proposals,
         parts.reads,
         parts.headers,
         parts.quota,
@@ -538,6 +539,7 @@ def _make_maintenance(parts: Components) -> MaintenanceService:
 
 def _make_auth(parts: Components, seams: Seams) -> AuthService:
     return AuthService(
+        parts.dispatcher,
         parts.auth,
         parts.tokens,
         Passwords(seams.password_worker, seams.secrets, parts.settings.bcrypt_cost),

@@ -183,6 +183,7 @@ class _Batch:
         seen = _ObservedResponder(calls[0].connection, self._observer)
         for call in calls:
             call.connection = seen
+            seen.callers[call] = self._observer.caller(call.context)
         rest = self._handler.submit(calls)
         return partial(self._both, rest) if self._observer.is_full else rest
 
@@ -198,6 +199,7 @@ class _ObservedResponder:
         self._connection = connection
         self._observer = observer
         self._began = trio.current_time()
+        self.callers: dict[UnaryCall, str] = {}
         self.cork = connection.cork
         self.uncork = connection.uncork
         self.wait_for_backlog = connection.wait_for_backlog
@@ -219,9 +221,9 @@ class _ObservedResponder:
         self._connection.refuse(call, status, text)
 
     def _ended(self, call: UnaryCall, status: Status, message: bytes, error: str) -> None:
-        took = trio.current_time() - self._began
+        took, caller = trio.current_time() - self._began, self.callers.pop(call)
         self._observer.ended(
-            Ended(call.method, call.context, call.payload, took, status, message, error)
+            Ended(call.method, call.context, call.payload, took, status, message, error, caller)
         )
 
 

@@ -54,7 +54,9 @@ class RequestTimes:
         """Count a batch of writes, whose types are the names of their methods."""
         methods = [call.method for call in calls]
         for method in set(methods):
-            self.requests[method.name, success].note(seconds, methods.count(method))
+            is_auth = method.service == "etcdserverpb.Auth"
+            kind = f"Auth{method.name.removeprefix('Auth')}" if is_auth else method.name
+            self.requests[kind, success].note(seconds, methods.count(method))
 
     def note_proposal(self, entry: bytes, seconds: float, success: bool) -> None:
         """Count any other proposed request."""

@@ -78,7 +78,8 @@ class Caller:
     They are part of that call, so metrics do not count them.
     """
 
-    def __init__(self, registry: Registry, context: Context) -> None:
+    def __init__(self, registry: Registry, context: Context, submit: Submit = submit_alone) -> None:
+        self._submit = submit
         self._registry = registry
         self._context = replace(context, timeout=None)
 
@@ -93,7 +94,7 @@ class Caller:
         """
         method, context = self._method(path)
         try:
-            return await _call(method, context, request.SerializeToString())
+            return await _call(method, context, request.SerializeToString(), self._submit)
         except EtcdError as refusal:
             raise Refused(Status.UNKNOWN, str(refusal)) from refusal
 

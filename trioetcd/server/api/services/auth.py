@@ -10,13 +10,15 @@ from __future__ import annotations
 import base64
 import random
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Protocol, TypeVar
 
 import trio
 from google.protobuf.message import Message
 
+from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.passwords import (
     SALT_BYTES,
     check_length,
@@ -30,6 +32,7 @@ from trioetcd.actors.backend.buckets import MAX_KEY_BYTES, MAX_NAME_BYTES, is_lo
 from trioetcd.actors.cluster.versions import LONG_NAMES, Formats, is_below
 from trioetcd.actors.kernel import Worker
 from trioetcd.server.api.pipeline.clients import Client, FairLimiter
+from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
@@ -78,6 +81,7 @@ class TokenMaker(Protocol):
 class AuthService:
     def __init__(
         self,
+        dispatcher: Dispatcher,
         store: AuthStore,
         tokens: TokenMaker,
         passwords: Passwords,
@@ -96,6 +100,7 @@ class AuthService:
         etcd 3.4 hashes passwords itself and ignores hashes: while `may_hold_3_4`, entries have
         both.
         """
+        self._dispatcher = dispatcher
         self._may_hold_3_4 = may_hold_3_4
         self._etcd_releases = etcd_releases
         self._others = others
@@ -110,38 +115,36 @@ class AuthService:
 
     def register(self, registry: Registry) -> None:
         for name, (entry, request) in _PLAIN.items():
-            registry.unary(f"{_SERVICE}/{name}", self._plain_handler(entry, request))
-        registry.unary(f"{_SERVICE}/AuthStatus", self.status)
+            handler = partial(self._plain, tag_of(entry), request)
+            self._dispatcher.register(registry, f"{_SERVICE}/{name}", handler)
+        self._dispatcher.register(registry, f"{_SERVICE}/AuthStatus", self.status)
         registry.unary(f"{_SERVICE}/RoleGrantPermission", self.role_grant_permission)
         registry.unary(f"{_SERVICE}/UserAdd", self.user_add)
         registry.unary(f"{_SERVICE}/RoleAdd", self.role_add)
         registry.unary(f"{_SERVICE}/UserChangePassword", self.user_change_password)
         registry.unary(f"{_SERVICE}/Authenticate", self.authenticate)
 
-    def _plain_handler(
-        self, entry: str, request: type[Message]
-    ) -> Callable[[UnaryCall], Awaitable[bytes]]:
-        async def handle(call: UnaryCall) -> bytes:
-            parse(request, call)
-            return await self._propose(entry, call.payload, call)
-
-        return handle
+    def _plain(self, tag: bytes, request: type[Message], call: UnaryCall, batch: Batch) -> None:
+        parse(request, call)
+        self._dispatcher.propose(tag, call.payload, 0, call, batch)
 
     async def _propose(self, entry: str, payload: bytes, call: UnaryCall) -> bytes:
         revision, body = await self._proposals.propose(entry, payload, call.context)
         return self._header(revision) + body
 
-    async def status(self, call: UnaryCall) -> bytes:
+    def status(self, call: UnaryCall, batch: Batch) -> None:
         parse(etcdserverpb.AuthStatusRequest, call)
-        if not self._may_hold_3_4():
-            return await self._propose("auth_status", call.payload, call)
-        # etcd 3.4 does not know this entry, and panics.
-        await self._reads.current()
+        if self._may_hold_3_4():  # etcd 3.4 does not know this entry, and panics
+            self._dispatcher.read(self._answer_status, False, call, batch)
+        else:
+            self._dispatcher.propose(tag_of("auth_status"), call.payload, 0, call, batch)
+
+    def _answer_status(self, call: UnaryCall, batch: Batch) -> None:
         response = etcdserverpb.AuthStatusResponse(
             enabled=self._store.enabled, authRevision=self._store.revision
         )
         revision = self._reads.apply_actor.applier.store.revision
-        return self._header(revision) + response.SerializeToString()
+        call.reply(self._header(revision) + response.SerializeToString())
 
     async def role_grant_permission(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.AuthRoleGrantPermissionRequest, call)

@@ -11,6 +11,7 @@ import trio
 
 from trioetcd.actors.apply.actor import ApplyActor
 from trioetcd.actors.apply.alarms import Alarms
+from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META, STORAGE_VERSION, TERM
 from trioetcd.actors.backend.engine import Snapshot
@@ -66,7 +67,6 @@ class MaintenanceService:
         raft: RaftActor,
         membership: Membership,
         alarms: Alarms,
-        proposals: Proposals,
         reads: Reads,
         headers: HeaderWriter,
         quota: Quota,
@@ -83,7 +83,6 @@ class MaintenanceService:
         self._raft = raft
         self._membership = membership
         self._alarms = alarms
-        self._proposals = proposals
         self._reads = reads
         self._headers = headers
         self._quota = quota
@@ -94,7 +93,7 @@ class MaintenanceService:
         self.revision_hashes = Histogram(doubling(0.01, 15))
 
     def register(self, registry: Registry) -> None:
-        registry.unary(f"{_SERVICE}/Alarm", self.alarm)
+        self._dispatcher.register(registry, f"{_SERVICE}/Alarm", self.alarm)
         self._dispatcher.register(registry, f"{_SERVICE}/Status", self.status)
         registry.unary(f"{_SERVICE}/Defragment", self.defragment)
         registry.unary(f"{_SERVICE}/Hash", self.hash)
@@ -104,7 +103,7 @@ class MaintenanceService:
     def _header(self) -> bytes:
         return self._headers.write(self._store.revision)
 
-    async def alarm(self, call: UnaryCall) -> bytes:
+    def alarm(self, call: UnaryCall, batch: Batch) -> None:
         """List, raise or clear alarms, through the log, so that all members agree."""
         request = parse(etcdserverpb.AlarmRequest, call)
         is_known = request.alarm in etcdserverpb.AlarmType.values()
@@ -112,11 +111,10 @@ class MaintenanceService:
             # etcd panics with this message.
             raise Refused(Status.INVALID_ARGUMENT, "unimplemented alarm activation")
         if request.action == etcdserverpb.AlarmRequest.GET:
-            await self._permissions.require_known(call.context)
+            batch.known_user(call)
         else:
-            await self._permissions.require_root(call.context)
-        revision, body = await self._proposals.propose("alarm", call.payload, call.context)
-        return self._headers.write(revision) + body
+            self._permissions.auth.require_root(batch.user(call))
+        self._dispatcher.propose(tag_of("alarm"), call.payload, 0, call, batch)
 
     def status(self, call: UnaryCall, batch: Batch) -> None:
         """The state of this member, without contacting others."""
