@@ -26,9 +26,11 @@ from trioetcd.wire.errors import EtcdError, LeaseExists
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.net.network import RealNetwork, parse_url
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.tasks import background_tasks
 
 TTL = 10  # seconds
 INTERVAL = TTL / 3
+RAMP_SECONDS = 30  # over which the clients start
 _LEASE = "/etcdserverpb.Lease/Lease"
 
 
@@ -74,11 +76,19 @@ class Holder:
         requests = [
             etcdserverpb.LeaseKeepAliveRequest(ID=one).SerializeToString() for one in self.ids
         ]
-        async with await channel.open_stream(f"{_LEASE}KeepAlive") as stream:
-            while True:
+
+        async def send() -> None:
+            """On schedule, however late this program reads the responses."""
+            with suppress(EtcdError, trio.BrokenResourceError):
                 await trio.sleep_until(self.renewed_at + INTERVAL)
-                for request in requests:
-                    stream.send_nowait(request)
+                while True:
+                    for request in requests:
+                        stream.send_nowait(request)
+                    await trio.sleep(INTERVAL)
+
+        stream = await channel.open_stream(f"{_LEASE}KeepAlive")
+        async with stream, background_tasks(send):
+            while True:
                 for _ in requests:
                     if (message := await stream.receive()) is None:
                         return
@@ -99,8 +109,12 @@ async def soak(server: Server, options: argparse.Namespace) -> bool:
     ]
     async with trio.open_nursery() as nursery:
         for at, holder in enumerate(holders):
-            nursery.start_soon(holder.run, at / count * TTL)
-        await trio.sleep(TTL + options.seconds / 2)
+            nursery.start_soon(holder.run, at / count * RAMP_SECONDS)
+        await trio.sleep(RAMP_SECONDS + INTERVAL)
+        cost, before = server.cost(), sum(holder.renewals for holder in holders)
+        await trio.sleep(options.seconds / 2)
+        leader, follower = cost.per_call(max(1, sum(one.renewals for one in holders) - before))
+        print(f"CPU µs per renewal: {leader:.0f} at the leader, {follower:.0f} at each follower")
         server.processes[server.leader].kill()
         await trio.sleep(options.seconds / 2)
         nursery.cancel_scope.cancel()
