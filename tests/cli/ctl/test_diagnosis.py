@@ -166,15 +166,53 @@ def test_each_illness_is_named(illness):
     assert bool(found) == bool(words)
 
 
-def test_corrupt_data_come_with_their_cure():
-    facts = cluster()
+def holding(*hashes: int | None) -> ClusterFacts:
+    members = [
+        replace(member(number), hash=None if value is None else (value, 500, 3))
+        for number, value in enumerate(hashes, 1)
+    ]
+    return ClusterFacts(members, auth_enabled=True)
+
+
+@pytest.mark.parametrize("alarmed", [(), (0,), (1,), (2, 3)])
+@pytest.mark.parametrize(
+    ("hashes", "blamed", "words"),
+    [
+        ((9, 7, 7), ["1"], "the data of m1 are not those of the others"),
+        ((9, 7, 7, 7, 8), ["1", "5"], "the data of m5 are not those of the others"),
+        ((9, 7), [], "no majority agrees"),
+        ((9, 7, None), [], "no majority agrees"),
+        ((9, 7, 7, None, None), [], "no majority agrees"),
+        ((9, 8, 7), [], "no majority agrees"),
+    ],
+)
+def test_only_a_majority_of_hashes_blames_a_member(alarmed, hashes, blamed, words):
+    facts = holding(*hashes)
+    facts.alarms = [(number, "CORRUPT") for number in alarmed]
+    found = said_of(facts)
+    assert words in found
+    assert re.findall(r"member remove (\w+)", found) == blamed
+    assert ("without data" in found) == bool(blamed)
+    assert ("alarm disarm" in found) == bool(alarmed)
+
+
+@pytest.mark.parametrize(("value", "words"), [(7, "the same hash"), (None, "no majority")])
+def test_an_alarm_alone_blames_no_member(value, words):
+    facts = holding(value, value, value)
     facts.alarms = [(3, "CORRUPT")]
     [corrupt] = diagnose(facts, [], NOW)
-    assert corrupt.what == "the data of m3 are not those of the others"
-    assert "member remove 3" in corrupt.fix[1]
-    facts.alarms = [(0, "CORRUPT")]  # etcd's, when it cannot tell whose data are wrong
-    [corrupt] = diagnose(facts, [], NOW)
-    assert not any("member remove" in step for step in corrupt.fix)
+    assert words in corrupt.what
+    assert corrupt.fix[0].startswith("# keep the data of every member")
+    assert "remove" not in said_of(facts)
+
+
+def test_learners_and_unlisted_endpoints_make_no_majority():
+    with_learner, unlisted = holding(9, 7, 7), holding(9, 7, 7)
+    with_learner.members[2].is_learner = True
+    unlisted.list_error = "timed out"
+    for facts in (with_learner, unlisted):
+        assert "no majority agrees" in said_of(facts)
+        assert "member remove" not in said_of(facts)
 
 
 def test_different_hashes_are_critical_only_where_they_can_be_compared():

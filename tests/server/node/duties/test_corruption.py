@@ -10,11 +10,11 @@ from trioetcd.server.node.duties.corruption import Inconsistent
 from trioetcd.wire.pb import etcdserverpb
 
 
-def falsify(member: Member) -> None:
+def falsify(member: Member, wrong: bytes = b"wrong") -> None:
     """Change a value in the database, behind everybody's back."""
     rows = member.node.parts.rows
     [(key, value)] = rows.scan("key")
-    rows.put_row(key, value.replace(b"right", b"wrong"))
+    rows.put_row(key, value.replace(b"right", wrong))
 
 
 async def alarms(member: Member) -> list[tuple[int, int]]:
@@ -39,6 +39,38 @@ async def test_the_leader_finds_the_member_that_differs(settings, autojump_clock
         expected = [(follower.node.member_id, etcdserverpb.CORRUPT)]
         assert await alarms(leader) == expected
         assert await leader.caller.put(b"key", b"more") == "etcdserver: corrupt cluster"
+
+
+@pytest.mark.parametrize("check", ["corrupt_check_interval", "compact_hash_check_interval"])
+@pytest.mark.parametrize("has_majority", [True, False])
+async def test_a_corrupt_leader_blames_no_healthy_member(check, has_majority, autojump_clock):
+    async with three_members(**{check: 3.0}) as cluster:
+        leader = await cluster.leader()
+        await leader.caller.put(b"key", b"right")
+        await cluster.settled()
+        falsify(leader)
+        if not has_majority:
+            falsify(next(one for one in cluster.running if one is not leader), b"other")
+        request = etcdserverpb.CompactionRequest(revision=2, physical=True)
+        await leader.caller.call(
+            "/etcdserverpb.KV/Compact", request, etcdserverpb.CompactionResponse
+        )
+        await trio.sleep(7)
+        blamed = leader.node.member_id if has_majority else 0
+        assert await alarms(leader) == [(blamed, etcdserverpb.CORRUPT)]
+
+
+async def test_a_member_begins_to_serve_only_with_the_data_of_a_majority(autojump_clock):
+    async with three_members() as cluster:
+        leader = await cluster.leader()
+        await leader.caller.put(b"key", b"right")
+        await cluster.settled()
+        healthy, other = (one for one in cluster.running if one is not leader)
+        falsify(leader)
+        await healthy.node.parts.corruption.check_initially()
+        falsify(other, b"other")
+        with pytest.raises(Inconsistent, match="no majority shows which data are right"):
+            await healthy.node.parts.corruption.check_initially()
 
 
 async def test_a_leader_that_applies_later_than_others_raises_no_alarm(autojump_clock):

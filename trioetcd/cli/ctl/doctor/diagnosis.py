@@ -28,12 +28,12 @@ LEADER_CHANGES = 4
 CERTIFICATE_DAYS = 30
 READY_SHARE = 0.9  # share of the leader's log that a learner needs for promotion; etcd's value
 CLOCK_SECONDS = 3.0  # members report their time in whole seconds
-_WHO_IS_WRONG = (
-    "# to find the corrupt one, on each stopped member: trioetcd util verify DATA_DIR",
-    "# remove that one, and add it again without its data",
+_KEEP_ALL_DATA = (
+    "# keep the data of every member: any of them may be the only good copy",
+    "# to check one on its own, stop it and run: trioetcd util verify DATA_DIR",
 )
 _STOP = "# stop it, and keep a copy of its data; then:"
-_THEN_DISARM = "# then: trioetcd ctl alarm disarm"
+_THEN_DISARM = "# once all members hold the same data: trioetcd ctl alarm disarm"
 _LOOPBACK = ("127.", "localhost", "[::1]", "/", "unix", "node:")
 
 
@@ -90,7 +90,7 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
         elif one.error in _STRANGERS:
             fix = ("# it runs, but not for us: look at --user and --password",)
         elif one.member_id and not is_quorum_lost:
-            fix += ("# if its data are lost:", *_rejoin_steps(one.member_id, one))
+            fix += ("# if its data are lost:", *_rejoin_steps(one))
         yield Finding(severity, f"{name_of(one)} does not answer", one.error, fix)
     if facts.list_error and not lost:
         yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error)
@@ -118,24 +118,40 @@ def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
-    for member, kind in facts.alarms:
-        if kind == "NOSPACE":
-            continue  # reported by `disk_space.full`
-        if member:
-            sick = next((one for one in facts.members if one.member_id == member), None)
-            yield Finding(
-                Severity.CRITICAL,
-                f"the data of {name_of(sick) if sick else 'a member'} are not those of the others",
-                f"alarm {kind} of member {member:x}",
-                (_STOP, *_rejoin_steps(member, sick), _THEN_DISARM),
-            )
-        else:  # without a majority for one hash, etcd cannot tell which member is corrupt
-            yield Finding(
-                Severity.CRITICAL,
-                "members hold different data, and none of them a majority's",
-                f"alarm {kind} of no member",
-                (*_WHO_IS_WRONG, _THEN_DISARM),
-            )
+    """Blame the members whose hash differs from that of a majority of all voters.
+
+    An alarm blames no member: a corrupt leader that runs etcd or an earlier release raises alarms
+    for its healthy followers.  Only hashes of the same revision and compaction are compared.
+    """
+    alarms = ", ".join(
+        f"alarm {kind} of " + (f"member {member:x}" if member else "no member")
+        for member, kind in facts.alarms
+        if kind != "NOSPACE"  # reported by `disk_space.full`
+    )
+    disarm = (_THEN_DISARM,) if alarms else ()
+    groups: dict[tuple[int, ...], list[tuple[MemberFacts, int]]] = {}
+    for one in facts.members:
+        if one.hash is not None:
+            groups.setdefault(one.hash[1:], []).append((one, one.hash[0]))
+    differing = {at: group for at, group in groups.items() if len({h for _, h in group}) > 1}
+    for (revision, _), group in differing.items():
+        shown = ", ".join(f"{name_of(one)}: {value:x}" for one, value in group)
+        votes = Counter(value for one, value in group if not one.is_learner)
+        right = next((value for value, count in votes.items() if count * 2 > _voters(facts)), None)
+        if right is None or facts.list_error:  # without the list, the voters are unknown
+            what = f"members hold different data at revision {revision}, and no majority agrees"
+            yield Finding(Severity.CRITICAL, what, shown, (*_KEEP_ALL_DATA, *disarm))
+            continue
+        for one, value in group:
+            if value != right:
+                what = f"the data of {name_of(one)} are not those of the others"
+                fix = (_STOP, *_rejoin_steps(one), *disarm)
+                yield Finding(Severity.CRITICAL, what, shown, fix)
+    if alarms and not differing:
+        agree = [len(group) for group in groups.values()] == [len(facts.members)]
+        why = "all members have the same hash" if agree else "no majority shows a corrupt member"
+        what = f"a corruption alarm is active, but {why}"
+        yield Finding(Severity.CRITICAL, what, alarms, (*_KEEP_ALL_DATA, *disarm))
 
 
 def _slow_disk(facts: ClusterFacts) -> Iterator[Finding]:
@@ -208,8 +224,8 @@ def _clocks(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
-def _hashes(facts: ClusterFacts) -> Iterator[Finding]:
-    """Compare hashes of members that were compacted at the same revision; learners send none."""
+def _missing_hashes(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report voters that sent no hash; learners never send one."""
     errors = {one.hash_error for one in facts.members if one.hash_error and not one.is_learner}
     if errors and len(facts.members) > 1:
         yield Finding(
@@ -218,25 +234,6 @@ def _hashes(facts: ClusterFacts) -> Iterator[Finding]:
             ", ".join(sorted(errors)),
             ("# a user with the role root may: --user",) if facts.auth_enabled else (),
         )
-    groups: dict[tuple[int, int], Counter[int]] = {}
-    for one in facts.members:
-        if one.hash is not None:
-            value, revision, compacted = one.hash
-            groups.setdefault((revision, compacted), Counter())[value] += 1
-    for (revision, _), values in groups.items():
-        if len(values) > 1:
-            shown = ", ".join(
-                f"{name_of(one)}: {one.hash[0]:x}" for one in facts.members if one.hash is not None
-            )
-            value, agreeing = values.most_common(1)[0]
-            wrong = [one for one in facts.members if one.hash and one.hash[0] != value]
-            if agreeing * 2 <= len(facts.members) or len(wrong) > 1:
-                what = f"members hold different data at revision {revision}"
-                yield Finding(Severity.CRITICAL, what, shown, _WHO_IS_WRONG)
-            else:
-                what = f"the data of {name_of(wrong[0])} are not those of the others"
-                fix = (_STOP, *_rejoin_steps(wrong[0].member_id, wrong[0]))
-                yield Finding(Severity.CRITICAL, what, shown, fix)
 
 
 def _membership(facts: ClusterFacts) -> Iterator[Finding]:
@@ -342,22 +339,22 @@ def _promote(one: MemberFacts, facts: ClusterFacts) -> str:
     return command if is_ready else f"# once it has caught up: {command}"
 
 
-def _add(one: MemberFacts | None) -> str:
+def _add(one: MemberFacts) -> str:
     """The command that adds the member again, under a new id."""
-    if one is None or not one.peer_urls:
+    if not one.peer_urls:
         return "trioetcd ctl member add NAME --peer-urls=URL"
     learner = " --learner" if one.is_learner else ""
     urls = shlex.quote(",".join(one.peer_urls))
     return f"trioetcd ctl member add {shlex.quote(one.name)} --peer-urls={urls}{learner}"
 
 
-def _rejoin_steps(member_id: int, one: MemberFacts | None) -> tuple[str, ...]:
+def _rejoin_steps(one: MemberFacts) -> tuple[str, ...]:
     """Steps by which a member rejoins with an empty data directory.
 
     They are comments, because a user who pastes all lines must not run them.
     """
     return (
-        f"#   {_remove(member_id)} && {_add(one)}",
+        f"#   {_remove(one.member_id)} && {_add(one)}",
         "#   and start it without data, with --initial-cluster-state existing",
     )
 
@@ -446,7 +443,7 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     _behind,
     _differences,
     _clocks,
-    _hashes,
+    _missing_hashes,
     _membership,
     _leader_changes,
     long_steps,

@@ -73,7 +73,7 @@ async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFact
             nursery.start_soon(_ask, session, one, facts)
     facts.members = places
     if hashes:
-        await _hash(session, places)
+        await add_hashes(session, places)
     session.silent.clear()  # the facts say why endpoints are silent
     return facts
 
@@ -180,7 +180,7 @@ async def _ask_alarms(session: Session, one: MemberFacts, facts: ClusterFacts) -
             facts.alarms.append(found)
 
 
-async def _hash(session: Session, places: list[MemberFacts]) -> None:
+async def add_hashes(session: Session, places: list[MemberFacts]) -> None:
     """Ask all members for their hash at one revision, which all have applied."""
     revisions = [one.status.header.revision for one in places if one.status is not None]
     for one in places:

@@ -16,7 +16,12 @@ from trioetcd.cli.ctl.doctor.disk_space import quota_of
 from trioetcd.cli.ctl.doctor.examination import examine
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, finding_json
 from trioetcd.cli.ctl.member_http import fetch_page
-from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts, gather_facts
+from trioetcd.cli.ctl.monitor.cluster_facts import (
+    ClusterFacts,
+    MemberFacts,
+    add_hashes,
+    gather_facts,
+)
 from trioetcd.cli.ctl.monitor.member_stats import MemberStats, heaviest_clients, stats_of
 from trioetcd.cli.ctl.ui.protocol import JSONObject
 from trioetcd.cli.errors import CommandFailed
@@ -69,6 +74,9 @@ class Monitor:
         while True:
             try:
                 facts = await gather_facts(self._invocation.session)
+                # Hashes read every key, so they are requested only to explain an alarm.
+                if any(kind == "CORRUPT" for _, kind in facts.alarms):
+                    await add_hashes(self._invocation.session, facts.members)
                 now = trio.current_time()
                 await self._take(facts, before, now - looked)
                 before, looked = facts, now

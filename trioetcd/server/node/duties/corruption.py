@@ -3,12 +3,16 @@
 A difference raises the CORRUPT alarm; at startup, it makes the member exit.  All members
 hash the keys at the same revision, and were last compacted at the same revision: other hashes
 cannot be compared.
+
+The hash of a majority of all voters counts as right, even if the leader has another.  Learners do
+not count, since they copy the leader.  Without such a majority the alarm names no member.
 Source: etcd server/etcdserver/corrupt.go.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections import Counter
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
 from functools import partial
 
 import trio
@@ -26,6 +30,7 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
 HASH_SECONDS = 30.0  # for a member to compute its hash; the request timeout is added for the link
+NO_MEMBER = 0  # in an alarm, as in etcd: no majority shows which member is corrupt
 
 Hash = etcdserverpb.HashKVResponse
 LocalHash = Callable[[bytes], Awaitable[bytes]]
@@ -64,18 +69,21 @@ class CorruptionChecks:
         """Compare with all members that can be reached, before this one serves.
 
         Raises:
-            Inconsistent: a member has different data.
+            Inconsistent: members have different data, and no majority has those of this one.
         """
         self._log.info("starting initial corruption check", timeout=show_duration(self._timeout))
         with trio.move_on_after(self._proposals.timeout):
             await self._links.until_active()
-        own, is_same = await self._hash(0), True
+        own = await self._hash(0)
+        hashes = {self._own: own.hash}
         for other, remote in (
             await self._request_hashes(own.hash_revision, self._others())
         ).items():
+            is_comparable = remote.compact_revision == own.compact_revision
+            if is_comparable:
+                hashes[other] = remote.hash
             if remote.hash == own.hash:
                 continue
-            is_comparable = remote.compact_revision == own.compact_revision
             kind = "hash" if is_comparable else "compact revision"
             self._log.warning(
                 f"found different {kind} values from remote peer",
@@ -88,10 +96,19 @@ class CorruptionChecks:
                 remote_peer_compact_revision=remote.compact_revision,
                 remote_peer_hash=remote.hash,
             )
-            is_same = is_same and not is_comparable
-        if not is_same:
-            raise Inconsistent(f"{self._own:x} found data inconsistency with peers")
-        self._log.info("initial corruption checking passed; no corruption")
+        blamed = self._blame(hashes)
+        found = f"{self._own:x} found data inconsistency with peers"
+        if self._own in blamed:
+            raise Inconsistent(f"{found}: a majority has other data than this member")
+        if NO_MEMBER in blamed:
+            raise Inconsistent(f"{found}: no majority shows which data are right; keep all copies")
+        if blamed:
+            self._log.warning(
+                "other members differ from the majority, which includes this member",
+                peer_ids=[f"{member:x}" for member in blamed],
+            )
+        else:
+            self._log.info("initial corruption checking passed; no corruption")
 
     # -- A leader's duties
 
@@ -131,10 +148,10 @@ class CorruptionChecks:
             self._log.warning("failed to check for corruption", error=str(error))
 
     async def check_now(self) -> None:
-        """Raise an alarm for every member whose data differs, or whose revision is ahead.
+        """Raise an alarm for every member whose data or revision differs from the majority's.
 
         A member may respond with a revision that this leader has yet to apply.  So the leader reads
-        its own revision again after the responses: a member that is still ahead is corrupt.
+        its own revision again after the responses: a member that is still ahead differs from it.
         """
         first = await self._hash(0)
         remote = await self._request_hashes(first.hash_revision, self._others())
@@ -146,6 +163,8 @@ class CorruptionChecks:
         if (again.hash_revision, again.compact_revision) == same and again.hash != first.hash:
             self._log.warning("found hash mismatch", hash_1=first.hash, hash_2=again.hash, **at)
             await self._alarm(self._own)
+        # By member: whether it is ahead of this leader, and its hash.
+        states = {self._own: (False, first.hash)}
         for other, answer in remote.items():
             is_ahead = (
                 answer.header.revision > again.hash_revision
@@ -154,6 +173,8 @@ class CorruptionChecks:
             differs = (
                 answer.compact_revision == first.compact_revision and answer.hash != first.hash
             )
+            if is_ahead or answer.compact_revision == first.compact_revision:
+                states[other] = is_ahead, answer.hash
             if is_ahead or differs:
                 self._log.warning(
                     "same compact revision then hashes must match"
@@ -167,11 +188,12 @@ class CorruptionChecks:
                     follower_hash=answer.hash,
                     follower_peer_id=f"{other:x}",
                 )
-                await self._alarm(other)
+        for member in self._blame(states):
+            await self._alarm(member)
         self._log.info("finished peer corruption check", number_of_peers_checked=len(remote))
 
     async def _check_at(self, revision: int, hashes: dict[int, Hash]) -> None:
-        """Raise an alarm for members that differ from the majority, if there is a majority.
+        """Raise an alarm for members whose hash at a compacted revision is not the majority's.
 
         `hashes` has the responses from earlier checks of this revision.  Missing members were
         not reached, or had not compacted yet; they are queried and added.
@@ -188,7 +210,7 @@ class CorruptionChecks:
         }
         if not comparable:
             return
-        wrong = self._outliers({**hashes, **comparable})
+        wrong = self._blame({member: one.hash for member, one in (hashes | comparable).items()})
         for member in wrong:
             await self._alarm(member)
         hashes.update(comparable)
@@ -199,9 +221,9 @@ class CorruptionChecks:
                 leader_revision=revision,
                 leader_compact_revision=compacted,
                 leader_hash=hashes[self._own].hash,
-                peer_hash=hashes[member].hash,
+                peer_hashes={f"{peer:x}": one.hash for peer, one in hashes.items()},
                 peer_ids=f"{member:x}",
-                quorum_exist=len(wrong) < len(hashes),
+                quorum_exist=member != NO_MEMBER,
             )
         if not wrong and self._membership.members.keys() <= hashes.keys():
             self._log.info(
@@ -211,15 +233,18 @@ class CorruptionChecks:
                 compactRevision=compacted,
             )
 
-    def _outliers(self, hashes: Mapping[int, Hash]) -> list[int]:
+    def _blame(self, states: Mapping[int, Hashable]) -> list[int]:
+        """The members whose state is not the majority's; `NO_MEMBER` if no state has a majority."""
         members = self._membership.members
-        alike = {member: answer.hash for member, answer in hashes.items() if member in members}
-        if len(set(alike.values())) <= 1:
+        voters = {voter.id for voter in self._membership.voters}
+        states = {member: state for member, state in states.items() if member in members}
+        if len(set(states.values())) <= 1:
             return []
-        quorum = len(self._membership.voters) // 2 + 1
-        counts = [(list(alike.values()).count(value), value) for value in set(alike.values())]
-        most, right = max(counts)
-        return [member for member, value in alike.items() if most < quorum or value != right]
+        votes = Counter(state for member, state in states.items() if member in voters)
+        for right, count in votes.items():
+            if count * 2 > len(voters):
+                return [member for member, state in states.items() if state != right]
+        return [NO_MEMBER]
 
     # -- Steps
 
@@ -254,7 +279,10 @@ class CorruptionChecks:
         return answers
 
     async def _alarm(self, member: int) -> None:
-        self._log.error("found hash mismatch: data corruption", member_id=f"{member:x}")
+        if member == NO_MEMBER:
+            self._log.error("found hash mismatch: no majority shows which data are right")
+        else:
+            self._log.error("found hash mismatch: data corruption", member_id=f"{member:x}")
         request = etcdserverpb.AlarmRequest(
             action=etcdserverpb.AlarmRequest.ACTIVATE,
             memberID=member,
