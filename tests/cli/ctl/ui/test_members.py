@@ -9,6 +9,7 @@ import pytest
 from tests.cli.ctl.terminal import URL
 from tests.cli.ctl.ui.pages import COOKIE, Browser, open_pages
 from trioetcd import NodeSettings, open_client, open_node
+from trioetcd.actors.apply.alarms import CORRUPT
 from trioetcd.cli.ctl.ui.members import WAITS_ON
 from trioetcd.cli.ctl.ui.server import READS
 from trioetcd.server.node.embedded_node import serve_clients
@@ -38,6 +39,16 @@ async def test_the_overview_has_members_and_recent_samples():
         tree = await browser.read("actors")
         assert tree["tree"]["name"] == "member"
         assert (await browser.read("actors?member=elsewhere:1"))["status"] == 404
+
+
+async def test_the_overview_checks_a_corruption_alarm_against_hashes():
+    network = MemoryNetwork()
+    async with open_node(NodeSettings()) as node, serve_clients(node, URL, network=network):
+        node.parts.alarms.activate(node.member_id, CORRUPT)
+        async with open_pages(network=network) as browser:
+            shown = json.dumps((await browser.read("overview"))["findings"])
+    assert "a corruption alarm is active, but all members have the same hash" in shown
+    assert "member remove" not in shown
 
 
 @pytest.fixture
