@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.architecture.source import ROOT
+from tests.architecture.source import ROOT, sources
 from tests.docs.machines import OUTER, blocks
 from trioetcd.wire import errors
 
@@ -83,7 +83,27 @@ def texts_of_the_source() -> str:
 
 def messages() -> list[str]:
     page = (OPERATE / "messages.md").read_text(encoding="utf-8")
-    return re.findall(r"^\| `([^`]+)` \|", page, re.MULTILINE)
+    cells = re.findall(r"^\| (`[^|]+) \|", page, re.MULTILINE)
+    return [message for cell in cells for message in re.findall(r"`([^`]+)`", cell)]
+
+
+FATAL = "StartError|CannotJoin|Inconsistent|UnusableDatabase|SegmentsBroken|BadInitialCluster"
+
+
+def test_every_fatal_message_is_explained():
+    """Except those of `open_node`'s arguments, and those that only pass on another error."""
+    known, missing = messages(), []
+    for path in sources("actors", "trioetcd/server", "trioetcd/cli/serve"):
+        text = (ROOT / path).read_text(encoding="utf-8")
+        if str(path).endswith("embedded_node.py") or not re.search(f"raise ({FATAL})", text):
+            continue
+        for node in ast.walk(ast.parse(text)):
+            if isinstance(node, ast.Raise) and re.match(rf"raise ({FATAL})\(", ast.unparse(node)):
+                parts = [one.value for one in ast.walk(node) if isinstance(one, ast.Constant)]
+                words = "".join(part for part in parts if isinstance(part, str))
+                if words.strip() and not any(message in words for message in known):
+                    missing.append(words)
+    assert missing == []
 
 
 def test_there_are_messages():
