@@ -89,7 +89,7 @@ class Port:
         self._listeners = [Acceptor(listener) for listener in listeners]
         self._protocols = protocols
         self._log = log
-        self._tls = tls
+        self.tls = tls
         self._slots = trio.Semaphore(
             descriptors_for_connections() if max_connections is None else max_connections
         )
@@ -210,11 +210,9 @@ class Port:
         self._silent[scope] = stream
         self._half_open.add(scope)
         try:
-            if self._tls is None or (
-                self._also_plain and await first_byte(stream) != TLS_HANDSHAKE
-            ):
+            if self.tls is None or (self._also_plain and await first_byte(stream) != TLS_HANDSHAKE):
                 return await self._sniff(stream, Peer(address), scope)
-            return await self._open_tls(stream, address, self._tls, scope)
+            return await self._open_tls(stream, address, self.tls, scope)
         finally:
             self._half_open.discard(scope)
             self._silent.pop(scope, None)

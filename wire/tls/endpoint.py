@@ -99,6 +99,13 @@ class Endpoint:
         verify = partial(self._verify, server_name) if self._checks_peer else None
         return TLSEngine(self._context, verify, server_name, alpn)
 
+    def reload_failures(self) -> list[Sequence[str]]:
+        """Reload what has changed, and return the names of each unusable file or key pair."""
+        sources = [one for one in (self._key_pair, self._roots, self._revoked) if one is not None]
+        for source in sources:
+            source.refresh()
+        return [source.names for source in sources if source.error]
+
     # -- The context
 
     def _refresh(self) -> tuple[KeyPair | None, Roots | None]:

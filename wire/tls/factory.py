@@ -66,6 +66,10 @@ class ServerTLS:
         """Make the engine of the next connection."""
         return self._endpoint.engine()
 
+    def reload_failures(self) -> list[Sequence[str]]:
+        """See `Endpoint.reload_failures`."""
+        return self._endpoint.reload_failures()
+
     async def check(self, engine: TLSEngine, address: str) -> Identity:
         """Return the client's names after the handshake; `address` is its `HOST:PORT`.
 
@@ -98,6 +102,10 @@ class ClientTLS:
     def engine(self, server_name: str, alpn: str = "h2") -> TLSEngine:
         """Make the engine of a connection to a server whose certificate must have this name."""
         return self._endpoint.engine(server_name, alpn)
+
+    def reload_failures(self) -> list[Sequence[str]]:
+        """See `Endpoint.reload_failures`."""
+        return self._endpoint.reload_failures() if any(self.settings.files) else []
 
     @cached_property
     def _endpoint(self) -> Endpoint:

@@ -66,7 +66,7 @@ class Reloading(Generic[T]):
         Raises:
             TLSError: the files are unusable from the start.
         """
-        self._names, self._parse = names, parse
+        self.names, self._parse = names, parse
         self._log, self._warning = log, warning
         self._stamps = [_stamp(name) for name in names]
         self.value = parse(*map(read_file, names))
@@ -75,12 +75,12 @@ class Reloading(Generic[T]):
     def refresh(self) -> T:
         """Reload the files if they have changed, and return `value`."""
         # Stamps are read before contents, so a change in between is seen next time.
-        stamps = [_stamp(name) for name in self._names]
+        stamps = [_stamp(name) for name in self.names]
         if stamps == self._stamps:
             return self.value
         self._stamps = []  # until the files are read: that may fail for a passing reason
         try:
-            files = [read_file(name) for name in self._names]
+            files = [read_file(name) for name in self.names]
             self._stamps = stamps
             self.value = self._parse(*files)
         except TLSError as error:
@@ -89,7 +89,7 @@ class Reloading(Generic[T]):
             self.error = str(error)
         else:
             self.error = ""
-            self._log.info("reloaded certificates", cert=self._names[0])
+            self._log.info("reloaded certificates", cert=self.names[0])
         return self.value
 
 

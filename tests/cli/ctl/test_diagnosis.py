@@ -16,7 +16,10 @@ from trioetcd.cli.ctl.doctor.diagnosis import KINDS, Certificate, diagnose
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.monitor.prometheus import Samples, parse, quantile
 from trioetcd.cli.util.certificates import authority, issue, new_key
+from trioetcd.server.node.embedded_node import StandardLog
+from trioetcd.server.node.ports import PeerTLS
 from trioetcd.wire.pb import etcdserverpb as pb
+from trioetcd.wire.tls.factory import ClientTLS
 
 NOW = datetime.datetime(2026, 6, 1, tzinfo=datetime.UTC)
 DAY = datetime.timedelta(days=1)
@@ -317,6 +320,42 @@ async def test_certificates_are_read_off_the_wire_and_from_files(tmp_path):
     assert "start it again" not in refused.out
     why = f"{node.client_urls[0]}: remote error: tls: certificate required; no --cert was given"
     assert at_a_prompt.err == f"Error: context deadline exceeded\n{why}\n"
+
+
+@pytest.mark.parametrize("file", ["own-key.pem", "own.pem", "trusted.pem", "dial-key.pem"])
+async def test_files_that_failed_to_reload_are_critical_until_they_are_fixed(file, tmp_path):
+    now = datetime.datetime.now(datetime.UTC)
+    ca = authority("ca", "ecdsa", 100, now)
+    own, other = (
+        issue(ca, "m", ["127.0.0.1"], server=True, key=new_key("ecdsa"), days=90, now=now)
+        for _ in range(2)
+    )
+    good = {"ca.pem": ca.certificate, "trusted.pem": ca.certificate}
+    for name in ("own", "dial", "client"):
+        good |= {f"{name}.pem": own.certificate, f"{name}-key.pem": own.key}
+    for name, data in good.items():
+        (tmp_path / name).write_bytes(data)
+    tls = TLSSettings(
+        cert_file=f"{tmp_path}/own.pem",
+        key_file=f"{tmp_path}/own-key.pem",
+        trusted_ca_file=f"{tmp_path}/trusted.pem",
+        client_cert_auth=True,
+    )
+    dial = TLSSettings(cert_file=f"{tmp_path}/dial.pem", key_file=f"{tmp_path}/dial-key.pem")
+    peer_tls = PeerTLS(client=ClientTLS(dial, StandardLog("test")))
+    async with open_node(listen=["https://127.0.0.1:0"], tls=tls, peer_tls=peer_tls) as node:
+        doctor = (
+            *("--endpoints", node.client_urls[0], "--cacert", f"{tmp_path}/ca.pem"),
+            *("--cert", f"{tmp_path}/client.pem", "--key", f"{tmp_path}/client-key.pem", "doctor"),
+        )
+        (tmp_path / file).write_bytes(other.key + b"\n")
+        broken = await Terminal(None).run(*doctor)
+        (tmp_path / file).write_bytes(good[file])
+        fixed = await Terminal(None).run(*doctor)
+    assert broken.status == 2, broken
+    assert "critical: default failed to reload its TLS files" in broken.out
+    assert f"{tmp_path}/{file}" in broken.out
+    assert fixed.status == 0, fixed
 
 
 async def test_certificates_that_etcd_36_rejects_are_warnings(tmp_path):

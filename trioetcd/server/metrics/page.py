@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
 import trio
@@ -20,9 +20,12 @@ if TYPE_CHECKING:
 class MetricsPage:
     """The endpoint of one member; members in one process share nothing."""
 
-    def __init__(self, parts: Components, health: Health) -> None:
+    def __init__(
+        self, parts: Components, health: Health, reload_failures: Callable[[], set[str]]
+    ) -> None:
         self._parts = parts
         self._health = health
+        self._reload_failures = reload_failures
         self._scrapes = 0
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:
@@ -47,7 +50,14 @@ class MetricsPage:
         yield rpc.families(self._parts.registry, self._parts.handling)
         yield rpc.fairness(self._parts.clients)
         yield process.families()
+        yield self._certificates()
         yield self._scraping()
+
+    def _certificates(self) -> Iterator[Family]:
+        failed = gauge("trioetcd_tls_reload_failed", "TLS files that cannot be loaded; 1 each.")
+        for files in sorted(self._reload_failures()):
+            failed.add(1, files=files)
+        yield failed
 
     def _scraping(self) -> Iterator[Family]:
         yield gauge("promhttp_metric_handler_requests_in_flight", "Scrapes in progress.", 1)

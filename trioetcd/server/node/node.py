@@ -39,7 +39,7 @@ from trioetcd.wire.errors import EtcdError, TimeoutLeaderTransfer
 from trioetcd.wire.net.network import Network, RealNetwork
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import AS_IT_IS, is_in_trio, outer_nursery
-from trioetcd.wire.tls.factory import ServerTLS, TLSError, TLSSettings
+from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:
     from trioetcd.client.client import Client
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 class Node:
     """A member that has joined its cluster and serves."""
 
-    def __init__(self, parts: Components, log: Log) -> None:
+    def __init__(self, parts: Components, log: Log, peer_tls: ClientTLS | None = None) -> None:
         self.parts = parts
         self.registry = parts.registry
         self.member_id = parts.member_id
@@ -57,9 +57,9 @@ class Node:
         self.web = ClientPages(
             self.tree, parts.membership, parts.alarms, parts.raft.status, parts.reads, log
         )
-        _add_lazy_endpoints(self.web, parts)
         self.log = log
-        self.transport = Transport(self._log_failure)
+        self.transport = Transport(self._log_failure, peer_tls)
+        _add_lazy_endpoints(self.web, parts, self.transport)
         self.stopped = trio.Event()  # set when it was removed from its cluster and has ended
         # The failure that ended it, with names of the tree.
         self.failure: ExceptionGroup | None = None
@@ -245,7 +245,7 @@ async def start_node(
         stack.callback(_close, storage)
         log = log.bind(local_member_id=f"{storage.member_id:x}")
         try:
-            node = Node(Components(settings, storage, seams, log), log)
+            node = Node(Components(settings, storage, seams, log), log, tls.client)
         except BadTokenOptions as error:
             raise StartError(str(error)) from error
         built()
@@ -321,13 +321,13 @@ def _close(storage: Storage) -> None:
         storage.lock.release()
 
 
-def _add_lazy_endpoints(pages: ClientPages, parts: Components) -> None:
+def _add_lazy_endpoints(pages: ClientPages, parts: Components, transport: Transport) -> None:
     """Add the HTTP endpoints for metrics and debugging; each is imported at its first request."""
 
     def metrics() -> Page:
         from trioetcd.server.metrics.page import MetricsPage
 
-        return MetricsPage(parts, pages)
+        return MetricsPage(parts, pages, transport.reload_failures)
 
     def revisions() -> Page:
         from trioetcd.server.api.pages.debug import RevisionsPage

@@ -56,7 +56,10 @@ class Transport:
     ports and all actors still work for their open calls.
     """
 
-    def __init__(self, on_failure: Callable[[str, BaseException], None]) -> None:
+    def __init__(
+        self, on_failure: Callable[[str, BaseException], None], peer_tls: ClientTLS | None = None
+    ) -> None:
+        self._tls: set[ServerTLS | ClientTLS] = set() if peer_tls is None else {peer_tls}
         self._node = TreeNode("transport")
         self._supervisor = Supervisor(
             self._node, [], strategy=Strategy.ONE_FOR_ONE, burst=0, period=0, on_failure=on_failure
@@ -84,10 +87,15 @@ class Transport:
         finally:
             await group.stop()
 
+    def reload_failures(self) -> set[str]:
+        """The TLS files that a restart would fail to load; a key pair is `CERTIFICATE,KEY`."""
+        return {",".join(names) for tls in self._tls for names in tls.reload_failures()}
+
     def _start(self, name: str, group: _PortGroup) -> bool:
         """Add the group as a child; False if the member has stopped."""
         if self._has_started and self._node.state not in (ActorState.STARTING, ActorState.RUNNING):
             return False
+        self._tls.update(port.tls for port in group.ports if port.tls is not None)
         if group.ports:
             self._supervisor.start_child(Child(name, group.run, Restart.TRANSIENT))
         return True

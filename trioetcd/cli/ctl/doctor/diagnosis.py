@@ -318,6 +318,21 @@ def _certificates(certificates: list[Certificate], now: datetime.datetime) -> It
             )
 
 
+def _reload_failures(facts: ClusterFacts) -> Iterator[Finding]:
+    for one in facts.members:
+        failed = one.metrics.values.get("trioetcd_tls_reload_failed", {}) if one.metrics else {}
+        if failed:
+            yield Finding(
+                Severity.CRITICAL,
+                f"{name_of(one)} failed to reload its TLS files, and would not start again",
+                "; ".join(dict(labels).get("files", "") for labels in failed),
+                (
+                    "# do not restart it; its log has the cause",
+                    "# copy a certificate together with its key, and let the service read both",
+                ),
+            )
+
+
 def _unstarted_voters(facts: ClusterFacts) -> list[etcdserverpb.Member]:
     return [one for one in facts.unstarted if not one.isLearner]
 
@@ -436,6 +451,7 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     _no_leader,
     disk_space.full,
     _corrupt,
+    _reload_failures,
     disk_space.nearly_full,
     disk_space.fragmented,
     _slow_disk,
