@@ -52,6 +52,10 @@ install_packages() {
     command -v chromium >/dev/null || missing+=(chromium) # for the tests of the web page
     command -v openssl >/dev/null || missing+=(openssl)
     command -v cc >/dev/null || missing+=(gcc libc6-dev) # for LMDB on PyPy
+    # Only unpacked: installing the package would start a Prometheus server.
+    command -v promtool >/dev/null || (cd "$work" && apt-get update -qq && apt-get download -qq prometheus &&
+        dpkg -x prometheus_*.deb prometheus && install prometheus/usr/bin/promtool /usr/local/bin) ||
+        echo "promtool is not installable here" >&2
     [ ${#missing[@]} -gt 0 ] || return 0
     if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
         apt-get update -qq

@@ -11,6 +11,38 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           remedy: "look at its log, and start it; if its data are lost, replace the member"
 
+      # Dead members export nothing, and service discovery may drop their targets.
+      - alert: EtcdMajorityDown
+        expr: avg(up{job="etcd"}) <= 0.5 or absent(up{job="etcd"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "at least half of the members do not answer"
+          remedy: "look at their logs, and start members until more than half of them run"
+
+      - alert: EtcdCorruptAlarm
+        expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="CORRUPT"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "members hold different data, and the cluster refuses requests"
+          remedy: "keep the data of all members; trioetcd ctl doctor compares them"
+
+      - alert: EtcdNoSpaceAlarm
+        expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="NOSPACE"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the NOSPACE alarm is active, and writes are refused until it is disarmed"
+          remedy: "trioetcd ctl reclaim"
+
+      - alert: EtcdCertificateReloadFailed
+        expr: trioetcd_tls_reload_failed{job="etcd"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load {{ $labels.files }}, and would not start again"
+          remedy: "do not restart it; its log has the cause; copy a certificate together with its key"
+
       - alert: EtcdNoLeader
         expr: etcd_server_has_leader{job="etcd"} == 0
         for: 1m

@@ -1,4 +1,4 @@
-"""Alert rules and dashboard ask for metrics that a member has, with labels that these have."""
+"""Alert rules and dashboard use metrics that a member has, and each rule fires when it should."""
 
 from __future__ import annotations
 
@@ -15,6 +15,8 @@ import yaml
 from tests.architecture.source import ROOT
 from tests.server.metrics.test_page import scrape
 from tests.server.peer.cluster import three_members
+from trioetcd.actors.apply.alarms import NOSPACE
+from trioetcd.server.node.ports import Transport
 from trioetcd.wire.support.timing import long_steps
 
 ALERTS = ROOT / "docs" / "operate" / "alerts.yaml"
@@ -32,12 +34,14 @@ def expressions(path: Path) -> list[str]:
     return [target["expr"] for panel in panels for target in panel["targets"]]
 
 
-async def test_every_metric_is_there(autojump_clock):
+async def test_every_metric_is_there(autojump_clock, monkeypatch):
+    monkeypatch.setattr(Transport, "reload_failures", lambda _: {"ca.pem"})
     async with three_members() as cluster:
         leader = await cluster.leader()
         assert leader.node is not None
         await leader.caller.put(b"a", b"1")
         long_steps().ended("reads", began=trio.current_time() - 1)  # else there are none to show
+        leader.node.parts.alarms.activate(1, NOSPACE)
         found = await scrape(leader.node)
     for path in (ALERTS, DASHBOARD):
         asked = [pair for text in expressions(path) for pair in _SELECTED.findall(text)]
@@ -49,8 +53,114 @@ async def test_every_metric_is_there(autojump_clock):
             assert own <= found.labels.get(family, set()), (path.name, name, own)
 
 
-def test_prometheus_takes_the_rules():
+def series(name: str, values: str, labels: str = "", instance: str = "m1") -> dict[str, str]:
+    """`values` in promtool's notation; `START+STEP` continues for the whole test."""
+    return {f'{name}{{job="etcd",instance="{instance}",{labels}}}': values}
+
+
+def up(*values: int) -> dict[str, str]:
+    return {
+        name: text
+        for number, value in enumerate(values, 1)
+        for name, text in series("up", f"{value}+0", instance=f"m{number}").items()
+    }
+
+
+def durations(name: str, seconds: float) -> dict[str, str]:
+    """A histogram whose observations are just below `seconds`."""
+    buckets = {seconds * 0.9: "0+0", seconds: "0+60", "+Inf": "0+60"}
+    return {
+        key: values
+        for bound, values in buckets.items()
+        for key in series(f"{name}_seconds_bucket", values, f'le="{bound}"')
+    }
+
+
+def database(size: float, in_use: float) -> dict[str, str]:
+    return (
+        series("etcd_mvcc_db_total_size_in_bytes", f"{size:.0f}+0")
+        | series("etcd_mvcc_db_total_size_in_use_in_bytes", f"{in_use:.0f}+0")
+        | series("etcd_server_quota_backend_bytes", "1000000000+0")
+    )
+
+
+def alarm(kind: str) -> dict[str, str]:
+    return series("etcd_debugging_server_alarms", "1+0", f'alarm_type="{kind}"')
+
+
+FSYNC, COMMIT = "etcd_disk_wal_fsync_duration", "etcd_disk_backend_commit_duration"
+ROUND_TRIP = "etcd_network_peer_round_trip_time"
+HEALTHY = (
+    up(1, 1, 1)
+    | database(7e8, 6e8)
+    | durations(FSYNC, 0.4)
+    | durations(COMMIT, 0.2)
+    | durations(ROUND_TRIP, 0.1)
+    | series("etcd_server_has_leader", "1+0")
+    | series("etcd_server_leader_changes_seen_total", "9+0")
+    | series("etcd_server_proposals_failed_total", "9+0")
+    | series("trioetcd_long_steps_total", "0+30")
+    | series("trioetcd_cluster_etcd_members", "0+0")
+)
+# The series, the minutes for which they last, and all alerts that fire then.
+OUTAGES = [
+    (up(0, 0, 0), 2, {"EtcdMajorityDown": "critical"}),
+    (up(1, 0, 0), 2, {"EtcdMajorityDown": "critical"}),
+    (up(1, 1, 0, 0), 2, {"EtcdMajorityDown": "critical"}),
+    ({}, 2, {"EtcdMajorityDown": "critical"}),
+    (up(1, 1, 0), 2, {}),
+    (up(1, 1, 0), 6, {"EtcdMemberDown": "warning"}),
+    (HEALTHY, 70, {}),
+]
+# The same, for a member that answers.
+FAULTS = [
+    (alarm("CORRUPT"), 1, {"EtcdCorruptAlarm": "critical"}),
+    (alarm("NOSPACE") | database(1e6, 1e6), 2, {"EtcdNoSpaceAlarm": "critical"}),
+    (series("trioetcd_tls_reload_failed", "1+0"), 6, {"EtcdCertificateReloadFailed": "critical"}),
+    (series("etcd_server_has_leader", "0+0"), 2, {"EtcdNoLeader": "critical"}),
+    (
+        series("etcd_server_leader_changes_seen_total", "0+1"),
+        20,
+        {"EtcdManyLeaderChanges": "warning"},
+    ),
+    (durations(FSYNC, 0.6), 20, {"EtcdSlowLog": "warning"}),
+    (durations(COMMIT, 0.3), 20, {"EtcdSlowDatabase": "warning"}),
+    (durations(ROUND_TRIP, 0.2), 20, {"EtcdSlowNetwork": "warning"}),
+    (database(9e8, 9e8), 11, {"EtcdDatabaseNearlyFull": "critical"}),
+    (database(7e8, 2e8), 61, {"EtcdDatabaseMostlyFree": "info"}),
+    (series("etcd_server_proposals_failed_total", "0+1"), 30, {"EtcdFailedProposals": "warning"}),
+    (series("trioetcd_long_steps_total", "0+120"), 25, {"EtcdLongSteps": "info"}),
+    (series("trioetcd_cluster_etcd_members", "2+0"), 3 * 24 * 60, {"EtcdMoveUnfinished": "info"}),
+]
+CASES = [*OUTAGES, *((up(1) | inputs, minutes, firing) for inputs, minutes, firing in FAULTS)]
+
+
+def test_every_rule_has_a_case():
+    [group] = yaml.safe_load(ALERTS.read_text(encoding="utf-8"))["groups"]
+    tested = {name for _, _, firing in CASES for name in firing}
+    assert tested == {rule["alert"] for rule in group["rules"]}
+
+
+def promtool_test(inputs: dict[str, str], minutes: int, firing: dict[str, str]) -> dict:
+    expected = [
+        {"labels": f'{{alertname="{name}",severity="{severity}"}}', "value": 1}
+        for name, severity in firing.items()
+    ]
+    query = 'max by (alertname, severity) (ALERTS{alertstate="firing"})'
+    return {
+        "interval": "1m",
+        "input_series": [
+            {"series": name, "values": f"{values}x{minutes}"} for name, values in inputs.items()
+        ],
+        "promql_expr_test": [{"expr": query, "eval_time": f"{minutes}m", "exp_samples": expected}],
+    }
+
+
+def test_the_rules_fire_for_their_faults_only(tmp_path):
     promtool = shutil.which("promtool")
     if promtool is None:
         pytest.skip("needs promtool, of Debian's package prometheus")
-    subprocess.run([promtool, "check", "rules", str(ALERTS)], check=True)
+    tests = {"rule_files": [str(ALERTS)], "tests": [promtool_test(*case) for case in CASES]}
+    (tmp_path / "tests.yaml").write_text(yaml.safe_dump(tests), encoding="utf-8")
+    subprocess.run([promtool, "check", "rules", ALERTS], check=True)
+    subprocess.run([promtool, "test", "rules", tmp_path / "tests.yaml"], check=True)
