@@ -110,6 +110,10 @@ rerun_realtime_failures() {
 check_types_and_other_environments() {
     echo "== Types"
     $VENV/bin/mypy
+    for platform in darwin win32; do
+        echo "== Types on $platform"
+        $VENV/bin/mypy --platform $platform --cache-dir .mypy_cache/$platform
+    done
     if [ -n "${CI:-}" ]; then
         echo "== The lowest versions of the dependencies"
         ./scripts/versions.sh lowest short
