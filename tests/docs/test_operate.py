@@ -21,7 +21,7 @@ OPERATE = ROOT / "docs" / "operate"
 # Played one after the other on the same machines, which `install.md` has set up.
 SESSIONS = (
     ("install.md", "../ctl.md", "../util.md", "users.md", "backup.md", "upgrade.md"),
-    ("install.md", "members.md", "../certificates.md"),
+    ("install.md", "clients.md", "members.md", "../certificates.md"),
     ("install.md", "../../tests/docs/pages/full_database.md", "space.md"),
     (
         "install.md",
