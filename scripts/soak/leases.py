@@ -14,6 +14,7 @@ import random
 import sys
 import tempfile
 from contextlib import suppress
+from functools import partial
 from itertools import cycle
 from pathlib import Path
 
@@ -21,7 +22,7 @@ import trio
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
-from scripts.bench.servers import Server
+from scripts.bench.servers import Server, etcdctl
 from trioetcd.wire.errors import EtcdError, LeaseExists
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.net.network import RealNetwork, parse_url
@@ -40,7 +41,7 @@ class Holder:
     def __init__(self, ids: range, addresses: list[str]) -> None:
         self.ids = ids
         self.lost: set[int] = set()
-        self.renewals = 0
+        self.sent = self.renewals = 0  # requests, and responses
         self.longest_gap = 0.0  # seconds between two rounds in which all leases were renewed
         self.renewed_at = 0.0
         self._addresses = cycle(addresses)
@@ -84,6 +85,7 @@ class Holder:
                 while True:
                     for request in requests:
                         stream.send_nowait(request)
+                    self.sent += len(requests)
                     await trio.sleep(INTERVAL)
 
         stream = await channel.open_stream(f"{_LEASE}KeepAlive")
@@ -111,21 +113,24 @@ async def soak(server: Server, options: argparse.Namespace) -> bool:
         for at, holder in enumerate(holders):
             nursery.start_soon(holder.run, at / count * RAMP_SECONDS)
         await trio.sleep(RAMP_SECONDS + INTERVAL)
-        cost, before = server.cost(), sum(holder.renewals for holder in holders)
+        cost, before = server.cost(), sum(holder.sent for holder in holders)
         await trio.sleep(options.seconds / 2)
-        leader, follower = cost.per_call(max(1, sum(one.renewals for one in holders) - before))
+        leader, follower = cost.per_call(max(1, sum(one.sent for one in holders) - before))
         print(f"CPU µs per renewal: {leader:.0f} at the leader, {follower:.0f} at each follower")
         server.processes[server.leader].kill()
         await trio.sleep(options.seconds / 2)
+        # Responses may still be unread, so a member is asked which leases are left.
+        port = int(addresses[(server.leader + 1) % 3].rpartition(":")[2])
+        listing = partial(etcdctl, port, "lease", "list", by=server.security)
+        left = int((await trio.to_thread.run_sync(listing)).split()[1])  # "found N leases"
         nursery.cancel_scope.cancel()
-    now = trio.current_time()
     lost = sum(len(holder.lost) for holder in holders)
-    stalled = sum(len(holder.ids) for holder in holders if now - holder.renewed_at > TTL)
     print(
-        f"{sum(holder.renewals for holder in holders):,} renewals; {lost} leases lost, {stalled} "
-        f"not renewed at the end; longest gap {max(one.longest_gap for one in holders):.1f} s"
+        f"{left:,} of {options.leases:,} leases are left, {lost} were reported lost; "
+        f"{sum(holder.renewals for holder in holders):,} responses read, "
+        f"at most {max(one.longest_gap for one in holders):.1f} s apart for a lease"
     )
-    return not lost and not stalled
+    return not lost and left == options.leases
 
 
 def main() -> int:
