@@ -258,3 +258,16 @@ async def test_a_leader_reports_heartbeats_that_are_an_interval_late(autojump_cl
         await wait_all_tasks_blocked()
         assert member.late == [pytest.approx(0.35, abs=0.051)]
         assert raft.status.late_heartbeats == 1
+
+
+async def test_proposals_that_arrive_a_pass_apart_share_a_write(autojump_clock, monkeypatch):
+    """Clients that got their responses together write again together, but not in one pass."""
+    member, writes = Surroundings(ConfState(voters=(1,))), []
+    async with member.leading():
+        monkeypatch.setattr(member, "write", lambda write: writes.append(len(write.entries)))
+        for batches in ([4], [1, 3], [1], [1]):
+            for count in batches:
+                await member.propose([b"x"] * count)
+                await trio.lowlevel.checkpoint()
+            await wait_all_tasks_blocked()
+    assert writes == [4, 4, 1, 1]
