@@ -54,12 +54,12 @@ async def kv(caller: Caller, name: str, request):
     return await caller.call(f"/etcdserverpb.KV/{name}", request, response)
 
 
-REFLECTION = "grpc.reflection."  # which etcd does not offer
+NOT_IN_ETCD = ("/grpc.reflection.", "/quotapb.")
 
 
 async def test_every_rpc_of_etcd_is_there_and_of_its_kind(node: Node):
     served = {one.path: one.kind for one in node.registry.methods.values()}
-    assert {path: kind for path, kind in served.items() if REFLECTION not in path} == {
+    assert {path: kind for path, kind in served.items() if not path.startswith(NOT_IN_ETCD)} == {
         rpc.path: rpc.kind for rpc in RPCS
     }
 
