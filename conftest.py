@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 
 import pytest
+import trio
 from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["pytester"]
@@ -30,6 +32,12 @@ class OneName:
 def pytest_configure() -> None:
     sys.meta_path.insert(0, OneName)
     _take_interrupts()
+
+
+@pytest.fixture(autouse=True)
+def _seeded_scheduler() -> None:
+    """Trio runs tasks in a random order; with a seed, a test without threads or sockets repeats."""
+    trio._core._run._r.seed(os.environ.get("TRIOETCD_SCHEDULER_SEED", "0"))
 
 
 def _take_interrupts() -> None:
