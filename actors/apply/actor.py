@@ -117,7 +117,7 @@ class Restorable(Protocol):
 # Messages
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Committed(Notice):
     """Entries to apply, in order."""
 
@@ -278,7 +278,8 @@ class _Apply:
         elif self._snapshot is not None:
             snapshot, self._snapshot = self._snapshot, None
             return partial(self._install, snapshot)
-        self.deadline = self._compact()
+        is_compacting = self._store.is_compaction_due or self._compaction_waiters
+        self.deadline = self._compact() if is_compacting else math.inf
         if self._entries or self._snapshot is not None:
             return trio.lowlevel.checkpoint  # other tasks run before the next slice
         return None

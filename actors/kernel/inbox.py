@@ -78,6 +78,7 @@ class Inbox:
         self._actor: Actor | None = None  # while it is served
         self._run_queue = _RunQueue()  # that of the event loop, once the actor is served
         self._timer = trio.CancelScope()  # around the task's wait; expires at the actor's deadline
+        self._deadline = math.inf  # of `_timer`, whose property is slow to read
         self._is_idle = False  # an inline step may run: nothing is in the channel or in progress
         self._is_due = False  # a step is in the run queue
         self._continuation: Continuation | None = None
@@ -142,7 +143,8 @@ class Inbox:
             self._received.append(item)
         elif inline and self._is_idle:
             self._received.append(item)
-            self._schedule_step()
+            self._is_due = True
+            self._run_queue.run(self._step)
         else:
             self._is_idle = False
             self._sender.send_nowait(item)
@@ -183,10 +185,10 @@ class Inbox:
                     await self._continuation()
                     self._continuation = None
                 self._receive_nowait()
-                self._is_idle = self._inline_steps
-                self._schedule_step()
+                self._is_idle, self._is_due = self._inline_steps, True
+                self._run_queue.run(self._step)
                 if self._continuation is None and self._failure is None:
-                    with trio.CancelScope(deadline=actor.deadline) as self._timer:
+                    with trio.CancelScope(deadline=self._deadline) as self._timer:
                         self._received.append(await self._receiver.receive())
         except trio.Cancelled:
             if self._failure is None:
@@ -198,10 +200,6 @@ class Inbox:
     def _receive_nowait(self) -> None:
         for _ in range(self._receiver.statistics().current_buffer_used):
             self._received.append(self._receiver.receive_nowait())
-
-    def _schedule_step(self) -> None:
-        self._is_due = True
-        self._run_queue.run(self._step)
 
     def _step(self) -> None:
         """Run one step, in whichever task; what needs the actor's own task wakes that task."""
@@ -216,8 +214,8 @@ class Inbox:
         if self._continuation is not None or self._failure is not None:
             self._is_idle = False
             self._sender.send_nowait(())
-        elif (deadline := actor.deadline) != self._timer.deadline:
-            self._timer.deadline = deadline
+        elif (deadline := actor.deadline) != self._deadline:
+            self._timer.deadline = self._deadline = deadline
 
     def _pop_messages(self) -> list[Any]:
         messages: list[Any] = []
@@ -227,7 +225,7 @@ class Inbox:
         if len(messages) > self._peak:
             self._peak = len(messages)
         self._notices.clear()
-        if self._blocked_senders:
+        if self._calls and self._blocked_senders:
             self._blocked_senders.unpark(count=self._max_calls)
         self._calls = self._packets = 0
         return messages

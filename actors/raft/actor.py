@@ -86,14 +86,14 @@ class TransferLeadership(Call[None]):
     to: NodeID
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Persisted(Notice):
     """The log is durable up to this receipt."""
 
     receipt: int  # receipts ascend, and each covers all before it
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Applied(Notice):
     """Everything through `index` is in the state machine; see `Driver.applied`."""
 
@@ -294,7 +294,7 @@ class _Role:
             self._raft.leader_waiters.unpark_all()  # they check whether a leader is known
             if core.leading_term != self._leading_term:
                 self._scope.cancel()
-        self.deadline = core.deadline
+        self.deadline = core.role_state.deadline
 
 
 def handle(messages: list[object], driver: Driver, now: float) -> None:

@@ -41,7 +41,7 @@ T = TypeVar("T")
 # Messages
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class WriteLog(Notice):
     """Store these writes of raft, in order."""
 

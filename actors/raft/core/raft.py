@@ -206,7 +206,7 @@ class Raft:
         last = role.flush() if isinstance(role, Leader) else self.log.last_index
         write, free = self.writes.begin(self.log, last, self.term, self.vote, self._snapshot)
         self._snapshot = None
-        self._release(free)
+        self._outbox += free  # never a candidate's own vote, which waits for a write
         committed = self.log.begin_apply(self.config.max_apply_bytes)
         if self._published == (self.term, self.leader, role.role):
             if not (write or committed or self._outbox or self._read_states):
@@ -225,15 +225,10 @@ class Raft:
         free = self.writes.finish(self.log, receipt)
         if isinstance(self.role_state, Leader):
             self.role_state.persisted(now)
-        self._release(free)
         for message in free:
             if message.to == self.id:
                 self.step(message, now)  # a candidate's own vote
-
-    def _release(self, messages: list[Message]) -> None:
-        """Send messages that have waited for the disk."""
-        for message in messages:
-            if message.to != self.id:
+            else:
                 self._outbox.append(message)
 
     def applied(self, index: int) -> None:

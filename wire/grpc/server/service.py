@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Protocol
 
 from trioetcd.wire.errors import EtcdError, Refused, Status
@@ -221,11 +222,11 @@ class Method:
     each_message: BatchHandler | None = None
     counts: MethodCounts = field(default_factory=lambda: MethodCounts(), repr=False)
 
-    @property
+    @cached_property
     def service(self) -> str:
         return self.path.split("/")[1]
 
-    @property
+    @cached_property
     def name(self) -> str:
         return self.path.split("/")[2]
 
