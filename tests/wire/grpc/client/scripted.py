@@ -13,7 +13,6 @@ import h2.connection
 import h2.events
 import h2.settings
 import trio
-from trio.testing import wait_all_tasks_blocked
 import trio.testing
 
 from trioetcd.wire.grpc.client.channel import Channel, ChannelOptions, open_channel
@@ -107,7 +106,7 @@ class Conversation:
         with trio.fail_after(RAPID_RESET_SECONDS):
             while not done():
                 assert await self.hear(), "the client has closed"
-        await wait_all_tasks_blocked()  # the client's tasks see what it has sent the server
+        await trio.testing.wait_all_tasks_blocked()  # the client's tasks have reacted, too
 
     async def request(self) -> Request:
         """The next unary call, complete."""
