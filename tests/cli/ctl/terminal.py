@@ -8,6 +8,7 @@ from io import BytesIO
 from typing import NamedTuple
 
 from trioetcd import Client, NodeSettings, open_client, open_node
+from trioetcd.actors.kernel import InlineWorker
 from trioetcd.cli.console import Console
 from trioetcd.cli.ctl.main import run_ctl
 from trioetcd.server.node.embedded_node import serve_clients
@@ -53,9 +54,12 @@ def _text(stream: BytesIO) -> str:
 
 @asynccontextmanager
 async def open_terminal(*, is_terminal: bool = False, **settings) -> AsyncIterator[Terminal]:
+    """Passwords are hashed without a thread, during which a mock clock would jump ahead."""
     network = MemoryNetwork()
     async with (
-        open_node(NodeSettings(**{"bcrypt_cost": 4, **settings})) as node,
+        open_node(
+            NodeSettings(**{"bcrypt_cost": 4, **settings}), password_worker=InlineWorker()
+        ) as node,
         serve_clients(node, URL, network=network),
     ):
         yield Terminal(network, is_terminal=is_terminal)

@@ -19,6 +19,7 @@ async def terminal():
     """At a member that lets only root in."""
     async with open_terminal() as terminal:
         async with terminal.client() as client:
+            await client.put("a", "so that a successful get prints something")
             await client.auth.add_user("root", "secret")
             await client.auth.add_role("root")
             await client.auth.grant_role("root", "root")
