@@ -270,7 +270,9 @@ class _Role:
                 entries += len(message.entries)
         self._gathered_entries += entries
         is_incomplete = entries and self._gathered_entries < self._expected_entries
-        if is_incomplete and self._gather_steps < MAX_GATHER_STEPS:
+        # A cancelled role gets no further step, so it must not keep messages.
+        may_wait = self._gather_steps < MAX_GATHER_STEPS and not self._scope.cancel_called
+        if is_incomplete and may_wait:
             self._gather_steps += 1
             return trio.lowlevel.checkpoint
         self._expected_entries = self._gathered_entries or self._expected_entries

@@ -271,3 +271,18 @@ async def test_proposals_that_arrive_a_pass_apart_share_a_write(autojump_clock, 
                 await trio.lowlevel.checkpoint()
             await wait_all_tasks_blocked()
     assert writes == [4, 4, 1, 1]
+
+
+async def test_a_proposal_that_arrives_while_the_role_changes_is_not_lost(
+    autojump_clock, monkeypatch
+):
+    member, sent = Surroundings(ConfState(voters=(1, 2))), []
+    async with member.leading() as raft:
+        await member.propose([b"x"] * 4)  # so that a smaller batch would wait for more
+        await wait_all_tasks_blocked()
+        monkeypatch.setattr(member, "send", sent.extend)
+        raft.inbox.post([Message(MessageType.HEARTBEAT, 1, sender=2, term=9)], inline=True)
+        raft.inbox.try_send(Propose([b"late"]), inline=True)
+        await wait_all_tasks_blocked()
+    forwarded = [one for one in sent if one.type is MessageType.PROPOSE]
+    assert [entry.data for one in forwarded for entry in one.entries] == [b"late"]
