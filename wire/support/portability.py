@@ -15,6 +15,7 @@ import signal
 import socket
 import struct
 import sys
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import BinaryIO, Protocol
@@ -36,6 +37,7 @@ Handler = Callable[[int, object], None]  # of a signal
 
 # Timeout of a wait for a lock, in seconds: on Windows Ctrl-C does not interrupt one.
 INTERRUPTIBLE_WAIT = 0.1 if sys.platform == "win32" else None
+_CLOCK_BOOTTIME = 7  # of Linux; PyPy lacks the name
 
 
 def after_fork(function: Callable[[], object]) -> None:
@@ -78,6 +80,16 @@ def clock_ticks() -> int:
         return os.sysconf("SC_CLK_TCK")
     else:
         raise OSError(errno.ENOSYS, "there is no /proc")
+
+
+def suspended_seconds() -> float:
+    """The time that `time.monotonic` has missed while the system was suspended."""
+    if sys.platform == "linux":
+        return time.clock_gettime(_CLOCK_BOOTTIME) - time.monotonic()
+    elif sys.platform == "darwin":
+        return time.clock_gettime(time.CLOCK_MONOTONIC_RAW) - time.monotonic()
+    else:
+        return 0.0  # on Windows it misses none
 
 
 # -- Files

@@ -217,7 +217,8 @@ async def test_a_key_is_shown_as_it_was_some_time_ago(terminal, autojump_clock):
     await say(terminal, "put", "a", "new")
     assert await say(terminal, "get", "a", "--at", "2") == "a\nold\n"
     for moment, words in (
-        ("3m-ago", "not known before"),
+        ("3m-ago", "the store was at revision 2"),
+        ("11m-ago", "not known before"),
         ("999999h-ago", "not known before"),
         ("nonsense", "is no revision, no time such as"),
         ("-5", "is no revision, no time such as"),
@@ -234,6 +235,22 @@ async def test_a_key_is_shown_as_it_was_some_time_ago(terminal, autojump_clock):
     assert now.out == "a\nnew\n"
     assert "the store was at revision 3" in now.err
     assert (await terminal.run("get", "a", "--at", "2", "--rev", "2")).status == 128
+
+
+async def test_times_survive_a_clock_that_is_set(autojump_clock, monkeypatch):
+    start, error = 1_700_000_000, 0
+    monkeypatch.setattr("time.time", lambda: start + trio.current_time() + error)
+    async with open_terminal() as terminal:
+        for value, error in (("before", 0), ("during", 86_400), ("after", 0), ("last", 0)):  # noqa: B007
+            await trio.sleep(100)
+            await say(terminal, "put", "a", value)
+        for moment in ("2023-11-14T22:19:10Z", "2023-11-14T23:19:10.5+01:00", "50s-ago"):
+            assert await say(terminal, "get", "a", "--at", moment) == "a\nafter\n"
+        error = 100
+        refused = await terminal.run("get", "a", "--at", "2023-11-14T22:19:10Z")
+        assert refused.status == 1
+        assert "by 100 s, so it may be revision 3 or 4; give a revision" in refused.err
+        assert await say(terminal, "get", "a", "--at", "50s-ago") == "a\nafter\n"
 
 
 async def test_a_dash_alone_is_no_flag(terminal):

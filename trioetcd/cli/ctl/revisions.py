@@ -1,29 +1,26 @@
 """Looks into history: the versions of a key, and the revision at a time.
 
-    1234               a revision, on any server
-    5m-ago, 1h30m-ago  a duration before the present, by the member's clock
-    2026-01-02T03:04:05Z
-
 Only members of trioetcd know times, since their last start.
 """
 
 from __future__ import annotations
 
-import datetime
 import json
+import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import dataclass
+from http import HTTPStatus
+from typing import Any
 
+from trioetcd.actors.mvcc.revision_times import AGREE_SECONDS, AmbiguousTime, UnknownTime
 from trioetcd.cli.ctl.arguments import BadNumber, parse_signed
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.session import Session
-from trioetcd.cli.errors import CommandFailed, Misused
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.moments import Ago, At, format_time, not_found, parse_time
 from trioetcd.client import Client, KeyValue
 from trioetcd.wire.errors import Compacted
-from trioetcd.wire.go import BadValue, parse_duration
-
-AGO = "-ago"
 
 
 async def revision_at(session: Session, moment: str) -> int:
@@ -35,47 +32,73 @@ async def revision_at(session: Session, moment: str) -> int:
     with suppress(BadNumber):
         if (revision := parse_signed(moment)) >= 0:
             return revision
-    answer = await _asked(session, _query(moment))
-    if "revision" not in answer:
-        since = _shown(answer["known_since"])
-        raise CommandFailed(f"{moment}: revisions are not known before {since}")
-    at, revision = _shown(answer["at"]), int(answer["revision"])
+    when = parse_time(moment)
+    try:
+        answer = await _look_up(session, when)
+        if isinstance(when, At) and "now" in answer:
+            await _compare_with_own_clock(session, when, answer)
+    except (UnknownTime, AmbiguousTime) as error:
+        raise not_found(moment, error) from error
+    at, revision = format_time(answer["at"]), int(answer["revision"])
     session.console.complain(f"at {at} the store was at revision {revision}")
     return revision
 
 
-def _query(moment: str) -> str:
-    """Raises CommandFailed."""
-    try:
-        if moment.endswith(AGO):
-            return f"ago={parse_duration(moment.removesuffix(AGO)):f}"
-        when = datetime.datetime.fromisoformat(moment)
-    except (BadValue, ValueError) as error:
-        raise Misused(
-            f"{moment!r} is no revision, no time such as 2026-01-02T03:04:05Z, and not 5m-ago"
-        ) from error
-    if when.tzinfo is None:
-        raise Misused(f"{moment}: a time needs its zone, as in {when.isoformat()}Z")
-    return f"at={when.timestamp():.0f}"
+async def _look_up(session: Session, when: At | Ago) -> dict[str, Any]:
+    """Raises UnknownTime, AmbiguousTime, CommandFailed."""
+    query = f"at={when.unix_seconds:f}" if isinstance(when, At) else f"ago={when.seconds:f}"
+    answer = await _ask(session, query)
+    if "revision" in answer and "now" not in answer:  # an earlier release: the end of the second
+        answer = await _ask(session, f"at={answer['at'] - 1}")
+    if "revisions" in answer:
+        raise AmbiguousTime(answer["revisions"], answer["clocks_differ"])
+    if "revision" not in answer:
+        raise UnknownTime(answer["known_since"])
+    return answer
 
 
-async def _asked(session: Session, query: str) -> dict[str, int]:
-    """Ask the first endpoint.  Raises CommandFailed."""
-    endpoint = session.endpoints[0]
+async def _compare_with_own_clock(session: Session, when: At, answer: dict[str, Any]) -> None:
+    """Raise AmbiguousTime if this machine's clock leads to another revision than the member's."""
+    now = time.time()
+    apart = abs(now - answer["now"])
+    if apart <= AGREE_SECONDS:
+        return
+    session.console.complain(f"the member's clock differs from this machine's by {apart:.0f} s")
+    with suppress(UnknownTime):
+        other = (await _look_up(session, Ago(now - when.unix_seconds)))["revision"]
+        if other != answer["revision"]:
+            raise AmbiguousTime(sorted([other, answer["revision"]]), apart)
+
+
+async def _ask(session: Session, query: str) -> dict[str, Any]:
+    """Ask the endpoints until one knows the time.  Raises CommandFailed."""
+    failures: list[CommandFailed] = []
+    refusals: list[dict[str, Any]] = []
+    for endpoint in session.endpoints:
+        try:
+            answer = await _ask_member(session, endpoint, query)
+        except CommandFailed as failure:
+            failures.append(failure)
+            continue
+        if "revision" in answer or "revisions" in answer:
+            return answer
+        refusals.append(answer)
+    if not refusals:
+        raise failures[0]
+    return min(refusals, key=lambda answer: answer["known_since"])
+
+
+async def _ask_member(session: Session, endpoint: str, query: str) -> dict[str, Any]:
     found = await fetch_page(session, endpoint, f"/debug/revisions?{query}")
-    if found.status == 404:
+    if found.status == HTTPStatus.NOT_FOUND:
         raise CommandFailed(
             f"{endpoint} does not know when it was at which revision: it is not trioetcd; "
             "give a revision"
         )
-    if found.status != 200:
+    if found.status not in (HTTPStatus.OK, HTTPStatus.CONFLICT):
         raise CommandFailed(f"{endpoint}/debug/revisions: HTTP {found.status}")
-    answer: dict[str, int] = json.loads(found.body)
+    answer: dict[str, Any] = json.loads(found.body)
     return answer
-
-
-def _shown(seconds: int) -> str:
-    return datetime.datetime.fromtimestamp(seconds, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 # Versions of a key

@@ -96,6 +96,7 @@ class Seams:
     secrets: random.Random  # unpredictable
     unix_seconds: Callable[[], float]
     cpus_are_busy: Callable[[], bool] = never
+    steady_seconds: Callable[[], float] = trio.current_time  # also counts the time of a suspend
 
 
 class Components:
@@ -143,6 +144,8 @@ class Components:
             applied=self.rows.applied_index,
             conf_state=storage.conf_state,
         )
+        self.revision_times = RevisionTimes(seams.steady_seconds, self.unix_seconds, self.member_id)
+        self.begin_revision_times()
         self._build_actors(storage)
         self._build_links(seams, log)
         self._build_means(settings)
@@ -206,7 +209,6 @@ class Components:
         )
         self.snapshotter = Snapshotter(storage.snapshot.index, retention, storage.log.segments)
         self.hub = WatchHub(inline_steps=inline)
-        self.revision_times = RevisionTimes(self.unix_seconds(), self.store.revision)
         self.checkpoint_interval = CHECKPOINT_SECONDS if settings.lease_checkpoints else None
 
     def _build_means(self, settings: NodeSettings) -> None:
@@ -383,6 +385,10 @@ class Components:
         if settings.compact_hash_check_interval:
             interval = settings.compact_hash_check_interval
             self.duties.append(self.corruption.every_compaction(interval))
+
+    def begin_revision_times(self) -> None:
+        """Forget the times of the entries so far, which were applied long after their commit."""
+        self.revision_times.begin(self.rows.applied_index, self.store.revision)
 
     def compaction_policy(self) -> Policy | None:
         """A new policy for each start of the compactor; None turns automatic compaction off."""

@@ -261,6 +261,7 @@ async def start_node(
                 await _check(node)
             node.hasten_election()
             await publish(node.parts, log)
+            node.parts.begin_revision_times()  # it has caught up
             async with handing_over(node):
                 yield node
 

@@ -5,9 +5,11 @@ from __future__ import annotations
 import os
 import random
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
+
+import trio
 
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
@@ -48,7 +50,14 @@ async def real_seams(
             rng or random.SystemRandom(),
             time.time,
             load.is_busy,
+            _steady_clock(),
         )
+
+
+def _steady_clock() -> Callable[[], float]:
+    """Trio's clock plus the time for which the system was suspended, during which it stands."""
+    running, suspended = trio.lowlevel.current_clock().current_time, portability.suspended_seconds
+    return lambda: running() + suspended()
 
 
 def _disk(settings: NodeSettings) -> Disk:

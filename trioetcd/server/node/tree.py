@@ -122,7 +122,6 @@ def durable(parts: Components) -> list[Child]:
         parts.hub,
         parts.store,
         parts.revision_times,
-        parts.unix_seconds,
         parts.slow,
         parts.log_to,
     )
@@ -234,7 +233,6 @@ class AppliedListeners:
     hub: WatchHub
     store: Store
     revision_times: RevisionTimes
-    unix_seconds: Callable[[], float]
     slow: SlowRequestLog
     log: Log
     _revision: int = 0
@@ -242,9 +240,9 @@ class AppliedListeners:
     def applied(self, progress: AppliedProgress) -> None:
         index, term, revision, changes, conf_state, entries, results = progress
         self.snapshotter.applied(index, term, conf_state)
+        self.revision_times.note(index, revision)
         if revision != self._revision:
             self._revision = revision
-            self.revision_times.note(self.unix_seconds(), revision)
             if self.store.feed.is_active:  # else there are no watchers
                 self.hub.revision_exists()
         # Last, so that raft's inline step runs first: it responds to the writers.

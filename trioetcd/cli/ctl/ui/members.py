@@ -131,7 +131,9 @@ async def _second_of(cluster: Cluster, endpoint: str, revision: int) -> int:
         return 0  # this member has not reached the revision
     while low < high:
         middle = (low + high) // 2
-        then = await _ask(cluster, endpoint, f"at={middle}")
+        then = await _ask(cluster, endpoint, f"at={middle}.999")
+        if not then:  # the member's clock was set
+            return 0
         if then.get("revision", 0) >= revision:
             high = then["since"]
         else:

@@ -20,7 +20,7 @@ from urllib.parse import parse_qs
 import trio
 
 from trioetcd.actors.kernel import Worker
-from trioetcd.actors.mvcc.revision_times import RevisionTimes
+from trioetcd.actors.mvcc.revision_times import AmbiguousTime, RevisionTimes, UnknownTime
 from trioetcd.actors.raft.core.ready import Status
 from trioetcd.server.api.pipeline.clients import Client, Clients
 from trioetcd.server.api.pipeline.permissions import AUTHORIZATION, Permissions
@@ -104,20 +104,25 @@ class RevisionsPage:
         self._unix_seconds = unix_seconds
 
     async def __call__(self, request: HTTPRequest) -> HTTPResponse:
-        """`at` in Unix seconds, `ago` in seconds before now by the member's own clock."""
+        """`at` in Unix seconds, or `ago` in seconds before now."""
         await trio.lowlevel.checkpoint()
-        asked = parse_qs(request.query)
+        asked, times, now = parse_qs(request.query), self._times, self._unix_seconds()
+        is_relative = "ago" in asked
         try:
-            now = self._unix_seconds()
-            moment = now - float(asked["ago"][0]) if "ago" in asked else float(asked["at"][0])
-            moment = min(moment, now)  # the future has no revisions yet
-            known = self._times.at(moment)
+            seconds = float(asked["ago" if is_relative else "at"][0])
+            at = int(min(now - seconds if is_relative else seconds, now))
         except (KeyError, ValueError, OverflowError):
             return HTTPResponse(400, b"give ?at=UNIX_SECONDS or ?ago=SECONDS\n")
-        visible: dict[str, object] = {"known_since": self._times.known_since, "at": int(moment)}
-        if known is not None:
-            visible |= {"revision": known.revision, "since": known.since}
-        return HTTPResponse(200, json.dumps(visible).encode() + b"\n", list(_JSON))
+        status, found = 200, dict[str, object]()
+        try:
+            mark = times.ago(seconds) if is_relative else times.at(seconds)
+            found = {"revision": mark.revision, "since": min(int(times.time_of(mark.revision)), at)}
+        except UnknownTime:
+            pass
+        except AmbiguousTime as error:
+            status, found = 409, {"revisions": error.revisions, "clocks_differ": error.seconds}
+        visible = {"known_since": int(times.known_since), "at": at, "now": now, **found}
+        return HTTPResponse(status, json.dumps(visible).encode() + b"\n", list(_JSON))
 
 
 LISTED_CLIENTS = 20
