@@ -106,12 +106,13 @@ def asks_for_websocket(method: bytes, headers: Headers) -> bool:
     """Whether a request asks to open a WebSocket, RFC 6455 §4.2.1."""
     return (
         method == b"GET"
-        and b"upgrade" in _options(headers, b"connection")
-        and b"websocket" in _options(headers, b"upgrade")
+        and b"upgrade" in header_options(headers, b"connection")
+        and b"websocket" in header_options(headers, b"upgrade")
     )
 
 
-def _options(headers: Headers, wanted: bytes) -> list[bytes]:
+def header_options(headers: Headers, wanted: bytes) -> list[bytes]:
+    """The comma-separated values of all headers with this name, in lower case."""
     joined = b",".join(value for name, value in headers if name == wanted)
     return [option.strip() for option in joined.lower().split(b",")]
 
@@ -124,7 +125,7 @@ def acceptance(headers: Headers) -> list[tuple[bytes, bytes]] | None:
     """
     found = dict(headers)
     key = found.get(b"sec-websocket-key")
-    if not key or VERSION not in _options(headers, b"sec-websocket-version"):
+    if not key or VERSION not in header_options(headers, b"sec-websocket-version"):
         return None
     answer = [
         (b"Upgrade", b"websocket"),

@@ -15,6 +15,7 @@ import h11
 import trio
 
 from trioetcd.wire.http import HTTPResponse
+from trioetcd.wire.http1.requests import Head
 from trioetcd.wire.net.streams import sender_of
 
 JOINED_BYTES = 64 * 1024  # of a body, that are copied to be sent together with the headers
@@ -22,26 +23,31 @@ WRITE_SECONDS = 60.0  # for the client to read one piece of a response
 
 CLOSE = (b"Connection", b"close")
 
+_WITHOUT_BODY = (204, 304)  # statuses, RFC 9112 §6.3
+_Headers = tuple[tuple[bytes, bytes], ...]
+
 
 class ResponseWriter:
-    """Sends the responses of one connection, encoded by h11."""
+    """Sends the responses of one connection; also the `BodySender` of a streamed one.
 
-    def __init__(
-        self, stream: trio.abc.Stream, connection: h11.Connection, draining: trio.Event
-    ) -> None:
-        self.wants_keep_alive = False  # the client has asked for it in HTTP/1.0
-        self.keeps_alive = False  # the HTTP/1.0 connection stays open; h11 has no such state
+    For each response call `begin`, and then `send` and `end`.
+    """
+
+    def __init__(self, stream: trio.abc.Stream, draining: trio.Event) -> None:
+        self.request: Head | None = None  # that is being answered; None if it is invalid
+        self.keeps_alive = False  # the last response has left the connection open
         self._stream = stream
         self._send_now = sender_of(stream)
-        self._h11 = connection
         self._draining = draining
         self._head = b""  # status and headers, to be sent with the first piece of the body
+        self._has_body = False
+        self._is_chunked = False
 
     async def begin(
         self,
         status: int,
         headers: list[tuple[bytes, bytes]],
-        length: int | None,
+        length: int | None = None,
         phrase: str = "",
     ) -> None:
         """Begin a response; `length` is its body's in bytes, None if that is not known.
@@ -49,77 +55,73 @@ class ResponseWriter:
         The headers are sent with the first piece of the body, because some clients stop reading
         after the headers.
         """
-        response, is_last = _response(
-            status, tuple(headers), length, phrase, self._draining.is_set()
+        request = self.request
+        is_old = request is not None and request.is_http_1_0
+        may_keep = request is not None and request.keeps_alive and not self._draining.is_set()
+        self._head, self.keeps_alive, is_chunked = _encode_head(
+            status, phrase, tuple(headers), length, is_old, may_keep
         )
-        self.keeps_alive = self.wants_keep_alive and length is not None and not is_last
-        head = self._h11.send(response)
-        is_old = self._h11.their_http_version == b"1.0"
-        self._head = self._in_http_1_0(head) if is_old else head or b""
+        self._has_body = status not in _WITHOUT_BODY and (
+            request is None or request.method != "HEAD"
+        )
+        self._is_chunked = is_chunked and self._has_body
 
-    async def send(self, event: h11.Event) -> None:
-        data = self._h11.send(event) or b""
-        head, self._head = self._head, b""
-        if head:
-            await self._write(head + data[:JOINED_BYTES])
-            data = data[JOINED_BYTES:]
-        if data:
-            await self._write(data)
+    async def send(self, piece: bytes) -> None:
+        """Send a piece of the body, and let other tasks run."""
+        if piece and self._has_body:
+            await self._write(b"%x\r\n%b\r\n" % (len(piece), piece) if self._is_chunked else piece)
+            await trio.lowlevel.checkpoint()
+
+    async def end(self, body: bytes = b"") -> None:
+        """Complete the response; `body` is all of it, if `begin` was given its length."""
+        await self._write(b"0\r\n\r\n" if self._is_chunked else body if self._has_body else b"")
+
+    async def inform(self, status: int, headers: _Headers = ()) -> None:
+        """Send an interim response, which has no body."""
+        await self._write(_lines(b"1.1", status, "", headers))
 
     async def _write(self, data: bytes) -> None:
         """Send without a checkpoint if the socket accepts everything, as it usually does."""
-        sent = self._send_now(data)
-        if sent < len(data):
-            with trio.fail_after(WRITE_SECONDS):
-                await self._stream.send_all(data[sent:])
-
-    def _in_http_1_0(self, head: bytes | None) -> bytes:
-        """Translate the headers to HTTP/1.0; h11 writes only 1.1, and closes 1.0 connections."""
-        head = b"HTTP/1.0" + (head or b"").removeprefix(b"HTTP/1.1")
-        return (
-            head.replace(b"\r\nConnection: close", b"\r\nConnection: keep-alive")
-            if self.keeps_alive
-            else head
-        )
+        head, self._head = self._head, b""
+        for part in (head + data,) if len(data) <= JOINED_BYTES else (head, data):
+            sent = self._send_now(part) if part else 0
+            if sent < len(part):
+                with trio.fail_after(WRITE_SECONDS):
+                    await self._stream.send_all(part[sent:])
 
 
 @lru_cache(maxsize=256)
-def _response(
-    status: int,
-    given: tuple[tuple[bytes, bytes], ...],
-    length: int | None,
-    phrase: str,
-    is_draining: bool,
-) -> tuple[h11.Response, bool]:
-    """Return h11's event for a response, and whether it is the connection's last.
+def _encode_head(
+    status: int, phrase: str, given: _Headers, length: int | None, is_old: bool, may_keep: bool
+) -> tuple[bytes, bool, bool]:
+    """Return a response's head, whether the connection stays open, and whether chunks follow.
 
     Most responses within a second have the same headers, and h11 is slow to validate them.
     """
     headers = [(name.title(), value) for name, value in given]
-    names = {name.lower() for name, _ in headers}
-    if length is not None and status not in (204, 304) and b"content-length" not in names:
-        headers.append((b"Content-Length", b"%d" % length))
-    if is_draining and b"connection" not in names:
+    names = {name for name, _ in headers}
+    is_chunked = False
+    if b"Content-Length" not in names and status not in _WITHOUT_BODY:
+        if length is not None:
+            headers.append((b"Content-Length", b"%d" % length))
+        elif is_old:  # the body ends where the connection does
+            may_keep = False
+        else:
+            is_chunked = True
+            headers.append((b"Transfer-Encoding", b"chunked"))
+    if b"Connection" in names:
+        may_keep = False
+    elif not may_keep:
         headers.append(CLOSE)
-    reason = (phrase or phrase_of(status)).encode()
-    response = h11.Response(status_code=status, reason=reason, headers=headers)
-    return response, is_draining or b"connection" in names
+    elif is_old:
+        headers.append((b"Connection", b"keep-alive"))
+    valid = h11.Response(status_code=status, headers=headers).headers.raw_items()
+    return _lines(b"1.0" if is_old else b"1.1", status, phrase, tuple(valid)), may_keep, is_chunked
 
 
-class StreamedResponse:
-    """The `BodySender` of one response."""
-
-    def __init__(self, writer: ResponseWriter, is_head: bool) -> None:
-        self._writer = writer
-        self._is_head = is_head  # a response to HEAD has no body
-
-    async def begin(self, status: int, headers: list[tuple[bytes, bytes]]) -> None:
-        await self._writer.begin(status, headers, None)
-
-    async def send(self, piece: bytes) -> None:
-        if piece and not self._is_head:
-            await self._writer.send(h11.Data(data=piece))
-            await trio.lowlevel.checkpoint()
+def _lines(version: bytes, status: int, phrase: str, headers: _Headers) -> bytes:
+    first = b"HTTP/%b %d %b" % (version, status, (phrase or phrase_of(status)).encode())
+    return b"\r\n".join([first, *map(b": ".join, headers), b"", b""])
 
 
 def phrase_of(status: int) -> str:

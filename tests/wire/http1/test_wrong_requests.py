@@ -9,10 +9,10 @@ import trio.testing
 from tests.wire.http1.served import HEALTH, served
 from tests.wire.ports import read_all
 from trioetcd.wire.http import BodySender, HTTPRequest, HTTPResponse
+from trioetcd.wire.http1.requests import HEADER_BYTES
 from trioetcd.wire.http1.responses import FINISH_SECONDS, STOP_SECONDS
 from trioetcd.wire.http1.server import (
     BODY_BYTES,
-    HEADER_BYTES,
     REQUEST_SECONDS,
 )
 
