@@ -119,17 +119,17 @@ async def run_unary(
     deadline: float | None,
     submit: Submit = submit_alone,
 ) -> bytes:
-    """Run a unary method and return its response.  `deadline` is in Trio's time.
+    """Run a unary method, or one message of `each_message`, and return its response.
 
-    Raises the refusal, or what the handler raises.
+    `deadline` is in Trio's time.  Raises the refusal, or what the handler raises.
     """
     slot = ResponseSlot()
     call = UnaryCall(slot, 0, method, context, request, deadline)
     try:
-        if method.batch is None:
+        if (handler := method.batch or method.each_message) is None:
             assert method.unary is not None
             return await method.unary(call)
-        await submit(method.batch, call)
+        await submit(handler, call)
         await slot.answered.wait()
     finally:
         call.close()

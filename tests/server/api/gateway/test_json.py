@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from trioetcd.server.api.gateway.json_messages import from_json, in_pieces, to_json
 from trioetcd.server.api.gateway.json_text import BadJSON, read_first, read_values
-from trioetcd.server.api.gateway.routes import ROUTES, response_of
+from trioetcd.server.api.gateway.routes import ROUTES
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 
@@ -103,7 +103,7 @@ def test_a_message_of_a_map_of_choices_is_written_with_the_choice_as_its_key():
 
 def test_every_route_has_a_request_and_a_response():
     for route in ROUTES.values():
-        assert response_of(route).DESCRIPTOR.name.endswith("Response")
+        assert route.response.DESCRIPTOR.name.endswith("Response")
 
 
 def test_a_long_response_is_encoded_in_pieces():

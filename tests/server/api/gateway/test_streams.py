@@ -111,14 +111,38 @@ async def test_a_server_that_stops_ends_a_stream_with_an_error(handler, status: 
     assert (page.status, len(shown), shown[-1]) == (status, lines, {"error": STOPPED})
 
 
-async def test_a_server_that_stops_lets_a_keep_alive_be_answered():
+async def keep_alive(handler, body: bytes, headers=()):
     registry = Registry()
-    path = "/etcdserverpb.Lease/LeaseKeepAlive"
-    add_message_method(registry, path, EchoBatch())
-    request = HTTPRequest("POST", "/v3/lease/keepalive", (), b'{"ID": 7}')
-    response = await Gateway(registry).handle(request)
+    add_message_method(registry, "/etcdserverpb.Lease/LeaseKeepAlive", handler)
+    return await Gateway(registry).handle(HTTPRequest("POST", "/v3/lease/keepalive", headers, body))
+
+
+async def test_a_server_that_stops_lets_keep_alives_be_answered():
+    response = await keep_alive(EchoBatch(), b'{"ID": 7}{"ID": 8}')
     assert response.stream_body is not None
     assert (response.long_lived, response.stop) == (False, None)
+
+
+class Refusing:
+    def submit(self, calls: list[UnaryCall]) -> None:
+        for call in calls:
+            call.refuse(PermissionDenied())
+
+
+class Silent:
+    def submit(self, calls: list[UnaryCall]) -> None:
+        pass
+
+
+@pytest.mark.parametrize(("handler", "status"), [(EchoBatch, 200), (Refusing, 403), (Silent, 504)])
+async def test_a_single_keep_alive_is_answered_like_a_stream(handler, status, autojump_clock):
+    timeout = (b"grpc-timeout", b"1S")
+    single = await keep_alive(handler(), b'{"ID": 7}', (timeout,))
+    needs_stream = (timeout, (b"grpc-metadata-hasleader", b"true"))
+    streamed, page = await keep_alive(handler(), b'{"ID": 7}', needs_stream), Page()
+    await streamed.stream_body(page)
+    assert (single.status, single.body) == (status, page.body)
+    assert page.status == status
 
 
 async def test_shutdown_fails_a_call_that_waits_for_a_lock():

@@ -17,10 +17,12 @@ from trioetcd.server.api.gateway.responses import (
     JSON,
     StreamedCall,
     WaitingCall,
+    answer_one_message,
     encode_response,
     refusal,
 )
 from trioetcd.server.api.gateway.routes import ROUTES, Route
+from trioetcd.server.api.pipeline.admission import wants_leader
 from trioetcd.server.api.pipeline.local_calls import SharedBatch, call_unary
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import too_large
@@ -67,10 +69,10 @@ class Gateway:
                 return HTTPResponse(websocket=talk.run, long_lived=True, stop=talk.stop)
             context = context_of(request, route)
             if route.is_client_streaming:
-                player = StreamedCall(
-                    method, route, context, self._requests_in(route, request.body)
-                )
-                return _streamed_response(method, player)
+                requests = self._requests_in(route, request.body)
+                if len(requests) == 1 and self._needs_no_stream(method, context):
+                    return await answer_one_message(method, route, context, requests[0])
+                return _streamed_response(method, StreamedCall(method, route, context, requests))
             payload = self._encoded(route, read_first(request.body))
             if route.streams:
                 player = StreamedCall(method, route, context, [payload])
@@ -90,6 +92,14 @@ class Gateway:
         most = f"{self._message_bytes} bytes, or {limit} as JSON"
         words = f"grpc: received message larger than max ({most})"
         return refusal(Refused(Status.RESOURCE_EXHAUSTED, words))
+
+    def _needs_no_stream(self, method: Method, context: Context) -> bool:
+        """Whether a stream's message can be served like a unary call, which is never aborted."""
+        return (
+            method.each_message is not None
+            and not wants_leader(context.metadata)
+            and self._registry.admit(context, abort=lambda _: None)
+        )
 
     def _encoded(self, route: Route, value: object) -> bytes:
         data = from_json(route.request, value).SerializeToString()

@@ -9,9 +9,9 @@ protobuf-go encoding/protojson/decode.go (unmarshalBytes), which etcd has since 
 
 from __future__ import annotations
 
-import base64
 import json
 import re
+from binascii import a2b_base64, b2a_base64
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any
@@ -59,7 +59,7 @@ PIECE_MESSAGES = 500  # of one list, converted in one step
 
 def to_json(message: Message) -> bytes:
     """A message as one line without spaces."""
-    return to_line(_plain(message))
+    return _object(message).encode()
 
 
 def in_pieces(message: Message) -> Iterator[bytes]:
@@ -69,15 +69,12 @@ def in_pieces(message: Message) -> Iterator[bytes]:
         return
     before = "{"
     for field, value in message.ListFields():
-        yield f'{before}"{field.name}":'.encode()
-        before = ","
         if field.type != FieldDescriptor.TYPE_MESSAGE:
-            show = _value_encoder(field)
-            yield to_line([show(one) for one in value] if field.is_repeated else show(value))
-        elif field.is_repeated:
-            yield from _list_in_pieces(value)
+            yield (before + _field_encoder(field)(value)).encode()
         else:
-            yield from in_pieces(value)
+            yield f'{before}"{field.name}":'.encode()
+            yield from _list_in_pieces(value) if field.is_repeated else in_pieces(value)
+        before = ","
     yield b"}"
 
 
@@ -86,7 +83,7 @@ def _list_in_pieces(messages: Sequence[Message]) -> Iterator[bytes]:
     for start in range(0, len(messages), PIECE_MESSAGES):
         some = messages[start : start + PIECE_MESSAGES]
         if sum(one.ByteSize() for one in some) <= PIECE_BYTES:
-            yield before + to_line([_plain(one) for one in some])[1:-1]
+            yield before + ",".join(map(_object, some)).encode()
         else:
             for one in some:
                 yield before
@@ -100,28 +97,35 @@ def to_line(shown: Any) -> bytes:
     return _encoder.encode(shown).encode()
 
 
-def _plain(message: Message) -> dict[str, Any]:
-    shown: dict[str, Any] = {}
-    for field, value in message.ListFields():
-        show = _value_encoder(field)
-        shown[field.name] = [show(one) for one in value] if field.is_repeated else show(value)
-    return shown
+def _object(message: Message) -> str:
+    fields = [_field_encoder(field)(value) for field, value in message.ListFields()]
+    return f"{{{','.join(fields)}}}"
 
 
 @lru_cache(maxsize=1024)
-def _value_encoder(field: FieldDescriptor) -> Callable[[Any], Any]:
+def _field_encoder(field: FieldDescriptor) -> Callable[[Any], str]:
+    """Return the function that writes a value of the field, after the field's name."""
+    name, show = f'"{field.name}":', _value_encoder(field)
+    if field.is_repeated:
+        return lambda values: f"{name}[{','.join(map(show, values))}]"
+    if field.type in _WIDE:  # most fields
+        return f'{name}"%d"'.__mod__
+    return lambda value: name + show(value)
+
+
+def _value_encoder(field: FieldDescriptor) -> Callable[[Any], str]:
     kind = field.type
     if kind == FieldDescriptor.TYPE_MESSAGE:
-        return _plain
+        return _object
     if kind == FieldDescriptor.TYPE_BYTES:
-        return lambda value: base64.b64encode(value).decode()
+        return lambda value: f'"{b2a_base64(value, newline=False).decode()}"'
     if kind in _WIDE:
-        return str
+        return '"%d"'.__mod__
     if kind == FieldDescriptor.TYPE_ENUM:
         assert field.enum_type is not None
-        names = {value.number: value.name for value in field.enum_type.values}
-        return lambda number: names.get(number, number)
-    return lambda value: value
+        names = {value.number: f'"{value.name}"' for value in field.enum_type.values}
+        return lambda number: names.get(number) or str(number)
+    return _encoder.encode
 
 
 def from_json(kind: type[Message], value: Any) -> Message:
@@ -228,7 +232,7 @@ def _bytes(value: Any) -> bytes:
     found = _BASE64.fullmatch(text)
     if found is None:
         raise BadJSON(f"illegal base64 data at input byte {_first_invalid(value)}")
-    return base64.b64decode(text)
+    return a2b_base64(text)
 
 
 def _integer_only(value: Any) -> int:

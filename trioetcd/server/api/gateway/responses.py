@@ -9,10 +9,9 @@ from collections.abc import Sequence
 from http import HTTPStatus
 
 import trio
-from google.protobuf.message import Message
 
-from trioetcd.server.api.gateway.json_messages import PIECE_BYTES, in_pieces, to_line
-from trioetcd.server.api.gateway.routes import Route, response_of
+from trioetcd.server.api.gateway.json_messages import PIECE_BYTES, in_pieces, to_json, to_line
+from trioetcd.server.api.gateway.routes import Route
 from trioetcd.server.api.pipeline.local_calls import LocalStream, call_unary
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Method
@@ -57,19 +56,13 @@ class GatewayStream(LocalStream):
 async def encode_response(route: Route, data: bytes) -> bytes:
     """A response as JSON, encoded in pieces so that long ones do not delay other calls."""
     if len(data) <= PIECE_BYTES:
-        return b"".join(in_pieces(_decoded(route, data)))
+        return to_json(route.response.FromString(data))
     pieces: list[bytes] = []
-    for piece in in_pieces(_decoded(route, data)):
+    for piece in in_pieces(route.response.FromString(data)):
         pieces.append(piece)
         if len(piece) > 1:
             await trio.lowlevel.checkpoint()
     return b"".join(pieces)
-
-
-def _decoded(route: Route, data: bytes) -> Message:
-    message = response_of(route)()
-    message.MergeFromString(data)
-    return message
 
 
 def refusal(error: EtcdError) -> HTTPResponse:
@@ -106,22 +99,16 @@ class StreamedCall:
         """Run the handler and write its messages, until it returns; a watch never does."""
         counts = self._method.counts
         counts.of(self._stream.context.metadata).started += 1
-        if self._method.each_message is not None and self._stream.unread == 1:
-            await self._stream.serve(self._method)  # one response, which needs no second task
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._stream.serve, self._method)
             begun = await self._write_lines(sender)
-        else:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._stream.serve, self._method)
-                begun = await self._write_lines(sender)
-                nursery.cancel_scope.cancel()
+            nursery.cancel_scope.cancel()
         error = self._stream.error
         counts.end(Status.OK if error is None else error.status)
         if not begun:
             await sender.begin(200 if error is None else HTTP_STATUS[error.status], [JSON])
-        if isinstance(error, DeadlineExceeded) and not begun:  # Go's gateway abandons the call
-            await sender.send(error_json(error))
-        elif error is not None:
-            await sender.send(stream_error(error))
+        if error is not None:
+            await sender.send(stream_error(error) if begun else _first_error(error))
 
     async def _write_lines(self, sender: BodySender) -> bool:
         """Write the handler's messages; return whether there was any."""
@@ -131,9 +118,28 @@ class StreamedCall:
             if not begun:
                 await sender.begin(200, [JSON, GRPC])
                 begun = True
-            line = await encode_response(self._route, message)
-            await sender.send(b'{"result":' + line + b"}\n")
+            await sender.send(await _result_line(self._route, message))
         return begun
+
+
+async def answer_one_message(
+    method: Method, route: Route, context: Context, request: bytes
+) -> HTTPResponse:
+    """Like `StreamedCall`, for a stream that `each_message` answers and that has one request."""
+    try:
+        answer = await call_unary(method, context, request)
+    except EtcdError as error:
+        return HTTPResponse(HTTP_STATUS[error.status], _first_error(error), [JSON])
+    return HTTPResponse(200, await _result_line(route, answer), [JSON, GRPC])
+
+
+async def _result_line(route: Route, message: bytes) -> bytes:
+    return b'{"result":%b}\n' % await encode_response(route, message)
+
+
+def _first_error(error: EtcdError) -> bytes:
+    """An error before any response; at the deadline, Go's gateway abandons the stream."""
+    return error_json(error) if isinstance(error, DeadlineExceeded) else stream_error(error)
 
 
 class WaitingCall:

@@ -16,17 +16,22 @@ from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
 class Route:
     method: str  # gRPC's path
     request: type[Message]
+    response: type[Message]
     streams: bool = False  # the response has a line for each message
     is_client_streaming: bool = False  # the client sends several requests
     waits: bool = False  # may wait for other clients before its one response
 
 
 def _routes(service: str, module: object, **methods: tuple[str, str]) -> dict[str, Route]:
-    """Routes of one service: by method, its paths separated by spaces, and its request's type."""
+    """Routes of one service: by method, its paths separated by spaces, and its request's type.
+
+    The type of a response is named like that of its request.
+    """
     found = {}
     for method, (paths, request) in methods.items():
         kind = method in _STREAMS, method in _LISTENS, method in _WAITS
-        made = Route(f"/{service}/{method}", getattr(module, request), *kind)
+        response = getattr(module, request.removesuffix("Request") + "Response")
+        made = Route(f"/{service}/{method}", getattr(module, request), response, *kind)
         found.update({f"/v3/{path}": made for path in paths.split()})
     return found
 
@@ -113,13 +118,3 @@ ROUTES: dict[str, Route] = {
         Resign=("election/resign", "ResignRequest"),
     ),
 }
-
-
-def response_of(route: Route) -> type[Message]:
-    """The type of a response, named like its request; Observe has that of Leader."""
-    module = {"v3lockpb.Lock": v3lockpb, "v3electionpb.Election": v3electionpb}.get(
-        route.method.split("/")[1], etcdserverpb
-    )
-    name = route.request.DESCRIPTOR.name.removesuffix("Request") + "Response"
-    found: type[Message] = getattr(module, name)
-    return found
