@@ -32,6 +32,7 @@ import trio
 from tests.architecture.source import PACKAGES, ROOT, sources
 from tests.disk_faults import CAN_FAIL_IN_KERNEL, FailingCall, run_with_failing_kernel
 from trioetcd import NodeSettings, open_node
+from trioetcd.actors.backend import lmdb_engine
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
 from trioetcd.actors.raft.types import (
@@ -318,7 +319,7 @@ OPERATIONS = {
     "database: commit": Operation(create_database, commit, database_rows, "f"),
     "database: defragment": Operation(create_database, defragment, database_rows, "fmfRRf"),
     "database: install a leader's": Operation(
-        create_database, install_received, database_rows, "fmfRfRRf"
+        create_database, install_received, database_rows, "fdmfRfRRf"
     ),
     "database: copy a slow snapshot": Operation(
         create_database, copy_slow_snapshot, database_rows, "fd"
@@ -360,6 +361,7 @@ LETTERS = {"fsync": "f", "fdatasync": "d", "msync": "m", "replace": "R"}
 def _small_and_fast(monkeypatch: pytest.MonkeyPatch):
     """Small files are synced in parts, too; and no test here can see whether a sync was real."""
     monkeypatch.setattr(durable_files, "SYNC_PART_BYTES", 1 << 16)
+    monkeypatch.setattr(lmdb_engine, "INCOMING_SYNC_BYTES", 1 << 16)
     monkeypatch.setattr(os, "fsync", lambda _: None)
     monkeypatch.setattr(os, "fdatasync", lambda _: None)
 

@@ -38,6 +38,7 @@ from trioetcd.wire.support import portability
 from trioetcd.wire.support.durable_files import (
     create_file,
     replace_file,
+    sync_data,
     sync_directory,
     sync_large_file,
 )
@@ -46,6 +47,7 @@ from trioetcd.wire.support.invariant import invariant
 FILE_NAME = "db.lmdb"  # etcd's `db` is a bbolt file, which must not be mistaken for this one
 FIRST_MAP_BYTES = 16 << 30  # address space, not memory; doubled when it is too small
 INCOMING_NAME = "incoming.lmdb"  # another member's database while it is being received
+INCOMING_SYNC_BYTES = 1 << 20  # of it, written to the disk at once: a millisecond or two
 COPY_SUFFIX = ".copy"  # copy of a slow snapshot; the file is unlinked as soon as it is open
 KEPT_SUFFIX = ".snap.lmdb"  # a received database, after its log index; etcd's is `.snap.db`
 READ_BYTES = 4 << 20  # read ahead in one call, which releases the GIL
@@ -335,7 +337,8 @@ class LMDBEngine:
         for kept in directory.glob("*" + KEPT_SUFFIX):
             if kept.name <= self._kept(durable_index).name:  # numbers of equal length
                 kept.unlink()
-        return LMDBEngine(directory, fsync=False, name=INCOMING_NAME)
+        incoming = _IncomingDatabase if self._fsync else LMDBEngine
+        return incoming(directory, fsync=False, name=INCOMING_NAME)
 
     def discard(self, received: Engine) -> None:
         try:
@@ -401,6 +404,22 @@ class LMDBEngine:
                     files.callback(closeable.close)
             self._next, self._retired = None, []
             self.sync_swap()
+
+
+class _IncomingDatabase(LMDBEngine):
+    """A received database, which is synced in small parts while it arrives.
+
+    The WAL's syncs wait for all that is queued at the disk.  If everything were written at the end,
+    each of them would wait for several megabytes, for seconds on end.
+    """
+
+    _synced_bytes = 0
+
+    def commit(self) -> None:
+        super().commit()
+        if self.size() >= self._synced_bytes + INCOMING_SYNC_BYTES:
+            sync_data(self._opened.file)
+            self._synced_bytes = self.size()
 
 
 class NewDatabase(LMDBEngine):

@@ -10,13 +10,14 @@ import trio
 
 from tests.actors.backend.test_blocking import started
 from trioetcd.actors.backend.backend import Backend
-from trioetcd.actors.backend.buckets import CONF_STATE, CONSISTENT_INDEX, META, TERM
+from trioetcd.actors.backend.buckets import CONF_STATE, CONSISTENT_INDEX, KEY, META, TERM
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
-from trioetcd.actors.backend.lmdb_engine import KEPT_SUFFIX, LMDBEngine
+from trioetcd.actors.backend.lmdb_engine import INCOMING_SYNC_BYTES, KEPT_SUFFIX, LMDBEngine
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.raft.types import ConfState
 from trioetcd.actors.snapshot.transfer import chunks, metadata_of, store_rows
 from trioetcd.server.node.storage.snapshots import BackendSource, BackendTarget, IncomingBackend
+from trioetcd.wire.support import portability
 
 
 @pytest.fixture(params=["memory", "lmdb"])
@@ -60,6 +61,19 @@ def test_obsolete_snapshots_are_removed_when_the_next_arrives(engine: Engine, tm
     arriving(rows, 70).abort()
     assert not engine.adopt(50)
     assert not list(tmp_path.glob("*" + KEPT_SUFFIX))
+
+
+@pytest.mark.parametrize("fsync", [True, False])
+def test_a_received_database_is_synced_in_small_parts(fsync, tmp_path: Path, monkeypatch):
+    engine = LMDBEngine(tmp_path, fsync=fsync)
+    received, synced = engine.receive(0), [0]
+    monkeypatch.setattr(portability, "sync_data", lambda _: synced.append(received.size()))
+    for number in range(40):
+        store_rows(received, {KEY: [(b"%02d" % number, bytes(INCOMING_SYNC_BYTES // 8))]})
+        assert not fsync or received.size() - synced[-1] < INCOMING_SYNC_BYTES
+    assert len(synced) - 1 in ((4, 5) if fsync else (0,))
+    engine.discard(received)
+    engine.close()
 
 
 def test_an_aborted_transfer_frees_its_disk_space(tmp_path: Path):
