@@ -14,6 +14,7 @@ when every watch has received every put.
     python scripts/bench.py start               # CPU time from startup to the first response
     python scripts/bench.py beside --scale 0.1  # small calls during a large operation
     python scripts/bench.py greedy --members 3  # a modest client next to a greedy one
+    python scripts/bench.py greedy:puts greedy:MB --members 3 --modest follower --seconds 2
     python scripts/bench.py beside:connections  # or during one such operation
     python scripts/bench.py lag                 # how late watches receive a large deletion
     python scripts/bench.py snapshots           # 3,000,000 keys saved under load, and restored
@@ -80,8 +81,10 @@ def main() -> None:
             return
         if options.greedy is not None:
             print(greedy.HEADLINE)
-            measure_one = partial(greedy.measure_greedy, word=options.greedy)
-            measure_alone(servers, measure_one, options.scale)
+            for server in servers:
+                server.start()
+                greedy.measure_greedy(server, options)
+                server.stop()
             return
         if options.lag:
             print(lag.HEADLINE.format(options.scale))
@@ -115,8 +118,12 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--follower", action="store_true", help="call one, not the leader")
     parser.add_argument("--tls", choices=("clients", "all"), help="who speaks it; all: members too")
     parser.add_argument(
-        "--scale", type=float, default=1.0, help="of beside, greedy, lag, snapshots"
+        "--modest",
+        choices=("same", "leader", "follower"),
+        default="same",
+        help="for greedy: the modest client's member; follower: not the one of --follower",
     )
+    parser.add_argument("--scale", type=float, default=1.0, help="of beside, lag, snapshots")
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--etcd-3.4", dest="etcd34", default=shutil.which("etcd", path="/usr/bin"))
     parser.add_argument("--etcd-3.5", dest="etcd35", default=find_etcd35())
@@ -130,7 +137,7 @@ def parse_arguments() -> argparse.Namespace:
     beside = [shape.partition(":")[2] for shape in options.shapes if shape.startswith("beside")]
     options.beside = beside[0] if beside else None
     loads = [shape.partition(":")[2] for shape in options.shapes if shape.startswith("greedy")]
-    options.greedy = loads[0] if loads else None
+    options.greedy = loads or None
     options.lag = "lag" in options.shapes
     options.snapshots = "snapshots" in options.shapes
     if options.snapshots and options.tls:

@@ -1,12 +1,14 @@
 """For scripts/bench.py: a modest client's latencies next to one greedy client.
 
-The greedy client is one connection of h2load.  The modest one renews a lease of 5 s, gets and puts,
-one call after the other, at the same member.
+The greedy client is h2load.  The modest one renews a lease of 5 s, gets and puts, one call after
+the other.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
+import re
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
@@ -15,95 +17,151 @@ from functools import partial
 from typing import NamedTuple
 
 import trio
+from google.protobuf.json_format import MessageToJson
 from google.protobuf.message import Message
 
 from scripts.bench.beside import Place
+from scripts.bench.servers import Server
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel
 from trioetcd.wire.pb import etcdserverpb as pb
 
-HEADLINE = "a modest client's milliseconds, median / 99th percentile, next to one greedy client"
-SECONDS = 10.0  # for each kind, times the scale
-PAUSE = 0.01  # between two rounds of the modest client's calls
-KEYS, TTL = 20_000, 5
+HEADLINE = (
+    "a modest client's milliseconds, median / 99th percentile, and a greedy client's calls a second"
+)
+PAUSE = 0.005  # between two rounds of the modest client's calls
+KEYS, LEASES, TTL = 20_000, 5000, 5
 LOGIN = pb.AuthenticateRequest(name="root", password="secret")
 
 
 class Load(NamedTuple):
-    """Calls that the greedy client keeps in flight, each with these messages."""
+    """Calls that the greedy client keeps in flight on each connection, each with these messages."""
 
-    method: str
+    method: str  # of gRPC, or a path of the JSON gateway
     messages: Sequence[Message]
     in_flight: int
-    seconds: float = SECONDS
+    flags: Sequence[str] = ()  # for h2load
+    max_seconds: float = 3600.0
+    has_user: bool = False
 
 
 def loads() -> dict[str, Load | None]:
-    """Logins come last, because they need authentication."""
-    everything = pb.RangeRequest(key=b"k/", range_end=b"k0")
-    by_revision = pb.RangeRequest(key=b"k/", range_end=b"k0", limit=1, sort_order=2, sort_target=3)
+    """Reads come first, while the database is small; loads with authentication come last."""
+    keys = partial(pb.RangeRequest, key=b"k/", range_end=b"k0")
+    by_revision = keys(limit=1, sort_order=2, sort_target=3)
     history = pb.WatchCreateRequest(key=b"k/", range_end=b"k0", start_revision=1)
+    hot_key = pb.WatchCreateRequest(key=b"small")
     puts = [pb.RequestOp(request_put=pb.PutRequest(key=b"w/%d" % n)) for n in range(128)]
+    pages = [pb.RequestOp(request_range=keys(limit=100))] * 127
     large = pb.PutRequest(key=b"g", value=os.urandom(10**6))
     return {
         "none": None,
-        "64 lists": Load("KV/Range", [everything], 64),
+        "64 lists": Load("KV/Range", [keys()], 64),
         "256 sorted lists": Load("KV/Range", [by_revision], 256),
+        "64 lists of keys": Load("KV/Range", [keys(keys_only=True)], 64),
+        "2,000 counts": Load("KV/Range", [keys(count_only=True)], 2000),
+        "2,000 gets": Load("KV/Range", [pb.RangeRequest(key=b"k/00000001")], 2000),
+        "64 reading transactions": Load("KV/Txn", [pb.TxnRequest(success=pages)], 64),
+        "256 unread responses": Load("KV/Range", [keys()], 256, ["--window-bits=0"]),
+        "16 lists as JSON": Load("/v3/kv/range", [keys(limit=2000)], 1, ["--h1", "--clients=16"]),
+        "64 hashes": Load("Maintenance/HashKV", [pb.HashKVRequest()], 64),
+        "16 snapshots": Load("Maintenance/Snapshot", [pb.SnapshotRequest()], 16),
+        "64 lists of leases": Load("Lease/LeaseLeases", [pb.LeaseLeasesRequest()], 64),
         "5,000 watches": Load("Watch/Watch", [pb.WatchRequest(create_request=history)] * 5000, 1),
+        "5,000 on a hot key": Load(
+            "Watch/Watch", [pb.WatchRequest(create_request=hot_key)] * 5000, 1
+        ),
         "2,000 puts": Load("KV/Put", [pb.PutRequest(key=b"g", value=bytes(100))], 2000),
         "64 wide transactions": Load("KV/Txn", [pb.TxnRequest(success=puts)], 64),
-        "16 values of 1 MB": Load("KV/Put", [large], 16, seconds=3),  # longer would fill the quota
-        "256 logins": Load("Auth/Authenticate", [LOGIN], 256),
+        "64 mixed transactions": Load("KV/Txn", [pb.TxnRequest(success=[puts[0], *pages])], 64),
+        "2,000 grants": Load("Lease/LeaseGrant", [pb.LeaseGrantRequest(TTL=3600)], 2000),
+        "16 values of 1 MB": Load("KV/Put", [large], 16, max_seconds=3),  # or the quota is full
+        "256 logins": Load("Auth/Authenticate", [LOGIN], 256, has_user=True),
+        "a user's 100 connections": Load(
+            "KV/Range", [by_revision], 4, ["--clients=100"], has_user=True
+        ),
     }
 
 
-def measure_greedy(name: str, port: int, word: str, scale: float) -> None:
-    """Print a line for each load with `word` in its name."""
-    place = Place(port, scale)
-    place.fill(b"k/", KEYS, 500)
+def measure_greedy(server: Server, options: argparse.Namespace) -> None:
+    """Print a line for each load whose name has one of the words in `options.greedy`."""
+    modest = Place(_modest_port(server, options.modest), 1.0)
+    modest.fill(b"k/", KEYS, 500)
+    modest.use(_grant_leases)
+    has_auth = False
     for what, load in loads().items():
-        if word not in what:
+        if not any(word in what for word in options.greedy):
             continue
-        has_auth = load is not None and load.messages[0] is LOGIN
-        if has_auth:
-            place.ctl("user", "add", f"{LOGIN.name}:{LOGIN.password}")
-            place.ctl("auth", "enable")
-        place.use(partial(_measure, place, load, has_auth, f"{what:<22} {name:<10}"))
+        if load is not None and load.has_user and not has_auth:
+            for user in (LOGIN.name, "modest"):
+                modest.ctl("user", "add", f"{user}:{LOGIN.password}")
+                modest.ctl("user", "grant-role", user, "root")
+            modest.ctl("auth", "enable")
+            has_auth = True
+        seconds = min(options.seconds, load.max_seconds) if load else options.seconds
+        print(f"{what:<24} {server.name:<10}", end=" ")
+        modest.use(partial(_measure, load, server.port, seconds))
+
+
+def _modest_port(server: Server, place: str) -> int:
+    ports = [int(address.rpartition(":")[2]) for address in server.addresses]
+    # The greedy client's follower is the member after the leader.
+    others = {"leader": ports[server.leader], "follower": ports[server.leader - 1]}
+    return others.get(place, server.port)
+
+
+async def _grant_leases(channel: Channel) -> None:
+    request = pb.LeaseGrantRequest(TTL=3600).SerializeToString()
+    async with trio.open_nursery() as nursery:
+        for _ in range(LEASES):
+            nursery.start_soon(channel.unary, "/etcdserverpb.Lease/LeaseGrant", request)
 
 
 @contextmanager
-def _running(load: Load | None, port: int) -> Iterator[None]:
+def _running(load: Load | None, port: int, seconds: float, token: str) -> Iterator[list[str]]:
+    """Run the greedy client; afterwards the list has its rate."""
+    rate: list[str] = []
     if load is None:
-        yield
+        yield rate
         return
     with tempfile.NamedTemporaryFile() as body:
-        for message in load.messages:
-            body.write(b"\0" + message.ByteSize().to_bytes(4, "big") + message.SerializeToString())
+        command = ["h2load", "-D", f"{1000 * seconds:.0f}ms", "-m", str(load.in_flight)]
+        command += ["-d", body.name, *load.flags, *(["-H", f"token: {token}"] if token else [])]
+        if load.method.startswith("/"):
+            body.write(MessageToJson(load.messages[0]).encode())
+            command.append(f"http://127.0.0.1:{port}{load.method}")
+        else:
+            for one in load.messages:
+                body.write(b"\0" + one.ByteSize().to_bytes(4, "big") + one.SerializeToString())
+            command += ["-H", "content-type: application/grpc", "-H", "te: trailers"]
+            command.append(f"http://127.0.0.1:{port}/etcdserverpb.{load.method}")
         body.flush()
-        command = ["h2load", "-D", "3600", "-c", "1", "-m", str(load.in_flight), "-d", body.name]
-        command += ["-H", "content-type: application/grpc", "-H", "te: trailers"]
-        command.append(f"http://127.0.0.1:{port}/etcdserverpb.{load.method}")
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
             try:
-                yield
-                if process.poll() is not None:
-                    raise SystemExit(f"h2load has exited early, with status {process.returncode}")
+                yield rate
+                found = re.search(r"([\d.]+) req/s", process.communicate(timeout=60)[0])
             finally:
                 process.kill()
+        if found is None or process.returncode:
+            raise SystemExit(f"h2load has failed, with status {process.returncode}")
+        rate.append(f"{float(found[1]):8,.0f}/s")
 
 
-async def _measure(
-    place: Place, load: Load | None, has_auth: bool, title: str, channel: Channel
-) -> None:
+async def _measure(load: Load | None, greedy_port: int, seconds: float, channel: Channel) -> None:
     metadata: tuple[tuple[bytes, bytes], ...] = ()
 
     async def call(method: str, request: Message) -> bytes:
         path = f"/etcdserverpb.{method}"
         return await channel.unary(path, request.SerializeToString(), metadata=metadata)
 
-    if has_auth:
-        login = pb.AuthenticateResponse.FromString(await call("Auth/Authenticate", LOGIN))
-        metadata = ((b"token", login.token.encode()),)
+    async def token_of(user: str) -> str:
+        login = pb.AuthenticateRequest(name=user, password=LOGIN.password)
+        return pb.AuthenticateResponse.FromString(await call("Auth/Authenticate", login)).token
+
+    greedy_token = ""
+    if load is not None and load.has_user:
+        greedy_token = await token_of(LOGIN.name)
+        metadata = ((b"token", (await token_of("modest")).encode()),)
     grant = pb.LeaseGrantRequest(TTL=TTL)
     lease = pb.LeaseGrantResponse.FromString(await call("Lease/LeaseGrant", grant))
     renewal = pb.LeaseKeepAliveRequest(ID=lease.ID)
@@ -114,8 +172,8 @@ async def _measure(
     }
     took: dict[str, list[float]] = {kind: [] for kind in calls}
     failed = 0
-    with _running(load, place.port):
-        end = trio.current_time() + (load.seconds if load else SECONDS) * place.scale
+    with _running(load, greedy_port, seconds, greedy_token) as rate:
+        end = trio.current_time() + seconds
         while trio.current_time() < end:
             for kind, (method, request) in calls.items():
                 began = trio.current_time()
@@ -127,9 +185,9 @@ async def _measure(
             await trio.sleep(PAUSE)
     last = pb.LeaseKeepAliveResponse.FromString(await call(*calls["renewals"]))
     shown = [
-        f"{kind} {found[len(found) // 2]:7.1f} {found[int(0.99 * len(found))]:7.1f}"
+        f"{kind} {found[len(found) // 2]:6.1f} {found[int(0.99 * len(found))]:7.1f}"
         for kind, found in zip(took, map(sorted, took.values()), strict=True)
     ]
-    shown += [f"{failed} failed"] * (failed > 0) + ["lease lost"] * (last.TTL <= 0)
+    shown += rate + [f"{failed} failed"] * (failed > 0) + ["lease lost"] * (last.TTL <= 0)
     shown += ["election"] * (last.header.raft_term != lease.header.raft_term)
-    print(title, "   ".join(shown), flush=True)
+    print("   ".join(shown), flush=True)
