@@ -28,7 +28,14 @@ async def test_names_keys_and_values_are_escaped(shape: str):
             await terminal.run("put", TEXT, value)
         for words in (
             *(("history", TEXT), ("diff", "", "1", "2"), ("diff", "", "2", "3"), ("export",)),
-            *(("top", "--once"), ("doctor",), ("migrate", "check"), ("actors",), ("reclaim",)),
+            *(
+                ("top", "--once"),
+                ("doctor",),
+                ("migrate", "check"),
+                ("actors",),
+                ("undo", "", "--to=2", "-y"),
+            ),
+            ("reclaim",),
         ):
             done = await terminal.run("-w", shape, *words)
             assert done.out, words

@@ -65,7 +65,7 @@ async def test_json_has_the_endpoint_otherwise_as_it_was_typed(terminal, typed, 
             "--debug get a",
         ),
         *("get a --at 5m-ago", "snapshot save /nowhere/file", "make-mirror TYPED", "move-leader 1"),
-        "reclaim",
+        *("reclaim", "undo a --to 5m-ago"),
     ],
 )
 @pytest.mark.parametrize("is_served", [True, False])

@@ -441,6 +441,8 @@ async def _on(kind: str, folder) -> None:
             path.write_text(await say(other, "export"))
         assert "1 key imported" in await ask("import", str(path))
         assert await ask("get", "a", "--at", "3") == "a\n2\n"
+        assert (await ask("undo", "a", "--to", "3", "--yes")).endswith(": 1 created\n")
+        assert await ask("get", "a") == "a\n2\n"
         shown = json.loads(await ask("top", "--once", "-w", "json"))
         assert shown["members"][0]["role"] == "leader"
         assert (await real.run("--endpoints", url, "doctor")).status in (0, 1)

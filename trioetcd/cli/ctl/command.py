@@ -39,6 +39,7 @@ _ADDITIONS = frozenset(
         "reclaim",
         "top",
         "ui",
+        "undo",
     )
 )
 CATALOG = Catalog[Run](
@@ -77,6 +78,7 @@ CATALOG = Catalog[Run](
         "reclaim": "doctor.reclaim",
         "top": "monitor.top",
         "ui": "ui.command",
+        "undo": "undo.command",
         "options": "commands.help",
         "version": "commands.help",
     },

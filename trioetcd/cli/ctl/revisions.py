@@ -1,4 +1,4 @@
-"""Looks into history: the versions of a key, and the revision at a time.
+"""Looks into history: the revision at a time, the keys at a revision, the versions of a key.
 
 Only members of trioetcd know times, since their last start.
 """
@@ -15,12 +15,17 @@ from typing import Any
 
 from trioetcd.actors.mvcc.revision_times import AGREE_SECONDS, AmbiguousTime, UnknownTime
 from trioetcd.cli.ctl.arguments import BadNumber, parse_signed
+from trioetcd.cli.ctl.batches import run_parallel
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import Ago, At, format_time, not_found, parse_time
 from trioetcd.client import Client, KeyValue
+from trioetcd.client.values import prefix_range
 from trioetcd.wire.errors import Compacted
+
+FIRST_PAGE_KEYS, PAGE_KEYS = 16, 500
+PAGE_BYTES = 8 << 20  # that a page has if its values are as large as the largest of the one before
 
 
 async def revision_at(session: Session, moment: str) -> int:
@@ -99,6 +104,57 @@ async def _ask_member(session: Session, endpoint: str, query: str) -> dict[str, 
         raise CommandFailed(f"{endpoint}/debug/revisions: HTTP {found.status}")
     answer: dict[str, Any] = json.loads(found.body)
     return answer
+
+
+async def reused_leases(session: Session, revision: int) -> set[int]:
+    """Ids of leases that ended after a revision and were granted again, as far as members know."""
+    found: set[int] = set()
+
+    async def ask(endpoint: str) -> None:
+        with suppress(CommandFailed):
+            page = await fetch_page(session, endpoint, f"/debug/reused-leases?after={revision}")
+            if page.status == HTTPStatus.OK:
+                found.update(int(lease_id, 16) for lease_id in json.loads(page.body))
+
+    await run_parallel(len(session.endpoints), session.endpoints, ask)
+    return found
+
+
+# Keys at a revision
+
+
+async def keys_at(session: Session, prefix: bytes, revision: int) -> AsyncIterator[KeyValue]:
+    """The keys with a prefix in order, all at one revision; 0: the present one."""
+    client = await session.client()
+    start, end = prefix_range(prefix)
+    limit = FIRST_PAGE_KEYS
+    while True:
+        with session.limit():
+            page = await client.range(start, end, limit=limit, revision=revision)
+        for kv in page.items:
+            yield kv
+        if not page.more:
+            return
+        revision, start = revision or page.revision, page.items[-1].key + b"\0"
+        largest = max(len(kv.key) + len(kv.value) for kv in page.items)
+        limit = min(4 * limit, PAGE_KEYS, PAGE_BYTES // largest + 1)
+
+
+async def paired(
+    lefts: AsyncIterator[KeyValue], rights: AsyncIterator[KeyValue]
+) -> AsyncIterator[tuple[KeyValue | None, KeyValue | None]]:
+    """Each key of two ordered listings, as the one has it and as the other has it."""
+    left, right = await anext(lefts, None), await anext(rights, None)
+    while left is not None or right is not None:
+        if right is None or (left is not None and left.key < right.key):
+            yield left, None
+            left = await anext(lefts, None)
+        elif left is None or right.key < left.key:
+            yield None, right
+            right = await anext(rights, None)
+        else:
+            yield left, right
+            left, right = await anext(lefts, None), await anext(rights, None)
 
 
 # Versions of a key

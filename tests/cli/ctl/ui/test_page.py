@@ -204,6 +204,21 @@ async def test_history_and_what_differs(page: Page, place: Place):
     assert str(revisions[0]) in await page.run("location.search")
 
 
+async def test_a_deleted_prefix_is_put_back_from_the_history(page: Page, place: Place):
+    at, client = place
+    for name in ("undone/a", f"undone/{MARKUP}"):
+        await client.put(name, MARKUP)
+    await client.delete_prefix("undone/")
+    await go(page, f"{at}/keys?key=undone/a&tab=history")
+    await page.write("[aria-label='Prefix to undo']", "undone/")
+    await page.press("Enter")
+    await page.shows("2 to create")
+    assert await page.run("document.querySelector('img')") is None
+    await page.click(".confirm button", "Undo")
+    await page.until("document.querySelectorAll('.versions tbody tr').length == 3")
+    assert await client.count("undone/") == 2
+
+
 async def test_changes_are_watched_and_announced(page: Page, place: Place):
     at, client = place
     await go(page, f"{at}/watch?prefix=seen/")

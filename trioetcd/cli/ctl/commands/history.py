@@ -3,22 +3,18 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import AsyncIterator
 from typing import Any
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output.answer import own_answer, safe_json_line
 from trioetcd.cli.ctl.output.go_json import kv_json
-from trioetcd.cli.ctl.revisions import Version, revision_at, versions
-from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.ctl.revisions import Version, keys_at, paired, revision_at, versions
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import one_line, printable
 from trioetcd.cli.pflag import Flag
 from trioetcd.client import KeyValue
-from trioetcd.client.values import prefix_range
 
-PAGE_KEYS = 500
 SHOWN_VALUE = 120  # characters
 
 
@@ -82,64 +78,27 @@ async def diff(invocation: Invocation) -> None:
         await revision_at(invocation.session, word) for word in invocation.arguments[1:]
     ]
     differs = False
-    async for old, new in differences(invocation.session, prefix, before, after):
-        differs = True
-        invocation.session.console.print(_pair_json(old, new) if is_json else _pair(old, new))
+    session = invocation.session
+    async for old, new in paired(keys_at(session, prefix, before), keys_at(session, prefix, after)):
+        if old is None or new is None or old.mod_revision != new.mod_revision:
+            differs = True
+            session.console.print(_pair_json(old, new) if is_json else difference_text(old, new))
     if differs and invocation.parsed.is_on("exit-code"):
         raise CommandFailed("", Exit.ERROR)
 
 
-async def differences(
-    session: Session, prefix: bytes, before: int, after: int
-) -> AsyncIterator[tuple[KeyValue | None, KeyValue | None]]:
-    """Keys that differ between two revisions, in order; at most two pages are in memory."""
-    old, new = (_Keys(session, prefix, revision) for revision in (before, after))
-    left, right = await old.next(), await new.next()
-    while left is not None or right is not None:
-        if right is None or (left is not None and left.key < right.key):
-            yield left, None
-            left = await old.next()
-        elif left is None or right.key < left.key:
-            yield None, right
-            right = await new.next()
-        else:
-            if left.mod_revision != right.mod_revision:
-                yield left, right
-            left, right = await old.next(), await new.next()
-
-
-class _Keys:
-    """Reads the keys with a prefix at a revision, one after the other."""
-
-    def __init__(self, session: Session, prefix: bytes, revision: int) -> None:
-        self._session = session
-        self._start, self._end = prefix_range(prefix)
-        self._revision = revision
-        self._page: list[KeyValue] = []
-        self._more = True
-
-    async def next(self) -> KeyValue | None:
-        if not self._page and self._more:
-            client = await self._session.client()
-            with self._session.limit():
-                found = await client.range(
-                    self._start, self._end, limit=PAGE_KEYS, revision=self._revision
-                )
-            # The next page is read at the same revision.
-            self._revision = self._revision or found.revision
-            self._page, self._more = list(reversed(found.items)), found.more
-            if found.items:
-                self._start = found.items[-1].key + b"\0"
-        return self._page.pop() if self._page else None
-
-
-def _pair(old: KeyValue | None, new: KeyValue | None) -> str:
+def difference_text(old: KeyValue | None, new: KeyValue | None) -> str:
+    """A key that is added, removed or changed, as lines that are safe for a terminal."""
     if old is None:
         assert new is not None
         return f"+ {one_line(new.key)}\n" + _prefixed("  + ", new.value)
     if new is None:
         return f"- {one_line(old.key)}\n" + _prefixed("  - ", old.value)
-    return f"~ {one_line(new.key)}\n{_changed(old.value, new.value)}"
+    if old.lease_id == new.lease_id:
+        return f"~ {one_line(new.key)}\n{_changed(old.value, new.value)}"
+    leases = [f"lease {kv.lease_id:x}" if kv.lease_id else "no lease" for kv in (old, new)]
+    value = _changed(old.value, new.value) if old.value != new.value else ""
+    return f"~ {one_line(new.key)}\n{value}  {leases[0]}, then {leases[1]}\n"
 
 
 def _changed(old: bytes, new: bytes) -> str:

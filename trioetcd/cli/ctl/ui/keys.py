@@ -262,15 +262,15 @@ UNKNOWN = "The connection broke: the change may have been made. Look at the key 
 
 async def put(cluster: Cluster, body: JSONObject) -> JSONObject:
     """Write a key, which keeps its lease.  Revision 0: the key must not exist."""
-    name, revision = _key(body), _revision(body)
+    name, revision = _key(body), revision_field(body)
     request = etcdserverpb.PutRequest(
-        key=name, value=key_of(_text(body, "value")), ignore_lease=revision > 0
+        key=name, value=key_of(text_field(body, "value")), ignore_lease=revision > 0
     )
     return await _change(cluster, name, revision, etcdserverpb.RequestOp(request_put=request))
 
 
 async def remove(cluster: Cluster, body: JSONObject) -> JSONObject:
-    name, revision = _key(body), _revision(body)
+    name, revision = _key(body), revision_field(body)
     if not revision:
         raise Refusal(HTTPStatus.BAD_REQUEST, "Say which revision is to be deleted.")
     return await _change(cluster, name, revision, delete(name))
@@ -298,21 +298,21 @@ async def _change(cluster: Cluster, name: bytes, revision: int, change: Operatio
 
 
 def _key(body: JSONObject) -> bytes:
-    name = key_of(_text(body, "key"))
+    name = key_of(text_field(body, "key"))
     if not name:
         raise Refusal(HTTPStatus.BAD_REQUEST, "A key has at least one character.")
     return name
 
 
-def _text(body: JSONObject, name: str) -> str:
+def text_field(body: JSONObject, name: str) -> str:
     found = body.get(name)
     if not isinstance(found, str):
         raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is no text")
     return found
 
 
-def _revision(body: JSONObject) -> int:
-    found = body.get("revision")
+def revision_field(body: JSONObject, name: str = "revision") -> int:
+    found = body.get(name)
     if not isinstance(found, int) or isinstance(found, bool) or not 0 <= found < 1 << 63:
-        raise Refusal(HTTPStatus.BAD_REQUEST, "`revision` is missing, or is no revision")
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is no revision")
     return found

@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 
 import trio
 
-from trioetcd.cli.ctl.ui import keys, leases, members, quotas, static_files, watch_stream
+from trioetcd.cli.ctl.ui import keys, leases, members, quotas, static_files, undo, watch_stream
 from trioetcd.cli.ctl.ui.cluster import Cluster
 from trioetcd.cli.ctl.ui.protocol import (
     JSONObject,
@@ -49,6 +49,7 @@ READS: Mapping[str, Callable[[Cluster, Query], Awaitable[JSONObject]]] = {
     "actors": members.actors,
     "access": members.access,
     "times": members.times,
+    "undo": undo.preview,
 }
 STREAMS: Mapping[str, Callable[[Cluster, Query, Send], Awaitable[None]]] = {
     "history": keys.history,
@@ -59,6 +60,7 @@ STREAMS: Mapping[str, Callable[[Cluster, Query, Send], Awaitable[None]]] = {
 CHANGES: Mapping[str, Callable[[Cluster, JSONObject], Awaitable[JSONObject]]] = {
     "put": keys.put,
     "delete": keys.remove,
+    "undo": undo.undo,
     "set-quota": quotas.set_quota,
     "remove-quota": quotas.remove_quota,
 }

@@ -4,11 +4,12 @@ import { isAbort, read, stream } from "../api.js";
 import { el, fill, notice } from "../dom.js";
 import { go } from "../places.js";
 import { moment, number, since, size } from "../text.js";
+import { undoForm } from "./undo.js";
 
 const TIMES = 20;
 
 /** `parameters`: old and new, the revisions that are compared; without them, the last two. */
-export async function showHistory({ cluster, parameters, body, signal, key, to }) {
+export async function showHistory({ cluster, parameters, body, signal, key, to, write, again }) {
   const rows = el("tbody", {});
   const words = el("p", { class: "muted", role: "status" }, "Reading the history…");
   const difference = el("div", { class: "difference" });
@@ -38,6 +39,9 @@ export async function showHistory({ cluster, parameters, body, signal, key, to }
     const chosen = (name) => rows.querySelector(`input[name=${name}]:checked`)?.value;
     go(to({ tab: "history", old: chosen("old"), new: chosen("new") }));
   });
+  // Just before the version that followed the old one: other keys of a prefix may be younger than that.
+  const next = versions.find((one) => one.revision > older)?.revision ?? last;
+  if (versions.length) difference.after(undoForm({ cluster, signal, write }, key, next - 1, again));
   addTimes(rows, cluster, versions, signal);
   if (versions.length) await compare(difference, cluster, key, older, newer, signal);
 }

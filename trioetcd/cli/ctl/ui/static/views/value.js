@@ -45,7 +45,7 @@ export async function showKey(place, isSameKey) {
   const body = el("div", { class: "body" });
   const tools = el("div", { class: "tools" });
   fill(detail, heading(place), told && factsOf(told), el("div", { class: "bar-line" }, tabs, tools), news, body);
-  if (tab === "history") return showHistory({ ...place, body, to, key });
+  if (tab === "history") return showHistory({ ...place, body, to, key, again: () => showKey(place, true) });
   if (revision) {
     fill(news, el("p", {}, `As it was at revision ${number(revision)}. `, el("a", { href: to({}) }, "Show it as it is now")));
   } else {

@@ -1,0 +1,232 @@
+"""`ctl undo`, and the same from the web page."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode
+from contextlib import asynccontextmanager
+
+import pytest
+import trio
+
+from tests.cli.ctl.terminal import open_terminal
+from tests.cli.ctl.ui.pages import open_pages
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.ctl.undo import plan
+from trioetcd.client.errors import MaybeApplied
+from trioetcd.wire.errors import NoSpace, Status
+
+
+@asynccontextmanager
+async def opened(**settings):
+    async with open_terminal(**settings) as terminal, terminal.client() as client:
+        yield terminal, client
+
+
+async def contents(client, prefix=""):
+    return {kv.key: kv.value async for page in client.pages(prefix) for kv in page}
+
+
+async def fill(client, keys):
+    """Write keys, and return the revision after them."""
+    return str([(await client.put(key, value)).revision for key, value in keys.items()][-1])
+
+
+def before_writing(monkeypatch, meanwhile):
+    """Run `meanwhile` between the question and the writes."""
+    write = plan.Plan.write
+
+    async def later(self, *args):
+        await meanwhile()
+        await write(self, *args)
+
+    monkeypatch.setattr(plan.Plan, "write", later)
+
+
+async def test_a_prefix_is_put_back_in_one_revision_after_a_yes():
+    async with opened() as (terminal, client):
+        then = {b"p/\xff\0": b"\xfe", b"p/gone": b"1", b"p/same": b"2", b"p/set": b"old"}
+        revision = await fill(client, then)
+        await client.delete("p/gone")
+        await client.delete(b"p/\xff\0")
+        last = await fill(client, {"p/same": "2", "p/set": "new", "p/young": "3", "q": "other"})
+        words = ("undo", "p/", "--to", revision)
+        dry = await terminal.run(*words, "--dry-run", "--yes")
+        assert (dry.status, dry.out) == (
+            0,
+            "+ p/gone\n  + 1\n~ p/set\n  -new\n  +old\n- p/young\n  - 3\n"
+            "+ p/\\xff\\x00\n  + \\xfe\n"
+            "back to revision 5: 2 to create, 1 to update, 1 to delete\n",
+        )
+        assert (await terminal.run(*words, stdin=b"no\n")).status == 1
+        silent = await terminal.run(*words)
+        assert (silent.status, "no terminal to ask on; use --yes" in silent.err) == (1, True)
+        done = await terminal.run(*words, stdin=b"Y\r\n")
+        assert done.status == 0
+        assert done.out.endswith("back to revision 5: 2 created, 1 updated, 1 deleted\n")
+        assert await contents(client) == {**then, b"q": b"other"}
+        assert (await client.get("p/set")).mod_revision == int(last) + 1
+        assert await terminal.run(*words) == (0, "back to revision 5: nothing differs\n", "")
+        assert (await terminal.run("undo", "", "--to", "1", "-y")).status == 0
+        assert await contents(client) == {}
+
+
+@pytest.mark.parametrize(
+    ("words", "status", "text"),
+    [
+        (["p"], 128, "needs --to"),
+        (["--to=2"], 128, "needs one argument"),
+        (["p", "--to=0"], 128, "first revision is 1"),
+        (["p", "--to=soon"], 128, "is no revision"),
+        (["p", "--to=9"], 1, "revision 9 lies ahead"),
+        (["p", "--to=2"], 1, "revision 2 is compacted, and nothing was changed"),
+        (["p", "--to=1h-ago"], 1, "not known before"),
+        (["p", "--to=3", "-w", "table"], 4, "not supported"),
+    ],
+)
+async def test_what_cannot_be_undone_is_refused(words, status, text):
+    async with opened() as (terminal, client):
+        await client.compact(int(await fill(client, {"p1": "1", "p2": "2"})))
+        done = await terminal.run("undo", "--yes", *words)
+        assert (done.status, text in done.err) == (status, True), done
+        assert len(await contents(client)) == 2
+
+
+async def test_many_keys_and_large_values_fit_small_limits(monkeypatch):
+    monkeypatch.setattr(plan, "SPOOL_BYTES", 1000)
+    async with opened(max_txn_ops=10, max_request_bytes=100_000) as (terminal, client):
+        then = {b"%04d" % n: bytes([n % 256]) * (90_000 if n % 100 < 3 else n) for n in range(700)}
+        revision = await fill(client, then)
+        before_writing(monkeypatch, lambda: client.compact(int(revision) + 1))
+        await client.delete_prefix("0")
+        assert (await terminal.run("undo", "0", "--to", revision, "-y")).status == 0
+        assert await contents(client) == then
+
+
+async def test_keys_that_change_after_the_question_are_reported_and_kept(monkeypatch):
+    async with opened() as (terminal, client):
+        revision = await fill(client, dict.fromkeys("abcde", "old"))
+        await client.delete("a")
+        await fill(client, dict.fromkeys("bcdef", "wrong"))
+
+        async def meanwhile():
+            await fill(client, {"a": "theirs", "b": "theirs", "d": "old", "f": "theirs"})
+            await client.delete("c")
+
+        before_writing(monkeypatch, meanwhile)
+        done = await terminal.run("undo", "", "--to", revision, "-w", "json", stdin=b"y\n")
+        assert done.status == 1
+        assert "~ b\n  -wrong\n  +old\n" in done.err
+        assert "4 of 6 keys were not put back" in done.err
+        assert done.err.endswith(f"repeat this with --to {revision}\n")
+        keys = json.loads(done.out)["keys"]
+        failed = [b64decode(one["key"]) for one in keys if one["result"] == "conflict"]
+        assert failed == [b"a", b"b", b"c", b"f"]
+        theirs = dict.fromkeys((b"a", b"b", b"f"), b"theirs")
+        assert await contents(client) == {**theirs, b"d": b"old", b"e": b"old"}
+
+
+async def test_an_interrupted_undo_is_repeated_and_lost_responses_do_no_harm(
+    monkeypatch, autojump_clock
+):
+    async with opened() as (terminal, client):
+        then = {b"%03d" % n: b"v" for n in range(250)}
+        revision = await fill(client, then)
+        await trio.sleep(60)
+        await client.delete_prefix("")
+        call, faults = Session.call, [None, NoSpace(), MaybeApplied(Status.UNAVAILABLE, "lost")]
+
+        async def faulty(*args, **options):
+            fault = faults.pop(0) if faults else None
+            answer = None if isinstance(fault, NoSpace) else await call(*args, **options)
+            if fault:
+                raise fault
+            return answer
+
+        monkeypatch.setattr(Session, "call", faulty)
+        first = await terminal.run("undo", "", "--to", "30s-ago", "-y")
+        assert (first.status, "database space exceeded" in first.err) == (1, True)
+        assert f"repeat it with --to {revision}\n" in first.err
+        assert first.out.endswith(": 100 created, 150 to create\n")
+        second = await terminal.run("undo", "", "--to", revision, "-y")
+        assert (second.status, second.out.endswith(": 150 created\n")) == (0, True)
+        assert await contents(client) == then
+
+
+async def test_only_leases_that_still_live_get_their_keys_back(monkeypatch):
+    async with opened() as (terminal, client):
+        names = {1: "live", 2: "ended", 3: "reused", 4: "ends later", 5: "reused later"}
+        for lease_id, name in names.items():
+            await client.grant_lease(600, lease_id)
+            revision = (await client.put(name, "v", lease_id=lease_id)).revision
+        await client.delete_prefix("")
+        await client.put("live", "v")
+
+        async def end(ended, reused):
+            await client.revoke_lease(ended)
+            await client.revoke_lease(reused)
+
+        await end(2, 3)
+        before_writing(monkeypatch, lambda: end(4, 5))
+        done = await terminal.run("undo", "", "--to", str(revision), "-y")
+        assert done.status == 0
+        assert "~ live\n  no lease, then lease 1\n" in done.out
+        for lease_id in range(2, 6):
+            assert f"! {names[lease_id]}\n  left out: its lease {lease_id} has ended\n" in done.out
+        assert list(await contents(client)) == [b"live"]
+        assert (await client.get("live")).lease_id == 1
+
+
+async def test_deletions_make_room_under_a_quota_and_the_rest_is_reported(monkeypatch):
+    async with opened() as (terminal, client):
+        revision = await fill(client, {f"q/a{n:03}": "v" for n in range(120)})
+        await client.delete_prefix("q/")
+        await fill(client, {f"q/z{n:03}": "v" for n in range(110)})
+        assert (await terminal.run("quota", "set", "q/", "--keys", "110")).status == 0
+        done = await terminal.run("undo", "q/", "--to", revision, "-y")
+        assert (done.status, done.out.count("left out: etcdserver: quota exceeded")) == (1, 10)
+        assert done.out.endswith(": 110 created, 110 deleted, 10 left out\n")
+        monkeypatch.setattr(plan, "MAX_REFUSED", 3)
+        again = await terminal.run("undo", "q/", "--to", revision, "-y")
+        assert (again.status, "stopped after 3 refused keys" in again.err) == (1, True)
+
+
+async def test_a_user_needs_permissions_for_the_prefix_only():
+    async with opened() as (terminal, client):
+        revision = await fill(client, {"p/mine": "1", "p/theirs": "2"})
+        await client.delete_prefix("p/")
+        for line in (
+            *("user add root:r", "user grant-role root root", "user add u:p", "role add r"),
+            *("role grant-permission r read p/ --prefix", "role grant-permission r write p/mine"),
+            *("user grant-role u r", "auth enable"),
+        ):
+            assert (await terminal.run(*line.split())).status == 0, line
+        done = await terminal.run("--user=u:p", "undo", "p/", "--to", revision, "-y")
+        assert done.status == 1
+        assert "! p/theirs\n  left out: etcdserver: permission denied\n" in done.out
+        assert done.out.endswith(": 1 created, 1 left out\n")
+
+
+@pytest.mark.parametrize("may_write", [True, False])
+async def test_the_page_writes_what_it_has_shown_and_only_if_it_may(may_write):
+    async with open_pages(may_write=may_write) as browser:
+        revision = await fill(browser.client, {b"p\xff": "1", "pb": "2"})
+        await browser.client.delete_prefix("p")
+        shown = await browser.read(f"undo?prefix=p&to={revision}")
+        assert shown["actions"] == {"create": 2}
+        assert [(one["key"], one["then"]) for one in shown["keys"]] == [
+            ("pb", "2"),
+            ("p\udcff", "1"),
+        ]
+        await fill(browser.client, {"pb": "theirs", "pc": "unseen"})
+        done = await browser.change("undo", prefix="p", revision=3, present=shown["present"])
+        kept = {b"pb": b"theirs", b"pc": b"unseen"}
+        if may_write:
+            assert (done["actions"], done["keys"][0]["key"]) == ({"create": 1}, "pb")
+            assert await contents(browser.client) == {**kept, b"p\xff": b"1"}
+            assert (await browser.change("undo", prefix="p", revision=3))["status"] == 400
+        else:
+            assert done["status"] == 403
+            assert await contents(browser.client) == kept
+        for to in ("", "0", "soon"):
+            assert (await browser.read(f"undo?prefix=p&to={to}"))["status"] == 400

@@ -1,0 +1,80 @@
+// Undo: shows what it takes to put a prefix back as it was, and with --write does it.
+
+import { change, isAbort, read } from "../api.js";
+import { announce, el, fill, notice } from "../dom.js";
+import { brief, number, plural, visible } from "../text.js";
+
+const ACTIONS = ["create", "update", "delete"];
+
+/** A form that begins with a key and the revision to go back to; `done` is called after a change. */
+export function undoForm({ cluster, signal, write }, key, revision, done) {
+  const prefix = el("input", { value: key, "aria-label": "Prefix to undo", spellcheck: "false", required: true });
+  const to = el("input", { value: String(revision), "aria-label": "Revision or time", placeholder: "10m-ago", spellcheck: "false", required: true });
+  const typed = prefix.value; // a field drops line breaks
+  const said = el("div", { class: "said" });
+  let asking = new AbortController();
+  const forget = () => (asking.abort(), (asking = new AbortController()), fill(said));
+
+  async function preview(event) {
+    event.preventDefault();
+    forget();
+    fill(said, notice("loading", "Comparing…"));
+    const chosen = prefix.value === typed ? key : prefix.value;
+    try {
+      const plan = await read(cluster, "undo", { prefix: chosen, to: to.value.trim() }, AbortSignal.any([signal, asking.signal]));
+      fill(said, keys(plan, total(plan) + plan.left_out), question(plan, chosen));
+    } catch (error) {
+      if (!isAbort(error)) fill(said, notice("error", "This cannot be undone", error.message));
+    }
+  }
+
+  function question(plan, chosen) {
+    if (!total(plan)) return el("p", {}, `There is nothing to put back to revision ${number(plan.revision)}.`);
+    const title = `Put ${plural(total(plan), "key")} that begin${total(plan) === 1 ? "s" : ""} with “${visible(chosen)}” back to revision ${number(plan.revision)}`;
+    if (!write) return el("p", { class: "muted" }, `${numbers(plan, (action) => `to ${action}`)}. This page only reads: start it with --write, or use trioetcd ctl undo.`);
+    const yes = el("button", { class: "danger", type: "button", onclick: () => carryOut(plan, chosen) }, "Undo");
+    const no = el("button", { type: "button", onclick: forget }, "Cancel");
+    return notice("confirm", `${title}?`, `${numbers(plan, (action) => `to ${action}`)}. A key that changes from now on is left as it is.`, yes, no);
+  }
+
+  async function carryOut({ revision, present }, chosen) {
+    to.value = revision; // for a repetition, when a relative time has moved
+    fill(said, notice("loading", "Writing…"));
+    try {
+      const result = await change(cluster, "undo", { prefix: chosen, revision, present });
+      const text = `Back to revision ${number(revision)}: ${numbers(result, (action) => `${action}d`)}.`;
+      if (result.stopped || result.left_out) return fill(said, notice("error", text, result.stopped), keys(result, result.left_out));
+      announce(text);
+      done();
+    } catch (error) {
+      fill(said, notice("error", "The undo has failed, and can be repeated", error.message));
+    }
+  }
+
+  const fields = el("div", { class: "bar-line" }, el("label", {}, "Keys that begin with", prefix), el("label", {}, "back to", to), el("button", {}, "Show what would change"));
+  return el("form", { class: "undo", onsubmit: preview, oninput: forget }, el("h3", {}, "Undo"), fields, said);
+}
+
+const total = (plan) => Object.values(plan.actions).reduce((sum, count) => sum + count, 0);
+
+function numbers({ actions, left_out }, word) {
+  const parts = ACTIONS.filter((action) => actions[action]).map((action) => `${number(actions[action])} ${word(action)}`);
+  return [...parts, ...(left_out ? [`${number(left_out)} left out`] : [])].join(", ") || "no key was written";
+}
+
+function keys({ keys: shown }, count) {
+  if (!shown.length) return null;
+  const value = (text) => el("td", { class: "excerpt" }, text === null ? "–" : el("bdi", {}, text));
+  const rows = shown.map((one) =>
+    el(
+      "tr",
+      {},
+      el("td", {}, el("span", { class: `tag ${one.why ? "warning" : `${one.action}d`}` }, one.why ? "left out" : one.action)),
+      el("td", { class: "key" }, el("bdi", {}, brief(one.key))),
+      one.why ? el("td", { colspan: 2, class: "muted why" }, visible(one.why)) : [value(one.now), value(one.then)],
+    ),
+  );
+  const head = el("tr", {}, ["Change", "Key", "Now", "Then"].map((name) => el("th", { scope: "col" }, name)));
+  const rest = count > shown.length && el("p", { class: "muted" }, `and ${number(count - shown.length)} more`);
+  return el("div", { class: "scroll" }, el("table", {}, el("thead", {}, head), el("tbody", {}, rows)), rest);
+}

@@ -1,0 +1,139 @@
+"""undo: shows what differs from an earlier moment under a prefix, asks, and writes it back."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections import Counter
+from contextlib import closing
+from typing import Any
+
+from trioetcd.cli.console import ProgressBar
+from trioetcd.cli.ctl.command import Command, Invocation
+from trioetcd.cli.ctl.commands.history import difference_text
+from trioetcd.cli.ctl.commands.keys import encoded
+from trioetcd.cli.ctl.output.answer import own_answer
+from trioetcd.cli.ctl.revisions import revision_at
+from trioetcd.cli.ctl.session import Session
+from trioetcd.cli.ctl.undo.plan import Action, Change, Plan, Result
+from trioetcd.cli.errors import CommandFailed, Exit, Misused
+from trioetcd.cli.formatting import one_line
+from trioetcd.cli.pflag import Flag
+from trioetcd.client import KeyValue
+from trioetcd.wire.go import go_quote
+
+LONG = """
+Keys get their old values and leases back, and keys that were created since are deleted.  A key that
+changes after it was shown is reported and left as it is, and so is a key whose lease has ended.
+"""
+
+
+async def undo(invocation: Invocation) -> None:
+    """The status is 1 if a key changed in the meantime or was refused, or the user declined."""
+    session, parsed = invocation.session, invocation.parsed
+    prefix = encoded(invocation.only_argument('undo needs one argument, a prefix; "" is all keys'))
+    if not parsed.text("to"):
+        raise Misused("undo needs --to with a revision, a time, or a duration such as 10m-ago")
+    if session.style.format not in ("simple", "json"):
+        text = f"{session.style.format} not supported as output format"
+        raise CommandFailed(text, Exit.BAD_FEATURE)
+    is_dry = parsed.is_on("dry-run")
+    asks = not (is_dry or parsed.is_on("yes"))
+
+    def show(change: Change, now: KeyValue | None, old: KeyValue | None) -> None:
+        text = difference_text(now, old) if change.result is Result.PLANNED else _failure(change)
+        if session.style.format == "simple":
+            session.console.print(text)
+        elif asks:
+            session.console.complain(text.removesuffix("\n"))
+
+    revision = await revision_at(session, parsed.text("to"))
+    if not revision:
+        raise Misused("--to 0 is the present; the first revision is 1")
+    with closing(Plan(session, prefix, revision)) as plan:
+        await plan.compare(show)
+        if is_dry or not plan.count(Result.PLANNED):
+            _report(session, plan, [])
+            return
+        if asks:
+            _ask(session, plan)
+        await _write(session, plan)
+
+
+def _ask(session: Session, plan: Plan) -> None:
+    """Raises CommandFailed unless the answer is yes."""
+    where = f"under {go_quote(plan.prefix)}" if plan.prefix else "in the whole store"
+    numbers = _numbers(plan.count(Result.PLANNED), "to {}")
+    session.console.complain(
+        f"Keys {where}: {numbers}.  Go back to revision {plan.revision}? [y/N]"
+    )
+    answer = session.console.line().strip().lower()
+    if answer not in ("y", "yes"):
+        why = (
+            "" if answer or session.console.stdin.isatty() else ": no terminal to ask on; use --yes"
+        )
+        raise CommandFailed(f"nothing was changed{why}")
+
+
+async def _write(session: Session, plan: Plan) -> None:
+    due = list(plan.having(Result.PLANNED))
+    # Before the first write, since a killed process prints nothing.
+    session.console.complain(f"if this is interrupted, repeat it with --to {plan.revision}")
+    try:
+        with ProgressBar(
+            session.console, len(due) if session.style.format == "simple" else 0
+        ) as bar:
+            await plan.write(bar.advance)
+    finally:
+        _report(session, plan, [change for change in due if change.why])
+    if failed := sum(1 for _ in plan.having(Result.CONFLICT, Result.REFUSED)):
+        raise CommandFailed(
+            f"{failed} of {len(due)} keys were not put back; to see them as they are now and try "
+            f"again, repeat this with --to {plan.revision}"
+        )
+
+
+def _report(session: Session, plan: Plan, failed: list[Change]) -> None:
+    """Print the keys that failed while they were written, and the numbers."""
+    parts = [
+        _numbers(plan.count(Result.DONE), "{}d"),
+        _numbers(plan.count(Result.PLANNED), "to {}"),
+    ]
+    if left_out := sum(bool(change.why) for change in plan.changes):
+        parts.append(f"{left_out} left out")
+    summary = ", ".join(filter(None, parts)) or "nothing differs"
+    text = "".join(map(_failure, failed)) + f"back to revision {plan.revision}: {summary}\n"
+    session.show(own_answer(text, lambda: _json(plan)))
+
+
+def _numbers(count: Counter[Action], form: str) -> str:
+    return ", ".join(f"{count[one]} {form.format(one)}" for one in Action if count[one])
+
+
+def _failure(change: Change) -> str:
+    return f"! {one_line(change.key)}\n  left out: {one_line(change.why)}\n"
+
+
+def _json(plan: Plan) -> dict[str, Any]:
+    results = Counter(change.result for change in plan.changes)
+    keys = [
+        {"key": b64encode(one.key).decode(), "action": one.action, "result": one.result}
+        | ({"error": one.why} if one.why else {})
+        for one in plan.changes
+    ]
+    return {"revision": plan.revision, **{one: results[one] for one in Result}, "keys": keys}
+
+
+COMMANDS = [
+    Command(
+        ("undo",),
+        "Puts the keys with a prefix back as they were",
+        undo,
+        "<prefix> --to <revision or time>",
+        LONG,
+        flags={
+            "to": Flag("", "a revision, 10m-ago, or a time such as 2026-01-02T03:04:05Z"),
+            "dry-run": Flag(False, "only show what would change"),
+            "yes": Flag(False, "do not ask", "y"),
+        },
+    )
+]

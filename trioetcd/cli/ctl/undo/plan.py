@@ -1,0 +1,255 @@
+"""Plan: the writes that put a prefix back as it was, each guarded by the key's present revision.
+
+A plan holds all values that it writes, so a compaction cannot stop it half way.  Keys that already
+have their old value and lease are not in it, so an interrupted undo can be repeated.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from enum import StrEnum
+from tempfile import SpooledTemporaryFile
+
+from trioetcd.cli.ctl.batches import batches, describe_key, exceeds_limit, send_batch
+from trioetcd.cli.ctl.revisions import keys_at, paired, reused_leases
+from trioetcd.cli.ctl.session import Session, error_text
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.client import KeyValue
+from trioetcd.client.errors import MaybeApplied
+from trioetcd.client.values import prefix_range
+from trioetcd.wire.errors import (
+    Compacted,
+    EtcdError,
+    LeaseNotFound,
+    PermissionDenied,
+    QuotaExceeded,
+)
+from trioetcd.wire.net.network import reason
+from trioetcd.wire.pb import etcdserverpb
+
+SPOOL_BYTES = 64 << 20  # of values stay in memory; more go to a temporary file without a name
+ATTEMPTS = 3  # of a transaction whose response is lost; its guards make a repetition harmless
+MAX_REFUSED = 1000  # keys, after which the rest is not tried
+_Compare = etcdserverpb.Compare
+
+
+class Action(StrEnum):
+    CREATE = "create"
+    UPDATE = "update"
+    DELETE = "delete"
+
+
+class Result(StrEnum):
+    PLANNED = "planned"
+    DONE = "done"
+    LEASE_ENDED = "lease_ended"  # left out: the key would have been deleted with its lease
+    CONFLICT = "conflict"  # the key has changed since the plan was made
+    REFUSED = "refused"
+
+
+@dataclass(slots=True)
+class Change:
+    """The write of one key, and what has become of it."""
+
+    key: bytes
+    action: Action
+    guard: int  # the key's mod_revision when the plan was made; 0: it did not exist
+    grows: bool = False
+    lease_id: int = 0
+    offset: int = 0  # of the value in the plan's file
+    size: int = 0
+    result: Result = Result.PLANNED
+    why: str = ""  # it was not written
+
+
+Seen = Callable[[Change, KeyValue | None, KeyValue | None], object]
+"""Receives each change as it is found, with the key as it is and as it was."""
+
+
+class _GuardFailed(EtcdError):
+    text = "it has changed in the meantime"
+
+
+_ABOUT_ONE_KEY = (_GuardFailed, LeaseNotFound, PermissionDenied, QuotaExceeded)
+
+
+class Plan:
+    """The changes that take a prefix back to `revision`.  It must be closed."""
+
+    def __init__(self, session: Session, prefix: bytes, revision: int) -> None:
+        self._session = session
+        self.prefix = prefix
+        self.revision = revision
+        self.present = 0  # the revision with which it was compared
+        self.changes: list[Change] = []  # in the order of their keys
+        self._values = SpooledTemporaryFile(SPOOL_BYTES)  # noqa: SIM115 (see `close`)
+        self._is_live: dict[int, bool] = {0: True}  # by lease
+        self._reused: set[int] | None = None
+        self._refused = 0
+
+    def close(self) -> None:
+        with suppress(OSError):  # what could not be written is not needed any more
+            self._values.close()
+
+    def having(self, *results: Result) -> Iterator[Change]:
+        return (change for change in self.changes if change.result in results)
+
+    def count(self, result: Result) -> Counter[Action]:
+        return Counter(change.action for change in self.having(result))
+
+    # Planning
+
+    async def compare(
+        self, seen: Seen, *, past: AsyncIterator[KeyValue] | None = None, present: int = 0
+    ) -> None:
+        """Find the changes since `past`, the keys in order; by default, the store's history.
+
+        The guards are the keys' revisions at `present`; 0: now.
+
+        Raises:
+            CommandFailed, EtcdError: nothing has been written.
+        """
+        client = await self._session.client()
+        with self._session.limit():
+            found = await client.range(*prefix_range(self.prefix), limit=1, keys_only=True)
+        self.present = present or found.revision
+        if past is None and self.revision > found.revision:
+            raise CommandFailed(f"revision {self.revision} lies ahead: it is {found.revision} now")
+        then = past or keys_at(self._session, self.prefix, self.revision)
+        try:
+            async for now, old in paired(keys_at(self._session, self.prefix, self.present), then):
+                if not _is_same(now, old):
+                    self.changes.append(await self._change(now, old))
+                    seen(self.changes[-1], now, old)
+        except Compacted as error:
+            raise CommandFailed(
+                "the store was compacted while it was read, and nothing was changed; try again"
+                if past
+                else f"revision {self.revision} is compacted, and nothing was changed; "
+                "`trioetcd ctl undo --from URL` reads it from a backup archive"
+            ) from error
+
+    async def _change(self, now: KeyValue | None, old: KeyValue | None) -> Change:
+        if old is None:
+            assert now is not None
+            return Change(now.key, Action.DELETE, now.mod_revision)
+        if now is None:
+            change = Change(old.key, Action.CREATE, 0, grows=True)
+        else:
+            change = Change(
+                old.key, Action.UPDATE, now.mod_revision, len(old.value) > len(now.value)
+            )
+        change.lease_id, change.size = old.lease_id, len(old.value)
+        if not await self._is_lease_live(old.lease_id):
+            _fail(change, LeaseNotFound())
+            return change
+        try:
+            change.offset = self._values.tell()
+            self._values.write(old.value)
+            self._values.flush()
+        except OSError as error:
+            text = f"cannot keep the old values in a temporary file: {reason(error)}; set TMPDIR"
+            raise CommandFailed(text) from error
+        return change
+
+    async def _is_lease_live(self, lease_id: int) -> bool:
+        """Whether the lease of that time still exists, and not another one with its id."""
+        if lease_id not in self._is_live:
+            if self._reused is None:
+                self._reused = await reused_leases(self._session, self.revision)
+            client = await self._session.client()
+            with self._session.limit():
+                found = await client.time_to_live(lease_id)
+            self._is_live[lease_id] = found.granted > 0 and lease_id not in self._reused
+        return self._is_live[lease_id]
+
+    # Writing
+
+    async def write(self, advance: Callable[[], object] = lambda: None) -> None:
+        """Write the planned changes, and set their results; `advance` is called for each.
+
+        Those that free space go first, since the others may need it under a quota.
+
+        Raises:
+            CommandFailed: the cluster takes no more writes; the rest stays planned.
+        """
+        if len(self._is_live) > 1:  # the question may have taken long
+            reused = await reused_leases(self._session, self.revision)
+            for change in self.having(Result.PLANNED):
+                if change.lease_id in reused:
+                    _fail(change, LeaseNotFound())
+        due = sorted(self.having(Result.PLANNED), key=lambda change: change.grows)
+        for batch in batches(due, lambda change: 2 * len(change.key) + change.size):
+            await send_batch(
+                batch, self._write, lambda change: describe_key(change.key), _ABOUT_ONE_KEY
+            )
+            for _ in batch:
+                advance()
+
+    async def _write(self, batch: Sequence[Change]) -> None:
+        """Write in one transaction.  Raises EtcdError, unless it is about a lone key."""
+        try:
+            await self._transact(batch)
+        except EtcdError as error:
+            if len(batch) > 1 or not (isinstance(error, _ABOUT_ONE_KEY) or exceeds_limit(error)):
+                raise
+            if not (isinstance(error, _GuardFailed) and await self._is_as_it_was(batch[0])):
+                _fail(batch[0], error)
+                self._refused += batch[0].result is Result.REFUSED
+                if self._refused >= MAX_REFUSED:
+                    raise CommandFailed(f"stopped after {MAX_REFUSED} refused keys") from error
+                return
+        for change in batch:
+            change.result = Result.DONE
+
+    async def _transact(self, batch: Sequence[Change]) -> None:
+        request = etcdserverpb.TxnRequest()
+        for change in batch:
+            request.compare.add(key=change.key, target=_Compare.MOD, mod_revision=change.guard)
+            operation = request.success.add()
+            if change.action is Action.DELETE:
+                operation.request_delete_range.key = change.key
+            else:
+                put = operation.request_put
+                put.key, put.value, put.lease = change.key, self._value(change), change.lease_id
+        for attempts_left in reversed(range(ATTEMPTS)):
+            try:
+                answer = await self._session.call(
+                    "/etcdserverpb.KV/Txn", request, etcdserverpb.TxnResponse, is_write=True
+                )
+                break
+            except MaybeApplied:
+                if not attempts_left:
+                    raise
+        if not answer.succeeded:
+            raise _GuardFailed
+
+    async def _is_as_it_was(self, change: Change) -> bool:
+        """Whether the change is made already: by an attempt without a response, or by another."""
+        client = await self._session.client()
+        with self._session.limit():
+            found = await client.get(change.key)
+        if found is None or change.action is Action.DELETE:
+            return found is None and change.action is Action.DELETE
+        return (found.value, found.lease_id) == (self._value(change), change.lease_id)
+
+    def _value(self, change: Change) -> bytes:
+        self._values.seek(change.offset)
+        return self._values.read(change.size)
+
+
+def _is_same(now: KeyValue | None, old: KeyValue | None) -> bool:
+    if now is None or old is None:
+        return False
+    return (now.value, now.lease_id) == (old.value, old.lease_id)
+
+
+def _fail(change: Change, error: EtcdError) -> None:
+    if isinstance(error, LeaseNotFound):
+        change.result, change.why = Result.LEASE_ENDED, f"its lease {change.lease_id:x} has ended"
+    else:
+        change.result = Result.CONFLICT if isinstance(error, _GuardFailed) else Result.REFUSED
+        change.why = error.text if isinstance(error, QuotaExceeded) else error_text(error)
