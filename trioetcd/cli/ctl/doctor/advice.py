@@ -7,6 +7,7 @@ is repeated as a variable.  Secrets are never shown.
 
 from __future__ import annotations
 
+import re
 import shlex
 import shutil
 import sys
@@ -20,6 +21,8 @@ from trioetcd.client.transport.urls import split_user
 from trioetcd.wire.go import show_duration
 
 NAME = "trioetcd"
+# The arguments of a command in a comment end at punctuation that is not quoted.
+_ARGUMENTS = r"""(?:'[^']*'|"[^"]*"|,(?! )|[^,;)'"])*"""
 
 
 @dataclass(frozen=True)
@@ -35,6 +38,14 @@ class Shell:
         """Complete a command, or the commands in a comment."""
         there = f"{self.variables}{self.program} ctl{self.flags} "
         return step.replace(f"{NAME} util ", f"{self.program} util ").replace(f"{NAME} ctl ", there)
+
+    def pieces(self, step: str) -> list[str]:
+        """A completed step as words, a command, words and so on, beginning with words."""
+        if not step.startswith("#"):
+            return ["", step, ""]
+        starts = (*map(self.runnable, (f"{NAME} ctl ", f"{NAME} util ")), "timedatectl ")
+        command = f"((?:{'|'.join(map(re.escape, starts))}|{NAME} serve ){_ARGUMENTS})"
+        return re.split(command, step.lstrip("# "))
 
 
 def shell_of(parsed: Parsed, environ: Mapping[str, str], program: str = NAME) -> Shell:

@@ -12,7 +12,7 @@ from trioetcd.cli.console import Colours
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.doctor.advice import NAME, Shell, program_name, shell_of
 from trioetcd.cli.ctl.doctor.diagnosis import Certificate, diagnose
-from trioetcd.cli.ctl.doctor.findings import Finding, Severity, finding_json, name_of
+from trioetcd.cli.ctl.doctor.findings import Finding, Severity, finding_json, grouped, name_of
 from trioetcd.cli.ctl.endpoints import reason_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
 from trioetcd.cli.ctl.output.answer import own_answer
@@ -33,7 +33,8 @@ async def examine(invocation: Invocation, facts: ClusterFacts) -> tuple[list[Fin
     program = program_name() if console.is_process else NAME
     shell = shell_of(invocation.parsed, console.environ, program)
     return [
-        replace(finding, fix=tuple(map(shell.runnable, finding.fix))) for finding in found
+        replace(finding, fix=tuple(map(shell.runnable, finding.fix)))
+        for finding in grouped(found, facts.members)
     ], shell
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 
@@ -35,6 +37,40 @@ class Finding:
         """The finding as lines for a terminal; `severity` is the word that they begin with."""
         lines = (f"{self.what} ({self.evidence})", *(f"    {step}" for step in self.fix))
         return f"{severity}: " + "".join(f"{one_line(line)}\n" for line in lines)
+
+
+_PLURALS = {" is a learner": " are learners", " is ": " are ", " has ": " have ", " does ": " do "}
+_PLURALS |= {" knows ": " know ", " was ": " were "}
+
+
+def grouped(findings: Sequence[Finding], members: Sequence[MemberFacts]) -> list[Finding]:
+    """Merge findings that say the same of several members, in the place of the first.
+
+    The member is the one whose name begins `what`, or follows "of" or "by" in it.
+    """
+    names = "|".join(map(re.escape, sorted(map(name_of, members), key=len, reverse=True)))
+    subject = re.compile(rf"(|.*? (?:of|by) )({names})( .*|)")
+    groups: dict[object, list[tuple[str, Finding]]] = {}
+    for place, finding in enumerate(findings):
+        found = subject.fullmatch(finding.what)
+        key = (finding.severity, found[1], found[3]) if found else place
+        groups.setdefault(key, []).append((found[2] if found else "", finding))
+    return [
+        _merged(group, *key[1:]) if isinstance(key, tuple) and len(group) > 1 else group[0][1]
+        for key, group in groups.items()
+    ]
+
+
+def _merged(group: list[tuple[str, Finding]], before: str, after: str) -> Finding:
+    verb = next((one for one in _PLURALS if not before and after.startswith(one)), "")
+    names = ", ".join(dict.fromkeys(name for name, _ in group))
+    what = before + names + _PLURALS.get(verb, "") + after.removeprefix(verb)
+    _, first = group[0]
+    evidence = "; ".join(f"{name}: {finding.evidence}" for name, finding in group)
+    if all(finding.evidence == first.evidence for _, finding in group):
+        evidence = first.evidence
+    fixes = dict.fromkeys(finding.fix for _, finding in group)
+    return Finding(first.severity, what, evidence, tuple(step for fix in fixes for step in fix))
 
 
 def answering_members(facts: ClusterFacts) -> list[tuple[MemberFacts, etcdserverpb.StatusResponse]]:

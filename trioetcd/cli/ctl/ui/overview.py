@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.cli.ctl.doctor.advice import Shell
 from trioetcd.cli.ctl.doctor.disk_space import quota_of
 from trioetcd.cli.ctl.doctor.examination import examine
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, finding_json
@@ -61,7 +62,9 @@ class Monitor:
         if now - self._asked_at > OPEN_SECONDS:  # the last result may be old
             self._pause.deadline = min(self._pause.deadline, now + WAKE_SECONDS)
         self._asked_at = now
-        return {**self._event_json, "samples": list(self._samples)} if self._event_json else {}
+        if not self._event_json:
+            return {}
+        return {**self._event_json, "samples": list(self._samples), "now": now}
 
     @property
     def actor_endpoints(self) -> list[str]:
@@ -88,7 +91,7 @@ class Monitor:
                 what = Finding(Severity.CRITICAL, "the cluster cannot be looked at", str(error))
                 self._event_json = {
                     "members": [],
-                    "findings": [_finding(what)],
+                    "findings": [_finding(what, Shell())],
                     "health": "critical",
                 }
             self._has_looked.set()
@@ -100,14 +103,14 @@ class Monitor:
         older = {one.endpoint: one.metrics for one in before.members} if before else {}
         scrapes = {at: metrics for at, metrics in older.items() if metrics is not None}
         rows = stats_of(facts, scrapes, seconds)
-        found, _ = await examine(self._invocation, facts)
+        found, shell = await examine(self._invocation, facts)
         await self._probe_actors(facts)
         by_name = {one.name or one.endpoint: one for one in facts.members}
         self._samples.append(_sample(rows, trio.current_time()))
         self._event_json = {
             "members": [self._member(row, by_name.get(row.name)) for row in rows],
             "clients": heaviest_clients(facts)[:CLIENTS],
-            "findings": [_finding(one) for one in found],
+            "findings": [_finding(one, shell) for one in found],
             "health": _health(facts, found),
             "revision": max(
                 (status.header.revision for _, status in answering_members(facts)), default=0
@@ -152,8 +155,8 @@ def _ms(seconds: float | None) -> float | None:
     return None if seconds is None else round(seconds * 1000, 2)
 
 
-def _finding(one: Finding) -> JSONObject:
-    return dict(finding_json(one))
+def _finding(one: Finding, shell: Shell) -> JSONObject:
+    return {**finding_json(one), "steps": [shell.pieces(step) for step in one.fix]}
 
 
 def _health(facts: ClusterFacts, found: list[Finding]) -> str:

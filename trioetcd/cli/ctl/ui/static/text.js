@@ -110,6 +110,6 @@ export const since = (seconds) => duration(Date.now() / 1000 - seconds);
 export const moment = (seconds) => new Date(seconds * 1000).toLocaleString();
 
 export const milliseconds = (value) =>
-  value === null || value === undefined ? "–" : `${value < 10 ? value.toFixed(1) : Math.round(value)} ms`;
+  value === null || value === undefined ? "–" : value >= 10_000 ? `${number(value / 1000)} s` : `${value < 10 ? value.toFixed(1) : Math.round(value)} ms`;
 
 export const plural = (count, one, many = one + "s") => `${number(count)} ${count === 1 ? one : many}`;

@@ -8,9 +8,9 @@ const WIDTH = 300;
 const HEIGHT = 56;
 
 /** `series` are names with functions that take a value from a sample. */
-export function chart(title, samples, series, show) {
-  const end = samples.at(-1)?.at ?? 0;
-  const seconds = Math.min(SECONDS, Math.max(LEAST_SECONDS, end - (samples[0]?.at ?? 0)));
+export function chart(title, { samples, now }, series, show) {
+  const end = samples.at(-1)?.at ?? now;
+  const seconds = Math.min(SECONDS, Math.max(LEAST_SECONDS, end - (samples[0]?.at ?? end)));
   const values = samples.flatMap((one) => series.map(([, take]) => take(one) ?? 0));
   const most = niceAbove(Math.max(...values, 0));
   const lines = series.map(([, take], at) => el("path", { class: `line series-${at % 5}`, d: path(samples, take, end, seconds, most) }));
@@ -22,10 +22,14 @@ export function chart(title, samples, series, show) {
     "figure",
     { class: "chart" },
     el("figcaption", {}, title, el("span", { class: "muted" }, most ? show(most) : "")),
-    el("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" }, el("path", { class: "grid", d: `M0 .5H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT - 0.5}H${WIDTH}` }), lines),
+    el("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" }, el("path", { class: "grid", d: `M0 .5H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT - 0.5}H${WIDTH}M${WIDTH / 2} 0V${HEIGHT}` }), lines),
+    el("div", { class: "axis" }, [seconds, seconds / 2, 0].map((before) => el("time", {}, clock(now - end + before)))),
     el("div", { class: "legend" }, legend),
   );
 }
+
+/** The time of day so many seconds ago. */
+const clock = (ago) => new Date(Date.now() - ago * 1000).toLocaleTimeString([], { hourCycle: "h23" });
 
 function path(samples, take, end, seconds, most) {
   let isDrawing = false;

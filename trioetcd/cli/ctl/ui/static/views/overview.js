@@ -4,7 +4,7 @@ import { Refused, isAbort, read } from "../api.js";
 import { chart } from "./charts.js";
 import { copyable, el, fill, notice } from "../dom.js";
 import { address } from "../places.js";
-import { milliseconds, number, size } from "../text.js";
+import { milliseconds, number, size, visible } from "../text.js";
 
 const LOOK_MS = 2500; // the server looks every 5 s
 const HEALTH_MS = 5000;
@@ -71,14 +71,14 @@ export async function follow(signal, milliseconds_, look, isKnown = false) {
 export function overview({ cluster, main, signal }) {
   const body = el("div", { class: "overview" }, notice("loading", "Asking the members…"));
   fill(main, el("h1", {}, "Overview"), body);
-  followCluster(cluster, signal, body, (told) => [summary(told), findings(told), members(told), charts(told), ...clients(told)]);
+  followCluster(cluster, signal, body, (told) => [summary(told), members(told), findings(told), charts(told), ...clients(told)]);
 }
 
 /** Several clusters side by side. */
 export function allClusters({ main, signal, clusters }) {
   const cards = clusters.map((cluster) => {
     const body = el("div", {}, notice("loading", "Asking the members…"));
-    followCluster(cluster, signal, body, (told) => [summary(told), findings(told, 2), brief(told), charts(told)]);
+    followCluster(cluster, signal, body, (told) => [summary(told), brief(told), findings(told, 2), charts(told)]);
     const title = el("a", { href: address(cluster, "overview") }, el("span", { class: "dot", "data-health": cluster }), cluster);
     return el("section", { class: "card cluster", "aria-label": cluster }, el("h2", {}, title), body);
   });
@@ -126,17 +126,16 @@ function findings(told, most = 99) {
         "li",
         { class: one.severity },
         el("span", { class: `tag ${one.severity}` }, one.severity),
-        el("div", {}, el("strong", {}, one.what), " ", el("span", { class: "muted" }, one.evidence), one.mend.map(step)),
+        el("div", {}, el("strong", {}, one.what), " ", el("span", { class: "muted" }, one.evidence), one.steps.map(step)),
       ),
     ),
     rest > 0 && el("li", { class: "muted" }, `and ${rest} more`),
   );
 }
 
-const step = (text) =>
-  text.startsWith("#")
-    ? el("p", { class: "hint" }, text.replace(/^#\s*/, ""))
-    : el("p", { class: "command" }, el("code", {}, text), copyable(text));
+/** A step is words and commands in turn. */
+const step = (pieces) =>
+  el("p", { class: "hint" }, pieces.map((text, at) => (at % 2 ? el("span", { class: "command" }, el("code", {}, text), copyable(text)) : text)));
 
 function members(told) {
   const columns = ["Member", "Database", "Raft index", "Behind", "Log sync", "Read", "Watchers", "Leases", "Version"];
@@ -162,7 +161,7 @@ function clients(told) {
   if (!told.clients?.length) return [];
   const columns = ["User", "Address", "Member", "Calls", "Bytes", "Time used", "Time waited", "Refused"];
   const cells = (one) => [
-    ...[one.user || "–", one.address || "–", one.member, number(one.calls), size(one.bytes)],
+    ...[visible(one.user) || "–", one.address || "–", one.member, number(one.calls), size(one.bytes)],
     ...[milliseconds(one.used_seconds * 1000), milliseconds(one.waited_seconds * 1000), number(one.refused)],
   ];
   const head = el("tr", {}, columns.map((name, at) => el("th", { scope: "col", class: at > 2 && "right" }, name)));
@@ -204,14 +203,14 @@ const brief = (told) =>
   el("ul", { class: "brief" }, told.members.map((one) => el("li", {}, el("span", { class: "name" }, one.name), el("span", { class: `tag ${one.role.replace(" ", "-")}` }, one.role), el("span", { class: "muted" }, one.db_bytes ? size(one.db_bytes) : ""))));
 
 function charts(told) {
-  const names = told.members.filter((one) => one.role !== "not started").map((one) => one.name);
+  const names = told.members.filter((one) => one.role !== "not started").map((one) => one.name).sort(); // a colour stays with its member
   const ofMembers = (field) => names.map((name) => [name, (sample) => sample[field]?.[name]]);
   const rate = (value) => (value === null || value === undefined ? "–" : `${number(value)}/s`);
   return el(
     "section",
     { class: "charts", "aria-label": "The last ten minutes" },
-    chart("Requests", told.samples, [["reads", (one) => one.reads], ["writes", (one) => one.puts]], rate),
-    chart("Time to connect and read", told.samples, ofMembers("read_ms"), milliseconds),
-    chart("Time to sync the log, 99th percentile", told.samples, ofMembers("fsync_ms"), milliseconds),
+    chart("Requests", told, [["reads", (one) => one.reads], ["writes", (one) => one.puts]], rate),
+    chart("Time to connect and read", told, ofMembers("read_ms"), milliseconds),
+    chart("Log sync, 99th percentile", told, ofMembers("fsync_ms"), milliseconds),
   );
 }

@@ -45,7 +45,7 @@ function table({ supported, quotas: all }, cluster, submit) {
       el("td", {}, el("a", { href: address(cluster, "keys", { prefix: one.prefix }) }, el("bdi", {}, one.prefix ? visible(one.prefix) : "all keys"))),
       use(one.used_bytes, one.max_bytes, size),
       use(one.used_keys, one.max_keys, number),
-      submit && el("td", {}, el("button", { "data-focus": `remove ${one.prefix}`, onclick: () => submit("remove-quota", { prefix: one.prefix }) }, "Remove")),
+      submit && el("td", {}, el("button", { class: "small", "data-focus": `remove ${one.prefix}`, onclick: () => submit("remove-quota", { prefix: one.prefix }) }, "Remove")),
     ),
   );
   return el("div", { class: "scroll" }, el("table", {}, el("thead", {}, el("tr", {}, columns.map((name) => el("th", { scope: "col" }, name)))), el("tbody", {}, rows)));
@@ -53,9 +53,9 @@ function table({ supported, quotas: all }, cluster, submit) {
 
 function use(used, limit, format) {
   if (limit === null) return el("td", {}, format(used), el("span", { class: "muted" }, ", no limit"));
-  const bar = el("span", { class: "bar", "aria-hidden": "true" }, el("span", {}));
+  const bar = el("span", { class: used > 0.8 * limit ? "bar tight" : "bar", "aria-hidden": "true" }, el("span", {}));
   bar.firstChild.style.width = `${limit ? Math.min(100, (100 * used) / limit) : 100}%`;
-  return el("td", {}, el("span", { class: "room" }, bar, `${format(used)} of ${format(limit)}`));
+  return el("td", {}, el("span", { class: "room" }, bar, el("span", {}, `${format(used)} of ${format(limit)}`)));
 }
 
 function form(submit) {
@@ -66,5 +66,5 @@ function form(submit) {
     event.preventDefault();
     submit("set-quota", { prefix: prefix.value, bytes: bytes.value, keys: keys.value });
   };
-  return el("form", { class: "card", onsubmit }, el("h2", {}, "Set a quota"), prefix, " ", bytes, " ", keys, " ", el("button", { type: "submit" }, "Set"));
+  return el("form", { class: "card bar-line set-quota", onsubmit }, el("h2", {}, "Set a quota"), prefix, bytes, keys, el("button", { type: "submit" }, "Set"));
 }
