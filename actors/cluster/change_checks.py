@@ -14,7 +14,7 @@ import re
 from collections.abc import Collection, Iterable
 from ipaddress import IPv6Address
 
-from trioetcd.actors.cluster.member import Member, member_id
+from trioetcd.actors.cluster.member import Member, auto_promoted_id, member_id
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.urls import BadURL, check_urls
 from trioetcd.actors.cluster.versions import is_below
@@ -37,7 +37,9 @@ _PATH_URL = re.compile(r"unixs?:[\w./-]+", re.ASCII)
 # -- Changes to propose
 
 
-def new_member(peer_urls: Iterable[str], *, is_learner: bool, unix_seconds: int) -> Member:
+def new_member(
+    peer_urls: Iterable[str], *, is_learner: bool, unix_seconds: int, auto_promote: bool = False
+) -> Member:
     """Make a member to be added; its id depends on the time.
 
     Raises:
@@ -47,7 +49,8 @@ def new_member(peer_urls: Iterable[str], *, is_learner: bool, unix_seconds: int)
         urls = check_urls(peer_urls)
     except BadURL as error:
         raise InvalidMemberURLs() from error
-    return Member(member_id(urls, "", unix_seconds), urls, is_learner)
+    plain = member_id(urls, "", unix_seconds)
+    return Member(auto_promoted_id(plain) if auto_promote else plain, urls, is_learner)
 
 
 def addition(member: Member) -> ConfChange:

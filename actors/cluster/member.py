@@ -29,6 +29,11 @@ class Member:
     def is_started(self) -> bool:
         return bool(self.name)
 
+    @property
+    def is_auto_promoted(self) -> bool:
+        """Whether it was added as a learner that becomes a voter by itself."""
+        return self.id == auto_promoted_id(self.id)
+
     def with_attributes(self, name: str, client_urls: tuple[str, ...]) -> Member:
         return replace(self, name=name, client_urls=client_urls)
 
@@ -62,6 +67,10 @@ class Member:
             fields.get("name", ""),
             tuple(fields.get("clientURLs") or ()),
         )
+
+    @classmethod
+    def from_message(cls, one: etcdserverpb.Member) -> Member:
+        return cls(one.ID, tuple(one.peerURLs), one.isLearner, one.name, tuple(one.clientURLs))
 
     def to_message(self) -> etcdserverpb.Member:
         return etcdserverpb.Member(
@@ -129,6 +138,16 @@ def member_id(peer_urls: Iterable[str], token: str, unix_seconds: int | None = N
     if unix_seconds is not None:
         text += str(unix_seconds)
     return _first_eight(text.encode())
+
+
+def auto_promoted_id(plain: int) -> int:
+    """Mark an id as that of an automatically promoted learner: its low half hashes its high half.
+
+    The id is the one attribute that etcd and earlier releases keep in their rows and pass on in
+    their snapshots, so the mark needs no new entry or row.  One other id in 2**32 has it by chance.
+    """
+    high = plain >> 32
+    return high << 32 | _first_eight(b"auto-promote %x" % high) >> 32
 
 
 def cluster_id(member_ids: Iterable[int]) -> int:

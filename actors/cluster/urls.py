@@ -19,6 +19,7 @@ _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):(.*)", re.DOTALL)
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _HOST_PORT = re.compile(r"(?:\[[^\[\]]*\]|[^:\[\]]*):[0-9]+")
 _TCP_URL = re.compile(r"(?P<scheme>https?)://(?P<host>[^/]*):(?P<port>[0-9]{1,10})")
+_LOCAL_HOST = re.compile(r"localhost|127(\.\d+){3}|0\.0\.0\.0|\[::1?\]")
 
 
 def check_urls(urls: Iterable[str]) -> tuple[str, ...]:
@@ -45,6 +46,14 @@ def canonical_url(url: str, resolve: Callable[[str], str] = str) -> str:
     host = found["host"].strip("[]").lower()
     address = _ip_address(host) or _ip_address(host if host == "localhost" else resolve(host))
     return f"{found['scheme']}://{address or host}:{int(found['port'])}"
+
+
+def is_local_url(url: str) -> bool:
+    """Whether a valid URL leads to whichever machine dials it."""
+    found = _TCP_URL.fullmatch(canonical_url(url))
+    if found is None:
+        return True  # a Unix socket
+    return _LOCAL_HOST.fullmatch(found["host"]) is not None
 
 
 def _ip_address(host: str) -> str | None:

@@ -39,6 +39,13 @@
 #initial-cluster-state: new  # Initial cluster state ('new' or 'existing').
 #initial-cluster-token: etcd-cluster  # Keeps clusters with the same URLs apart.
 #advertise-client-urls: http://localhost:2379  # Client URLs to advertise.
+#join: ''  # Client URLs of a cluster to join; ignored with data (trioetcd only).
+#replace: false  # With --join: replace the member of this --name, if it is down.
+#join-user: ''  # User with the role root, for --join.
+#join-password: ''  # Password of --join-user; safer in ETCD_JOIN_PASSWORD.
+#join-cert: ''  # Client certificate for --join; this member's own unless given.
+#join-key: ''  # Key of --join-cert.
+#join-cacert: ''  # CA for --join; --trusted-ca-file or the peers' CA unless given.
 #discovery-srv: ''  # DNS domain to find the first members in.
 #discovery-srv-name: ''  # Suffix of the SRV names looked up.
 #strict-reconfig-check: true  # Refuse changes that would lose quorum.

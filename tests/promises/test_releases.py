@@ -15,6 +15,7 @@ import pytest
 
 from tests.interop.processes import ROOT, running
 from tests.interop.snapshots import PEER_URL, fill, restored, save, state_of
+from tests.interop.test_join import join_and_replace
 from tests.system.cluster import Cluster, Member, cluster_of, until
 from tests.system.load import load_on
 from trioetcd import open_client
@@ -197,3 +198,8 @@ async def test_a_member_that_cannot_store_long_names_is_refused(first_release: s
         async with client_of(second) as client:
             assert await client.auth.roles() == [LONG]
         assert "Traceback" not in second.log
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_members_join_a_cluster_of_an_earlier_release(release: str, sources, tmp_path: Path):
+    join_and_replace(f"trioetcd:{sources[release]}", tmp_path)

@@ -508,8 +508,12 @@ class Client:
 
 class Cluster:
     """The members of the cluster.  Every method raises EtcdError, such as UnhealthyCluster."""
-    def add(self, *peer_urls: str, learner: bool = False) -> Member:
-        """Add a member, which is started afterwards."""
+    def add(self, *peer_urls: str, learner: bool = False, auto_promote: bool = False) -> Member:
+        """Add a member, which is started afterwards.
+
+        With `auto_promote` the learner becomes a voter once it has caught up.  etcd, and trioetcd
+        before 0.3, refuse that with the status UNIMPLEMENTED and add no member.
+        """
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """All responses of a streaming method, as a list.  Raises EtcdError."""
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:

@@ -11,6 +11,7 @@ from trioetcd.client.transport.calls import Calls
 from trioetcd.wire.pb import etcdserverpb
 
 _CLUSTER = "/etcdserverpb.Cluster"
+ADD_AUTO_PROMOTED = "/learnerpb.Learners/Add"
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,12 +35,20 @@ class Cluster(Calls):
         found = await self.call(f"{_CLUSTER}/MemberList", request, kind)
         return [_member(one) for one in found.members]
 
-    async def add(self, *peer_urls: str, learner: bool = False) -> Member:
-        """Add a member, which is started afterwards."""
+    async def add(
+        self, *peer_urls: str, learner: bool = False, auto_promote: bool = False
+    ) -> Member:
+        """Add a member, which is started afterwards.
+
+        With `auto_promote` the learner becomes a voter once it has caught up.  etcd, and trioetcd
+        before 0.3, refuse that with the status UNIMPLEMENTED and add no member.
+        """
         _refuse_lists(peer_urls)
+        if auto_promote and not learner:
+            raise ValueError("`auto_promote` is for learners: `learner=True` is missing")
+        path = ADD_AUTO_PROMOTED if auto_promote else f"{_CLUSTER}/MemberAdd"
         request = etcdserverpb.MemberAddRequest(peerURLs=peer_urls, isLearner=learner)
-        kind = etcdserverpb.MemberAddResponse
-        done = await self.call(f"{_CLUSTER}/MemberAdd", request, kind, is_write=True)
+        done = await self.call(path, request, etcdserverpb.MemberAddResponse, is_write=True)
         return _member(done.member)
 
     async def remove(self, member_id: int) -> None:

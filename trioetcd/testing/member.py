@@ -56,6 +56,7 @@ class Member:
         self.has_battery = rng.random() < 0.5  # else its wall clock is reset at every boot
         self.boots = 0
         self.failure: BaseException | None = None  # an error that no fault explains
+        self.last_error: Exception | None = None  # that ended the last boot, explained or not
         self._environment = environment
         self._engine: SimulatedEngine | None = None
         self._mount: Mount | None = None
@@ -92,7 +93,7 @@ class Member:
     def boot(self) -> None:
         assert not self.is_up
         self._scope, self._leave, self._ended = trio.CancelScope(), trio.Event(), trio.Event()
-        self.boots += 1
+        self.boots, self.last_error = self.boots + 1, None
         self._note("boots")
         self._environment.network.power_on(self.name)
         self._environment.nursery.start_soon(self._run)
@@ -143,6 +144,7 @@ class Member:
             with self._scope:
                 await self._serve(mount)
         except Exception as error:
+            self.last_error = error
             self._note(f"ended: {_reason(error)}")
             alone = isinstance(error.__cause__, CannotJoin)  # a fault hit the member that it asked
             if not (mount.is_gone or self.may_fail or alone):

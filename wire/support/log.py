@@ -6,7 +6,10 @@ names are written with underscores and appear with dashes, as in etcd's log (`lo
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Protocol
+
+SECRET = "password"  # in the name of a flag whose value is hidden
 
 
 class Log(Protocol):
@@ -35,3 +38,18 @@ class NullLog:
         pass
 
     info = warning = error = debug
+
+
+def without_secrets(arguments: Sequence[str]) -> list[str]:
+    """A command line without the values of password flags, after `=` or as the next word."""
+    visible: list[str] = []
+    hides_next = False
+    for argument in arguments:
+        name, equals, _ = argument.partition("=")
+        if hides_next:
+            argument = "..."
+        elif equals and SECRET in name:
+            argument = f"{name}=..."
+        hides_next = not hides_next and not equals and name.startswith("-") and SECRET in name
+        visible.append(argument)
+    return visible

@@ -84,7 +84,7 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
     try:
         check_data_dir(config.node.data_dir or Path(), log)
         is_new = not _has_log(config)
-        if is_new and not config.cluster.discovery.is_enabled:
+        if is_new and not (config.node.join or config.cluster.discovery.is_enabled):
             check_initial_cluster(config)
     except (ConfigError, BadInitialCluster, BadDataDir) as error:
         log.fatal("failed to start etcd", error=str(error))
@@ -147,7 +147,7 @@ async def _main(config: ServerConfig, log: LineLog, received: list[signal.Signal
                     nursery.cancel_scope.cancel()
 
             nursery.start_soon(stop_on_signal)
-            if config.cluster.discovery.is_enabled and not _has_log(config):
+            if config.cluster.discovery.is_enabled and not (config.node.join or _has_log(config)):
                 config = await _discover(config, log)
             async with serve_node(config, log, open_node) as node:
                 ready.set()

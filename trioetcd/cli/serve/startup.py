@@ -18,7 +18,7 @@ from trioetcd.server.config.server import ServerConfig
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support import portability
-from trioetcd.wire.support.log import Log
+from trioetcd.wire.support.log import Log, without_secrets
 from trioetcd.wire.version import ETCD_VERSION
 
 
@@ -33,7 +33,7 @@ def version_text() -> str:
 
 def log_command_line(config: ServerConfig, log: LineLog, arguments: Sequence[str]) -> None:
     """Log how the member was started, and warnings about that."""
-    log.info("Running: ", args=["trioetcd", "serve", *arguments])
+    log.info("Running: ", args=["trioetcd", "serve", *without_secrets(arguments)])
     for remark in config.remarks:
         write = log.warning if remark.is_warning else log.info
         write(remark.message, **remark.fields)
@@ -60,6 +60,7 @@ def log_settings(config: ServerConfig, log: LineLog, is_new: bool) -> None:
 def _fields(config: ServerConfig, is_new: bool) -> dict[str, object]:
     """Settings by etcd's names; the initial cluster and its token only for a new member."""
     node, listen, cluster = config.node, config.listen, config.cluster
+    is_first = is_new and not node.join
     return {
         "etcd_version": node.release,
         "python_version": python_version(),
@@ -79,9 +80,9 @@ def _fields(config: ServerConfig, is_new: bool) -> dict[str, object]:
         "advertise_client_urls": node.client_urls,
         "listen_client_urls": listen.client_urls,
         "listen_metrics_urls": listen.metrics_urls,
-        "initial_cluster": format_initial_cluster(node.initial_cluster) if is_new else "",
-        "initial_cluster_state": "new" if cluster.is_new else "existing",
-        "initial_cluster_token": node.cluster_token if is_new else "",
+        "initial_cluster": format_initial_cluster(node.initial_cluster) if is_first else "",
+        "initial_cluster_state": "new" if cluster.is_new and not node.join else "existing",
+        "initial_cluster_token": node.cluster_token if is_first else "",
         "quota_backend_bytes": node.quota_bytes or DEFAULT_BYTES,
         "max_request_bytes": node.max_request_bytes,
         "max_concurrent_streams": listen.limits.concurrent_streams,

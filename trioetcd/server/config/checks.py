@@ -29,6 +29,7 @@ def check(given: Given) -> None:
     _check_names(given)
     check_urls(given)
     _check_bootstrap_flags(given)
+    _check_join(given)
     _check_times(given)
     _check_advertised_with_listen(given)
     retention(given)
@@ -70,6 +71,17 @@ def _check_bootstrap_flags(given: Given) -> None:
         raise ConfigError("both --discovery-token and --discovery-endpoints must be set")
     if not all(given.get("discovery-endpoints")):
         raise ConfigError("--discovery-endpoints must not contain empty endpoints")
+
+
+def _check_join(given: Given) -> None:
+    """These flags are logged, so they must not hold a password."""
+    if ":" in given.get("join-user") or any("@" in url for url in given.get("join")):
+        raise ConfigError(
+            "--join and --join-user take no password: give the name in --join-user, and the "
+            "password in ETCD_JOIN_PASSWORD or --join-password"
+        )
+    if bool(given.get("join-cert")) != bool(given.get("join-key")):
+        raise ConfigError("both --join-cert and --join-key must be set")
 
 
 def _check_times(given: Given) -> None:

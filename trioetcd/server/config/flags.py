@@ -115,6 +115,13 @@ CLUSTERING = section(
     ),
     text("initial-cluster-token", "etcd-cluster", "Keeps clusters with the same URLs apart."),
     urls("advertise-client-urls", "http://localhost:2379", "Client URLs to advertise."),
+    words("join", "", "Client URLs of a cluster to join; ignored with data (trioetcd only)."),
+    switch("replace", False, "With --join: replace the member of this --name, if it is down."),
+    text("join-user", "", "User with the role root, for --join."),
+    text("join-password", "", "Password of --join-user; safer in ETCD_JOIN_PASSWORD."),
+    text("join-cert", "", "Client certificate for --join; this member's own unless given."),
+    text("join-key", "", "Key of --join-cert."),
+    text("join-cacert", "", "CA for --join; --trusted-ca-file or the peers' CA unless given."),
     text("discovery", "", "URL of the v2 discovery service; not supported."),
     text("discovery-proxy", "", "HTTP proxy for the v2 discovery service."),
     Flag(

@@ -14,6 +14,7 @@ from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.api.observe.slow_requests import APPLY_SECONDS, REQUEST_SECONDS
 from trioetcd.server.api.pipeline.proposals import DEFAULT_MAX_REQUEST_BYTES
 from trioetcd.server.config.feature_gates import all_gates
+from trioetcd.wire.tls.settings import TLSSettings
 from trioetcd.wire.version import ETCD_VERSION
 
 DEFAULT_TOKEN = "etcd-cluster"
@@ -67,6 +68,14 @@ class NodeSettings:
     cluster_token: str = DEFAULT_TOKEN
     joins: bool = False  # the running cluster that `initial_cluster` describes
     force_new_cluster: bool = False  # continue as the only member, with the data in `data_dir`
+    joinable: bool = False  # listen at `peer_urls` even when alone, so that members can `join`
+
+    # Client URLs of a running cluster to join; overrides the first members.  Ignored with data.
+    join: tuple[str, ...] = ()
+    replace: bool = False  # `join` in place of the member with this name, if that is down
+    join_user: str = ""  # with the role root, if authentication is on
+    join_password: str = field(default="", repr=False)
+    join_tls: TLSSettings | None = None  # CA and client certificate for `https` URLs in `join`
 
     heartbeat_interval: float = 0.1
     election_timeout: float = 1.0
@@ -107,10 +116,19 @@ class NodeSettings:
     # actor's memory channel, which is slower and behaves the same.
     inline_steps: bool = True
 
+    def __post_init__(self) -> None:
+        if isinstance(self.join, str):
+            raise TypeError(f"URLs to join are a tuple: ({self.join!r},)")
+
     @property
     def request_timeout(self) -> float:
         """How long a write may take: five seconds and two elections, as in etcd."""
         return 5.0 + 2 * self.election_timeout
+
+    @property
+    def has_peers(self) -> bool:
+        """Whether other members may call this one."""
+        return bool(self.join) or self.joins or self.joinable or len(self.initial_cluster) > 1
 
     @property
     def bootstrap_cluster(self) -> dict[str, tuple[str, ...]]:

@@ -246,10 +246,39 @@ def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
         ),
         defrag_threshold_bytes=given.get("bootstrap-defrag-threshold-megabytes") * MEGABYTE,
         joins=given.get("initial-cluster-state") == "existing",
+        join=given.get("join"),
+        replace=given.get("replace"),
+        join_user=given.get("join-user"),
+        join_password=given.get("join-password"),
+        join_tls=_join_tls(given),
         force_new_cluster=given.get("force-new-cluster"),
         strict_reconfig_check=given.get("strict-reconfig-check"),
         hasten_first_election=given.get("initial-election-tick-advance"),
         watch_progress_interval=given.get("watch-progress-notify-interval"),
+    )
+
+
+def _join_tls(given: Given) -> TLSSettings | None:
+    """TLS for the client ports in `--join`, which are assumed to be set up like this member's."""
+    clients, peers = _tls(given, "", "client-"), _tls(given, "peer-", "peer-")
+    candidates = [clients.shown_to_servers, peers.shown_to_servers]
+    if clients.trusted_ca_file == peers.trusted_ca_file and not clients.client_cert_file:
+        candidates.reverse()  # a peer certificate is valid for clients; a server's may not be
+    candidates.insert(0, (given.get("join-cert"), given.get("join-key")))
+    certificate, key = next((pair for pair in candidates if any(pair)), ("", ""))
+    ca = given.get("join-cacert") or clients.trusted_ca_file
+    is_self_signed = given.get("auto-tls") and not (ca or clients.cert_file)
+    ca = ca or peers.trusted_ca_file
+    if not (certificate or ca or is_self_signed):
+        return None
+    return TLSSettings(
+        cert_file=certificate,
+        key_file=key,
+        trusted_ca_file=ca,
+        skip_verify=is_self_signed,
+        min_version=clients.min_version,
+        max_version=clients.max_version,
+        cipher_suites=clients.cipher_suites,
     )
 
 
@@ -270,7 +299,7 @@ def _if_given(given: Given, flag: str) -> Any:
 def _initial_cluster(given: Given) -> dict[str, tuple[str, ...]]:
     """The first members, by default this one alone.  Checked against the URLs only without data."""
     text = given.get("initial-cluster")
-    if not given.is_set("initial-cluster"):
+    if not given.is_set("initial-cluster") or given.get("join"):
         return {given.get("name"): given.get("initial-advertise-peer-urls")}
     try:
         return parse_initial_cluster(text)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
@@ -58,6 +59,7 @@ from trioetcd.server.node.duties.cluster_version import VersionDuty, may_hold_3_
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
 from trioetcd.server.node.duties.corruption import CorruptionChecks
 from trioetcd.server.node.duties.monitor import Monitor
+from trioetcd.server.node.duties.promotion import promote_learners
 from trioetcd.server.node.log_messages import ClusterLog
 from trioetcd.server.node.memory import without_collections
 from trioetcd.server.node.storage.recovery import Storage, log_quota, log_recovered
@@ -356,6 +358,7 @@ class Components:
             self.member_id,
             self.cluster_id,
             self.membership,
+            self.links,
             self.cluster,
             self.lessors,
             self.maintenance.hash_kv_of,
@@ -365,7 +368,10 @@ class Components:
         questions.register_open(self.peer_registry)
         self.peer_questions = questions.answers
         version = VersionDuty(self.member_id, self.membership, self.links, self.proposals, log)
-        self.duties: list[Duty] = [self._let_leases_run_out, version.run]
+        promote = partial(
+            promote_learners, self.membership, self.core.status, self.links, self.cluster
+        )
+        self.duties: list[Duty] = [self._let_leases_run_out, version.run, promote]
         self._look_for_corruption(log)
 
     def _look_for_corruption(self, log: Log) -> None:

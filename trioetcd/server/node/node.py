@@ -28,17 +28,23 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.corruption import Inconsistent
 from trioetcd.server.node.embedded_node import StandardLog, accepting, bound, open_node_client
-from trioetcd.server.node.join import publish, refuse_second_bootstrap
+from trioetcd.server.node.join import (
+    find_place,
+    promote_if_due,
+    publish,
+    request_place,
+    require_contact,
+)
 from trioetcd.server.node.ports import PeerTLS, Transport, open_peer_ports
 from trioetcd.server.node.seams import open_engine, real_seams
 from trioetcd.server.node.storage.recovery import StartError, Storage, has_log, open_storage
 from trioetcd.server.node.tree import build_tree
-from trioetcd.server.peer.join import CannotJoin, Joining, find_cluster
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
+from trioetcd.server.peer.protocol import Removed
 from trioetcd.wire.errors import EtcdError, TimeoutLeaderTransfer
 from trioetcd.wire.net.network import Network, RealNetwork
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.tasks import AS_IT_IS, is_in_trio, outer_nursery
+from trioetcd.wire.support.tasks import AS_IT_IS, background_tasks, is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:
@@ -235,21 +241,19 @@ async def start_node(
     `built` is called after recovery, before any actor runs.
     """
     async with AsyncExitStack() as stack:
-        joining = None
-        if not has_log(settings, seams.disk):
-            if settings.joins:
-                joining = await _find_cluster(settings, seams.network, tls, seams.rng)
-            else:
-                await refuse_second_bootstrap(settings, seams.network, tls.client, seams.rng)
+        joining = None if has_log(settings, seams.disk) else await find_place(settings, seams, log)
         storage = open_storage(settings, seams.disk, open_engine, joining)
         stack.callback(_close, storage)
+        is_joining = bool(settings.join) and storage.is_blank
+        if is_joining and joining is None:  # the URLs may have been corrected since
+            storage.rejoin(await request_place(settings, seams, log, storage.member_id))
         log = log.bind(local_member_id=f"{storage.member_id:x}")
         try:
             node = Node(Components(settings, storage, seams, log), log, tls.client)
         except BadTokenOptions as error:
             raise StartError(str(error)) from error
         built()
-        if serve_early is None and (settings.joins or len(settings.bootstrap_cluster) > 1):
+        if serve_early is None and settings.has_peers:
             bind = open_peer_ports(node.parts, seams.network, tls.server)
             node.transport.start("peer-port", await stack.enter_async_context(bind))
         async with _named(node), outer_nursery() as nursery:
@@ -260,7 +264,11 @@ async def start_node(
             if settings.check_initially:
                 await _check(node)
             node.hasten_election()
-            await publish(node.parts, log)
+            async with _unless_removed(node):
+                if is_joining:
+                    await require_contact(node.parts, seams, log)
+                await publish(node.parts, log)
+                await promote_if_due(node.parts, log)
             node.parts.begin_revision_times()  # it has caught up
             async with handing_over(node):
                 yield node
@@ -292,26 +300,24 @@ async def _named(node: Node) -> AsyncIterator[None]:
         raise
 
 
+@asynccontextmanager
+async def _unless_removed(node: Node) -> AsyncIterator[None]:
+    """Cancel the block, and raise StartError, if the member ends because it was removed."""
+
+    async def cancel_when_stopped() -> None:
+        await node.stopped.wait()
+        nursery.cancel_scope.cancel()
+
+    async with background_tasks(cancel_when_stopped) as nursery:
+        yield
+    if node.stopped.is_set():
+        raise StartError(Removed.text)
+
+
 async def _check(node: Node) -> None:
     try:
         await node.parts.corruption.check_initially()
     except Inconsistent as error:
-        raise StartError(str(error)) from error
-
-
-async def _find_cluster(
-    settings: NodeSettings, network: Network, tls: PeerTLS, rng: random.Random
-) -> Joining:
-    try:
-        return await find_cluster(
-            network,
-            tls.client,
-            rng,
-            settings.name,
-            settings.bootstrap_cluster,
-            settings.election_timeout,
-        )
-    except CannotJoin as error:
         raise StartError(str(error)) from error
 
 

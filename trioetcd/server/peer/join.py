@@ -15,7 +15,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import canonical_url
-from trioetcd.server.peer.protocol import MEMBERS
+from trioetcd.server.peer.protocol import CONNECTED, MEMBERS
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.errors import TimedOut
@@ -23,9 +23,11 @@ from trioetcd.wire.net.network import BadURL, Network, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import ClientTLS
 
+_FAILURES = (EtcdError, OSError, DecodeError, trio.BrokenResourceError)
+
 
 class CannotJoin(Exception):
-    """No member responds, or the cluster is not the one in --initial-cluster."""
+    """No member responds, or the cluster does not accept this one."""
 
 
 @dataclass(frozen=True)
@@ -33,8 +35,15 @@ class Joining:
     """The cluster that a new member joins, and its own place in it."""
 
     cluster_id: int
-    own: Member
-    others: tuple[Member, ...]
+    member_id: int
+
+
+@dataclass(frozen=True)
+class PeerReport:
+    """The response of a member at its peer URLs."""
+
+    error: str = ""  # why there is none
+    connected: frozenset[int] | None = None  # the members that it reaches; None: it does not tell
 
 
 async def find_cluster(
@@ -70,25 +79,12 @@ async def ask_members(
     timeout: float,  # noqa: ASYNC109
 ) -> etcdserverpb.MemberListResponse | None:
     """Ask the member at a peer URL for its cluster; None if it does not respond in time."""
-    from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
-
-    options = ChannelOptions(connect_seconds=timeout)
-    response = None
     try:
-        address = parse_url(url)
-    except BadURL:
-        return None
-    used = tls if address.secure else None
-    async with open_channel(network, address, rng, tls=used, options=options) as channel:
-        try:
-            data = await channel.unary(MEMBERS, b"", timeout=timeout)
-            response = etcdserverpb.MemberListResponse.FromString(data)
-        except TimedOut:
-            return None  # an etcd member would have refused the call at once
-        except (EtcdError, OSError, DecodeError, trio.BrokenResourceError):
-            pass
-    if response is not None:
-        return response
+        return await _call(network, tls, rng, url, MEMBERS, timeout)
+    except (BadURL, TimedOut):
+        return None  # an etcd member would have refused the call at once
+    except _FAILURES:
+        pass
     # Imported on demand: most clusters have no etcd members.
     from trioetcd.server.peer.rafthttp.client import Dialer
     from trioetcd.server.peer.rafthttp.rpcs import ask_etcd_members
@@ -96,14 +92,70 @@ async def ask_members(
     return await ask_etcd_members(Dialer(network, tls), url, timeout)
 
 
+async def ask_reports(
+    network: Network,
+    tls: ClientTLS | None,
+    rng: random.Random,
+    members: Iterable[Member],
+    cluster_id: int,
+    timeout: float,  # noqa: ASYNC109
+) -> dict[Member, PeerReport]:
+    """Ask all these members at once, at all their peer URLs, which members they reach."""
+    reports = {member: PeerReport("i/o timeout") for member in members}
+
+    async def ask(url: str) -> PeerReport:
+        response: etcdserverpb.MemberListResponse | None
+        try:
+            response = await _call(network, tls, rng, url, CONNECTED, timeout)
+            report = PeerReport(connected=frozenset(one.ID for one in response.members))
+        except (BadURL, *_FAILURES) as error:
+            response, report = await ask_members(network, tls, rng, url, timeout), PeerReport()
+            if response is None:
+                return PeerReport(str(error) or repr(error))
+        is_ours = response.header.cluster_id == cluster_id
+        return report if is_ours else PeerReport("cluster ID mismatch")
+
+    async def note(member: Member, url: str) -> None:
+        report = await ask(url)
+        if reports[member].error:
+            reports[member] = report
+
+    with trio.move_on_after(timeout):
+        async with trio.open_nursery() as nursery:
+            for member in reports:
+                for url in member.peer_urls:
+                    nursery.start_soon(note, member, url)
+    return reports
+
+
+async def _call(
+    network: Network,
+    tls: ClientTLS | None,
+    rng: random.Random,
+    url: str,
+    path: str,
+    timeout: float,  # noqa: ASYNC109
+) -> etcdserverpb.MemberListResponse:
+    """Call a trioetcd member for a list of members.  Raises BadURL, or one of _FAILURES."""
+    from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
+
+    address = parse_url(url)
+    options = ChannelOptions(connect_seconds=timeout)
+    used = tls if address.secure else None
+    async with open_channel(network, address, rng, tls=used, options=options) as channel:
+        try:
+            data = await channel.unary(path, b"", timeout=timeout)
+            return etcdserverpb.MemberListResponse.FromString(data)
+        except _FAILURES as error:
+            failure = error
+    raise failure  # outside the channel's nursery, which would wrap it in a group
+
+
 def _assign(
     response: etcdserverpb.MemberListResponse, name: str, configured: Mapping[str, Sequence[str]]
 ) -> Joining:
     """Match the members in --initial-cluster with those of the cluster, by peer URLs."""
-    actual = [
-        Member(one.ID, tuple(one.peerURLs), one.isLearner, one.name, tuple(one.clientURLs))
-        for one in response.members
-    ]
+    actual = [Member.from_message(one) for one in response.members]
     if len(actual) != len(configured):
         raise CannotJoin(f"error validating peerURLs {_show(actual)}: member count is unequal")
     found: dict[str, Member] = {}
@@ -115,9 +167,7 @@ def _assign(
                 "unmatched member while checking PeerURLs"
             )
         found[member_name] = matching[0]
-    own = found[name]
-    others = tuple(one for one in actual if one.id != own.id)
-    return Joining(response.header.cluster_id, own, others)
+    return Joining(response.header.cluster_id, found[name].id)
 
 
 def _addresses(urls: Iterable[str]) -> list[str]:

@@ -29,6 +29,7 @@ _SERVICE = "/trioetcd.Peer"
 MESSAGES = f"{_SERVICE}/Messages"
 SNAPSHOT = f"{_SERVICE}/Snapshot"
 MEMBERS = f"{_SERVICE}/Members"
+CONNECTED = f"{_SERVICE}/Connected"  # the members that the addressee reaches; 0.2 lacks it
 LEASE_RENEW = f"{_SERVICE}/LeaseRenew"
 LEASE_TIME_TO_LIVE = f"{_SERVICE}/LeaseTimeToLive"
 LEASE_QUERIES = f"{_SERVICE}/LeaseQueries"  # a batch of both; trioetcd 0.1 lacks it

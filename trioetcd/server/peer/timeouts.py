@@ -32,6 +32,16 @@ class PeerTimeouts:
         return max(1.0, 2 * self.election - 1.0)
 
     @property
+    def join(self) -> float:
+        """For `--join` to make progress; covers elections and the strict check's five seconds."""
+        return 3 * self.request
+
+    @property
+    def silence(self) -> float:
+        """After which all members have closed their connections to one that fell silent."""
+        return 4 * self.ping
+
+    @property
     def proposal(self) -> float:
         """Age at which an unsent proposal is dropped: its client's request is about to time out."""
         return self.request - 2.0

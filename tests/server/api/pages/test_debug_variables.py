@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 from tests.server.peer.cluster import three_members
-from trioetcd.server.api.pages.debug import without_secrets
 from trioetcd.server.node.node import Node
 from trioetcd.wire.http import HTTPRequest
+from trioetcd.wire.support.log import without_secrets
 
 
 async def raft_of(node: Node) -> dict:

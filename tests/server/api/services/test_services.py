@@ -54,7 +54,7 @@ async def kv(caller: Caller, name: str, request):
     return await caller.call(f"/etcdserverpb.KV/{name}", request, response)
 
 
-NOT_IN_ETCD = ("/grpc.reflection.", "/quotapb.")
+NOT_IN_ETCD = ("/grpc.reflection.", "/learnerpb.", "/quotapb.")
 
 
 async def test_every_rpc_of_etcd_is_there_and_of_its_kind(node: Node):

@@ -19,7 +19,9 @@ from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import Table
 from trioetcd.cli.pflag import Flag
+from trioetcd.client.cluster import ADD_AUTO_PROMOTED
 from trioetcd.client.transport.endpoints import Kind
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:
@@ -34,6 +36,10 @@ Changed = TypeVar(
 _CLUSTER = "/etcdserverpb.Cluster"
 _COLUMNS = ("ID", "Status", "Name", "Peer Addrs", "Client Addrs", "Is Learner")
 _NO_ID = "member ID is not provided"
+_NO_AUTO_PROMOTE = (
+    "--auto-promote needs trioetcd 0.3 or later at the endpoint: leave it out and run "
+    "`member promote` later, or start the new member with `trioetcd serve --join`"
+)
 
 
 async def list_members(invocation: Invocation) -> None:
@@ -126,12 +132,21 @@ async def add(invocation: Invocation) -> None:
     if not urls:
         raise Misused("member peer urls not provided")
     _check(urls)
-    answer = await invocation.session.call(
-        f"{_CLUSTER}/MemberAdd",
-        etcdserverpb.MemberAddRequest(peerURLs=urls, isLearner=invocation.parsed.is_on("learner")),
-        etcdserverpb.MemberAddResponse,
-        is_write=True,
-    )
+    is_learner = invocation.parsed.is_on("learner")
+    is_automatic = invocation.parsed.is_on("auto-promote")
+    if is_automatic and not is_learner:
+        raise Misused("--auto-promote needs --learner")
+    try:
+        answer = await invocation.session.call(
+            ADD_AUTO_PROMOTED if is_automatic else f"{_CLUSTER}/MemberAdd",
+            etcdserverpb.MemberAddRequest(peerURLs=urls, isLearner=is_learner),
+            etcdserverpb.MemberAddResponse,
+            is_write=True,
+        )
+    except EtcdError as error:
+        if is_automatic and error.status is Status.UNIMPLEMENTED:
+            raise CommandFailed(_NO_AUTO_PROMOTE) from error
+        raise
     is_named = answer.member.isLearner and invocation.session.style.layout != "3.5"
     added = "added as learner" if is_named else "added"
     text = f"Member {answer.member.ID:16x} {added} to cluster {answer.header.cluster_id:16x}\n"
@@ -204,6 +219,7 @@ COMMANDS = [
         {
             "peer-urls": Flag("", "comma separated peer URLs for the new member."),
             "learner": Flag(False, "indicates if the new member is raft learner"),
+            "auto-promote": Flag(False, "promote the learner once it has caught up"),
         },
     ),
     Command(

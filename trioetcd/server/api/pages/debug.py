@@ -13,7 +13,7 @@ from __future__ import annotations
 import json
 import math
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, Protocol
 from urllib.parse import parse_qs
 
@@ -28,8 +28,8 @@ from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.support import portability
+from trioetcd.wire.support.log import without_secrets
 
-SECRET = "password"  # in the name of a flag whose value is hidden
 _JSON_UTF8 = [(b"content-type", b"application/json; charset=utf-8")]
 
 
@@ -78,21 +78,6 @@ def raft_status(status: Status) -> dict[str, Any]:
 
 def _state(name: str) -> str:
     return f"State{name.title().replace('_', '')}"
-
-
-def without_secrets(arguments: Sequence[str]) -> list[str]:
-    """A command line without the values of password flags, after `=` or as the next word."""
-    visible: list[str] = []
-    hides_next = False
-    for argument in arguments:
-        name, equals, _ = argument.partition("=")
-        if hides_next:
-            argument = "..."
-        elif equals and SECRET in name:
-            argument = f"{name}=..."
-        hides_next = not hides_next and not equals and name.startswith("-") and SECRET in name
-        visible.append(argument)
-    return visible
 
 
 _JSON = [(b"content-type", b"application/json")]

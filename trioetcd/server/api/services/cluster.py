@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 
 import trio
 
@@ -116,6 +117,7 @@ class ClusterService:
         registry.unary(f"{_SERVICE}/MemberRemove", self.member_remove)
         registry.unary(f"{_SERVICE}/MemberUpdate", self.member_update)
         registry.unary(f"{_SERVICE}/MemberPromote", self.member_promote)
+        registry.unary("/learnerpb.Learners/Add", partial(self.member_add, auto_promote=True))
 
     def _members(self) -> list[etcdserverpb.Member]:
         return [member.to_message() for member in self._membership.all]
@@ -133,11 +135,14 @@ class ClusterService:
         response = etcdserverpb.MemberListResponse(members=self._members())
         return self._headers.write(0) + response.SerializeToString()
 
-    async def member_add(self, call: UnaryCall) -> bytes:
+    async def member_add(self, call: UnaryCall, *, auto_promote: bool = False) -> bytes:
         request = parse(etcdserverpb.MemberAddRequest, call)
         check_urls_for_etcd(request.peerURLs, self._links.etcd_members.values())
         member = new_member(
-            request.peerURLs, is_learner=request.isLearner, unix_seconds=int(self._unix_seconds())
+            request.peerURLs,
+            is_learner=request.isLearner or auto_promote,
+            unix_seconds=int(self._unix_seconds()),
+            auto_promote=auto_promote,
         )
         if self._strict:
             with self._logging_refusal("add", "majority", requested_member_add=f"{member.id:x}"):
@@ -280,6 +285,10 @@ class ClusterService:
         if own is None:
             raise LearnerNotReady
         check_learner_ready(None if learner is None else learner.match, own.match)
+        await self.propose_promotion(member)
+
+    async def propose_promotion(self, member: NodeID) -> None:
+        """Promote a learner that is known to have caught up.  Raises EtcdError."""
         if self._strict:
             with self._logging_refusal("promote", "all", requested_member_remove_id=f"{member:x}"):
                 check_promote(self._membership)

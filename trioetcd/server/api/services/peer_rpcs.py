@@ -6,13 +6,16 @@ Source: etcd server/etcdserver/api/etcdhttp/peer.go; v3_server.go; corrupt.go.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
+from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.services.cluster import ClusterService
+from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import (
+    CONNECTED,
     HASH_KV,
     LEASE_QUERIES,
     LEASE_RENEW,
@@ -33,6 +36,7 @@ class PeerRPCs:
         own: NodeID,
         cluster_id: int,
         membership: Membership,
+        links: Links,
         cluster: ClusterService,
         lessors: PrimaryLessor,
         hash_kv: RPCHandler,
@@ -40,6 +44,7 @@ class PeerRPCs:
         self._own = own
         self._cluster_id = cluster_id
         self._membership = membership
+        self._links = links
         self._cluster = cluster
         self.answers: Mapping[str, RPCHandler] = {
             LEASE_QUERIES: lessors.serve_batch,
@@ -52,12 +57,24 @@ class PeerRPCs:
     def register_open(self, registry: Registry) -> None:
         """Register the RPCs that do not require the cluster's id."""
         registry.unary(MEMBERS, self.members)
+        registry.unary(CONNECTED, self.connected)
         registry.unary(VERSION, self.version)
 
     async def members(self, call: UnaryCall) -> bytes:
+        return self._list(self._membership.all)
+
+    async def connected(self, call: UnaryCall) -> bytes:
+        """This member, and those to which it has a connection."""
+        return self._list(
+            member
+            for member in self._membership.all
+            if member.id == self._own or self._links.active_since(member.id) is not None
+        )
+
+    def _list(self, members: Iterable[Member]) -> bytes:
         response = etcdserverpb.MemberListResponse(
             header=etcdserverpb.ResponseHeader(cluster_id=self._cluster_id, member_id=self._own),
-            members=[member.to_message() for member in self._membership.all],
+            members=[member.to_message() for member in members],
         )
         return response.SerializeToString()
 

@@ -68,6 +68,21 @@ class Storage:
     # The position before `entries`: the snapshot, or a later entry that is applied.
     log_start: SnapshotMetadata = NO_SNAPSHOT
 
+    @property
+    def is_blank(self) -> bool:
+        """Whether the member has joined, but has never received a message from its cluster."""
+        return not (self.hard_state.term or self.entries or self.backend.applied_index)
+
+    def rejoin(self, joining: Joining) -> None:
+        """Give a blank storage the ids of another attempt to join.  Blocks; raises StartError."""
+        self.member_id, self.cluster_id = joining.member_id, joining.cluster_id
+        metadata = etcdserverpb.Metadata(NodeID=self.member_id, ClusterID=self.cluster_id)
+        try:
+            position = SnapshotRecord(*self.snapshot)
+            self.log.replace(metadata.SerializeToString(), position, [], self.hard_state)
+        except OSError as error:
+            raise StartError(_describe(error)) from error
+
     def take_entries(self) -> list[Entry]:
         """Hand over the entries, so that their memory is freed when raft drops them."""
         entries, self.entries = self.entries, []
@@ -248,9 +263,9 @@ def _join(joining: Joining, disk: Disk, wal: str, snap: str, backend: Backend) -
     """Create the storage of a joining member, which is empty: the leader sends the data."""
     if backend.applied_index:
         raise StartError(f"{snap} holds a database, but {wal} holds no log")
-    metadata = etcdserverpb.Metadata(NodeID=joining.own.id, ClusterID=joining.cluster_id)
+    metadata = etcdserverpb.Metadata(NodeID=joining.member_id, ClusterID=joining.cluster_id)
     return Storage(
-        joining.own.id,
+        joining.member_id,
         joining.cluster_id,
         LogWriter.create(disk, wal, metadata.SerializeToString()),
         backend,

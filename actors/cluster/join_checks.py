@@ -1,0 +1,80 @@
+"""Checks of a member that joins with `--join`, against the member list of its cluster.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.urls import canonical_url, is_local_url
+
+
+class JoinRefused(Exception):
+    """The member's settings do not fit the cluster; the message names the remedy."""
+
+
+def check_peer_urls(members: Sequence[Member], peer_urls: Collection[str]) -> None:
+    """Check that members on other machines would not dial themselves at `peer_urls`.
+
+    Raises:
+        JoinRefused: they would.
+    """
+    theirs = [url for member in members if member.is_started for url in member.peer_urls]
+    if all(map(is_local_url, peer_urls)) and not any(map(is_local_url, theirs)):
+        raise JoinRefused(
+            f"the other members cannot reach {','.join(peer_urls)}: set "
+            "--initial-advertise-peer-urls to an address of this machine in their network"
+        )
+
+
+def predecessors(members: Sequence[Member], own: Member, *, replace: bool) -> list[Member]:
+    """The members that have to be removed before `own` is added, provided that they are down.
+
+    These are the member that `replace` names, and what unfinished joins have left.  Their ids are
+    not used again: they may have voted, or acknowledged entries, with a disk that is gone.
+    `own.id` is that of an unfinished join in this data directory, or 0.
+
+    Raises:
+        JoinRefused: the name or a peer URL belongs to a member that has to stay.
+    """
+    found = []
+    for member in members:
+        has_name, has_url = member.name == own.name, _share_url(member, own)
+        if not member.is_started:
+            if has_url or member.id == own.id:
+                found.append(member)
+        elif has_name and (replace or (has_url and member.is_learner)):
+            found.append(member)
+        elif has_name:
+            raise JoinRefused(
+                f"the cluster already has a member named {own.name!r} ({member.id:x}): choose "
+                "another --name, correct --data-dir, or add --replace if its data are lost"
+            )
+        elif has_url:
+            raise JoinRefused(
+                f"member {member.name!r} ({member.id:x}) already has the peer URL "
+                f"{','.join(member.peer_urls)}: correct --initial-advertise-peer-urls, or take "
+                "its --name and add --replace"
+            )
+    if sum(member.is_started for member in found) > 1:
+        raise JoinRefused(
+            f"several members are named {own.name!r}: remove the lost one with `member remove`, "
+            "and choose another --name"
+        )
+    return found
+
+
+def awaited_voter(members: Sequence[Member], own: Member) -> Member | None:
+    """`own` in the list, if `member add` has made it the second voter and it has never started.
+
+    Such a cluster has no quorum that could remove it.  Its id is safe to take: every quorum
+    includes the other voter, which remembers all votes and entries.
+    """
+    voters = [member for member in members if not member.is_learner]
+    awaited = [voter for voter in voters if not voter.is_started and _share_url(voter, own)]
+    return awaited[0] if len(voters) == 2 and len(awaited) == 1 else None
+
+
+def _share_url(one: Member, other: Member) -> bool:
+    return not set(map(canonical_url, one.peer_urls)).isdisjoint(
+        map(canonical_url, other.peer_urls)
+    )

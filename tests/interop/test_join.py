@@ -1,0 +1,76 @@
+"""`serve --join` and `member add --auto-promote` in clusters that have members of Go's etcd."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+from tests.free_port import free_port
+from tests.interop.processes import GO, Server, clean_environment, running
+from tests.system.cluster import PATIENCE
+
+ROOT = "--user=root:secret"
+
+
+def voters(server: Server, *flags: str) -> list[str]:
+    listed = server.etcdctl(*flags, "member", "list").stdout
+    rows = [line.split(", ") for line in listed.splitlines()]
+    return sorted(row[2] for row in rows if row[5] == "false")
+
+
+def ctl(server: Server, *arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "trioetcd", "ctl", f"--endpoints={server.address}", *arguments]
+    return subprocess.run(command, env=clean_environment(), capture_output=True, text=True)
+
+
+def join_and_replace(kind: str, home: Path, *flags: str) -> None:
+    """Two members join one of `kind` that has users, and one of them is replaced."""
+    with running(kind, home / "a", ["--strict-reconfig-check=false"], name="a") as seed:
+        seed.etcdctl("put", "greeting", "hello")
+        seed.etcdctl("user", "add", "root:secret")
+        seed.etcdctl("user", "grant-role", "root", "root")
+        seed.etcdctl("auth", "enable")
+        given = [f"--join=http://{seed.address}", "--join-user=root", "--replace", *flags]
+        how = {"environment": {"ETCD_JOIN_PASSWORD": "secret"}}
+        with running("trioetcd", home / "b", given, name="b", **how):
+            with running("trioetcd", home / "lost", given, name="c", **how):
+                assert voters(seed, ROOT) == ["a", "b", "c"]
+            with running("trioetcd", home / "c", given, name="c", **how) as last:
+                assert voters(seed, ROOT) == ["a", "b", "c"]
+                assert last.etcdctl(ROOT, "get", "greeting").stdout == "greeting\nhello\n"
+                assert not any("secret" in line for line in last.log)
+
+
+@pytest.mark.parametrize("kind", GO)
+def test_members_join_a_cluster_of_etcd_with_users(kind: str, tmp_path: Path):
+    join_and_replace(kind, tmp_path, f"--reported-version={kind.removeprefix('etcd-')}")
+
+
+def test_etcd_is_told_apart_when_it_is_asked_to_auto_promote(tmp_path: Path):
+    with running("etcd-3.5.1", tmp_path) as server:
+        add = ("member", "add", "b", "--peer-urls=http://127.0.0.1:1", "--auto-promote")
+        assert "--auto-promote needs --learner" in ctl(server, *add).stderr
+        assert "needs trioetcd 0.3 or later" in ctl(server, *add, "--learner").stderr
+        assert len(server.etcdctl("member", "list").stdout.splitlines()) == 1
+
+
+def test_a_learner_that_runs_etcd_is_promoted_by_the_leader(tmp_path: Path):
+    url = f"http://127.0.0.1:{free_port()}"
+    with running("trioetcd", tmp_path / "a", ["--reported-version=3.5.1"], name="a") as seed:
+        added = ctl(seed, "member", "add", "b", f"--peer-urls={url}", "--learner", "--auto-promote")
+        printed = dict(line.split("=", 1) for line in added.stdout.splitlines() if "=" in line)
+        flags = [
+            f"--listen-peer-urls={url}",
+            f"--initial-advertise-peer-urls={url}",
+            "--initial-cluster=" + printed["ETCD_INITIAL_CLUSTER"].strip('"'),
+            "--initial-cluster-state=existing",
+        ]
+        with running("etcd-3.5.1", tmp_path / "b", flags, name="b") as learner:
+            deadline = time.monotonic() + PATIENCE
+            while voters(seed) != ["a", "b"]:
+                assert time.monotonic() < deadline
+            assert learner.is_running

@@ -1,0 +1,409 @@
+"""Members that join with `join` and `replace`, or are promoted automatically, under faults."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from itertools import count
+
+import pytest
+import trio
+
+from tests.sim import cluster as simulated
+from tests.sim.cluster import Cluster, run_cluster, simple_settings
+from tests.sim.member import FaultyMember
+from tests.sim.test_scenarios import library
+from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
+from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node import node as node_module
+from trioetcd.server.node.storage.recovery import StartError
+from trioetcd.testing.trace import Trace
+from trioetcd.wire.errors import EtcdError
+
+SECONDS = 60.0  # for a join to succeed or fail
+ROOT = {"user": "root", "password": "secret"}
+FAST = {"strict_reconfig_check": False, "joinable": True}  # saves five seconds in many runs
+
+run_scenario = partial(simulated.run_scenario, joinable=True)
+
+
+def joining(name: str, *seeds: str, **more) -> NodeSettings:
+    settings = NodeSettings(
+        name=name,
+        peer_urls=(f"http://{name}:2380",),
+        client_urls=(f"http://{name}:2379",),
+        join=tuple(f"http://{seed}:2379" for seed in seeds or ("m1",)),
+    )
+    return replace(settings, **more)
+
+
+async def outcome(member: FaultyMember) -> str:
+    """Boot the member unless it runs; return why it has not started, or "" once it serves."""
+    if not member.is_up:
+        member.boot()
+    with trio.fail_after(SECONDS):
+        while member.is_up and member.node is None:
+            await member.changed.wait()
+    failure, member.failure = member.failure, None
+    assert failure is None or isinstance(failure, StartError), failure
+    return "" if member.node else str(member.last_error)
+
+
+async def kill(member: FaultyMember) -> None:
+    member.kill()
+    await member.ended()
+
+
+async def roles(cluster: Cluster, **who: str) -> list[str]:
+    """The members' names; `?` for one that has not started, and `*` after a learner's."""
+    async with library(cluster, *cluster.serving, **who) as client:
+        members = await client.cluster.members()
+    return sorted(f"{one.name or '?'}{'*' * one.is_learner}" for one in members)
+
+
+@asynccontextmanager
+async def writing(cluster: Cluster, pause: float = 0.05) -> AsyncIterator[list[float]]:
+    """Put keys during the block, and check that none is lost.  Yields the times of the puts."""
+    times, keys = [trio.current_time()], set()
+
+    async def write() -> None:
+        async with library(cluster, *cluster.members) as client:
+            for number in count():
+                with suppress(EtcdError):
+                    await client.put(f"load/{number}", "")
+                    keys.add(b"load/%d" % number)
+                    times.append(trio.current_time())
+                await trio.sleep(pause)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(write)
+        yield times
+        nursery.cancel_scope.cancel()
+    times.append(trio.current_time())
+    for member in cluster.serving:
+        async with library(cluster, member) as client:
+            assert keys <= {one.key for one in await client.get_prefix("load/")}
+
+
+def test_growing_from_one_to_five_and_replacing_one_loses_and_pauses_no_write():
+    async def play(cluster: Cluster) -> None:
+        async with writing(cluster) as times:
+            for names in (("m2", "m3"), ("m4", "m5")):
+                new = [cluster.add(joining(name)) for name in names]
+                for member in new:  # at once, although only one may be a learner
+                    member.boot()
+                assert [await outcome(member) for member in new] == ["", ""]
+            lost = cluster.members[2]
+            old = lost.node.member_id
+            await kill(lost)
+            lost.replace_disk(joining("m3", replace=True))
+            assert await outcome(lost) == ""
+        assert lost.node.member_id != old
+        assert await roles(cluster) == ["m1", "m2", "m3", "m4", "m5"]
+        assert max(map(float.__sub__, times[1:], times)) < 0.5
+
+    run_scenario(1, play, members=1, retention=Retention(snapshot_count=20, catchup_entries=5))
+
+
+# -- A crash at every step
+
+
+class Crash:
+    """Ends a member at the given step of a join.
+
+    A step is an operation on the disk of the member that joins, or a line in the log of any member
+    about the membership, a snapshot, or the phases of a startup.
+    """
+
+    def __init__(self) -> None:
+        self.steps_left = -1
+        self.victim: FaultyMember | None = None
+        self.has_struck = False
+
+    def logged(self, line: str) -> None:
+        if re.search(r" (member|learner|snapshot|change) ", line):
+            self.step()
+
+    def step(self) -> None:
+        self.steps_left -= 1
+        if self.steps_left == 0:
+            self.has_struck = True
+            self.victim.lose_power()
+
+
+def join_with_a_crash(monkeypatch, step: int, size: int, fault: str, *, replaces: bool) -> bool:
+    """Return whether the join had so many steps."""
+    crash = Crash()
+
+    async def play(cluster: Cluster) -> None:
+        await cluster.until_serving(SECONDS)
+        leader = await cluster.leader()
+        names = [member.name for member in cluster.members]
+        if replaces:
+            member = next(one for one in cluster.members if one is not leader)
+            await kill(member)
+            member.replace_disk(joining(member.name, *names, replace=True, **FAST))
+        else:
+            member = cluster.add(joining("new", *names, **FAST))
+        others = [one for one in cluster.members if one is not member]
+        crash.victim, crash.steps_left = leader if fault == "leader" else member, step
+        open_storage = node_module.open_storage
+
+        def counting(settings, mount, *more):
+            if settings is member.settings:
+                touch = mount.touch
+                mount.touch = lambda: (crash.step(), touch())
+            return open_storage(settings, mount, *more)
+
+        async with writing(cluster, pause=0.2):
+            with monkeypatch.context() as patch:
+                patch.setattr(node_module, "open_storage", counting)
+                member.boot()
+                with trio.fail_after(SECONDS):
+                    while not (crash.has_struck or member.node):  # noqa: ASYNC110
+                        await trio.sleep(0.01)
+            crash.steps_left = -1
+            if crash.has_struck:
+                await crash.victim.ended()
+                if fault == "leader":
+                    leader.boot()
+                else:
+                    await check_quorum(cluster, others, member)
+                    if fault == "disk" and "new" not in await roles(cluster):
+                        member.replace_disk(member.settings)
+            assert await outcome(member) == "" or await outcome(member) == ""
+            await cluster.until_serving(SECONDS)
+        assert await roles(cluster) == sorted({*names, member.name})
+
+    first = [replace(one, **FAST) for one in simple_settings(size)]
+    run_cluster(step, play, lambda rng: first, Trace(crash.logged))
+    return crash.has_struck
+
+
+async def check_quorum(cluster: Cluster, others: list[FaultyMember], member: FaultyMember) -> None:
+    """The others serve without the crashed member, unless its join was complete."""
+    await trio.sleep(0.5)
+    for voter in others[0].node.parts.membership.voters:
+        if voter.name == member.name and len(others) == 1:
+            return  # promoted: a cluster of two needs both
+        assert voter.is_started
+    async with library(cluster, *others) as client:
+        await client.put("after", "the crash")
+
+
+@pytest.mark.parametrize(
+    ("size", "fault", "replaces"),
+    [(1, "joiner", False), (1, "leader", False), (2, "disk", False), (3, "disk", True)],
+)
+def test_a_join_can_be_repeated_after_a_crash_at_any_step(monkeypatch, size, fault, replaces):
+    step = 1
+    while join_with_a_crash(monkeypatch, step, size, fault, replaces=replaces):
+        step += 1
+    assert step > 15
+
+
+# -- Refusals
+
+
+@pytest.mark.parametrize(
+    ("changes", "words"),
+    [
+        ({"name": "m2"}, "already has a member named 'm2'"),
+        ({"name": "m2", "replace": True}, "is running, and only one that is down"),
+        ({"name": "m1", "replace": True}, "is running, and only one that is down"),
+        ({"peer_urls": ("http://M2:2380",)}, "already has the peer URL http://m2:2380"),
+        ({"peer_urls": ("http://localhost:2380",)}, "cannot reach http://localhost:2380"),
+        ({"join": ("http://m1:2380",)}, "--join takes client URLs"),
+        ({"join": ("http://m1:1",)}, "http://m1:1: connection error"),
+        ({"join": ("ftp://m1",)}, "cannot use --join"),
+        ({"join": (), "replace": True}, "--replace needs --join"),
+    ],
+)
+def test_a_join_that_cannot_work_changes_nothing_and_says_why(changes, words):
+    async def play(cluster: Cluster) -> None:
+        member = cluster.add(joining("new"))
+        member.settings = replace(member.settings, **changes)
+        assert words in await outcome(member)
+        assert await roles(cluster) == ["m1", "m2"]
+
+    run_scenario(2, play, members=2)
+
+
+def test_a_member_that_only_the_joining_one_and_its_seed_cannot_reach_is_not_replaced():
+    async def play(cluster: Cluster) -> None:
+        leader = await cluster.leader()
+        seed, target = (one for one in cluster.members if one is not leader)
+        member = cluster.add(joining("new", seed.name, replace=True))
+        member.settings = replace(member.settings, name=target.name)
+        cluster.network.cut(["new", seed.name], [target.name])
+        await trio.sleep(HEALTH_INTERVAL)
+        assert "is running" in await outcome(member)
+
+    run_scenario(3, play)
+
+
+def test_no_member_is_replaced_without_a_majority():
+    async def play(cluster: Cluster) -> None:
+        _, second, third = cluster.members
+        await kill(second)
+        await kill(third)
+        third.replace_disk(joining("m3", replace=True))
+        assert "it has no leader" in await outcome(third)
+        assert await outcome(second) == ""
+        assert await roles(cluster) == ["m1", "m2", "m3"]
+
+    run_scenario(4, play)
+
+
+def test_a_member_that_cannot_reach_the_peer_ports_is_not_added():
+    async def play(cluster: Cluster) -> None:
+        cluster.network.cut(["new"], ["m2", "m3"])
+        assert "no majority responds at its peer URLs" in await outcome(cluster.add(joining("new")))
+        assert await roles(cluster) == ["m1", "m2", "m3"]
+
+    run_scenario(5, play)
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_a_join_with_a_wrong_peer_url_can_be_repeated_with_the_right_one(
+    monkeypatch, is_interrupted
+):
+    async def play(cluster: Cluster) -> None:
+        member = cluster.add(joining("new", peer_urls=("http://typo:2380",)))
+        member.boot()
+        if is_interrupted:
+            await trio.sleep(5)
+            await kill(member)
+        else:
+            assert "has not reached this member at http://typo:2380" in await outcome(member)
+        assert await roles(cluster) == (["?*", "m1"] if is_interrupted else ["m1"])
+        member.settings = joining("new")
+        assert await outcome(member) == ""
+        await kill(member)
+        assert await outcome(member) == ""
+        assert await roles(cluster) == ["m1", "new"]
+
+    run_scenario(6, play, members=1)
+
+
+def test_a_learner_that_stays_one_is_named_as_the_obstacle():
+    async def play(cluster: Cluster) -> None:
+        async with library(cluster, *cluster.members) as client:
+            other = await client.cluster.add("http://other:2380", learner=True)
+        assert f"wait for {other.id:x} at" in await outcome(cluster.add(joining("new")))
+
+    run_scenario(7, play, members=1)
+
+
+def test_a_member_that_was_removed_while_it_was_down_exits_at_startup():
+    async def play(cluster: Cluster) -> None:
+        async with library(cluster, *cluster.members) as client:
+            added = await client.cluster.add("http://new:2380", learner=True)
+            member = cluster.add(by_hand(cluster))
+            assert await outcome(member) == ""
+            await trio.sleep(2)
+            await kill(member)
+            await client.cluster.remove(added.id)
+        assert "permanently removed" in await outcome(member)
+
+    run_scenario(8, play, members=1)
+
+
+# -- Other starting points
+
+
+def test_restarts_ignore_the_flags_and_first_members_are_ignored():
+    async def play(cluster: Cluster) -> None:
+        stale = {"initial_cluster": {"x": ("http://x:1",)}, "cluster_token": "old", "joins": True}
+        member = cluster.add(joining("new", "gone", "m1", replace=True, **stale))
+        assert await outcome(member) == ""
+        before = member.node.member_id
+        await kill(member)
+        await kill(cluster.members[0])
+        assert await outcome(member) == ""
+        assert member.node.member_id == before
+
+    run_scenario(9, play)
+
+
+def test_a_join_waits_for_an_election():
+    async def play(cluster: Cluster) -> None:
+        leader = await cluster.leader()
+        leader.lose_power()
+        member = cluster.add(joining("new", *(one.name for one in cluster.members)))
+        assert await outcome(member) == ""
+
+    run_scenario(10, play, members=5)
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_voter_that_was_added_by_hand_and_never_started_can_join(size):
+    async def play(cluster: Cluster) -> None:
+        await trio.sleep(HEALTH_INTERVAL + 1)
+        async with library(cluster, *cluster.members) as client:
+            await client.cluster.add("http://new:2380")
+        assert await outcome(cluster.add(joining("new"))) == ""
+        assert (await roles(cluster))[size:] == ["new"]
+
+    run_scenario(11, play, members=size)
+
+
+def test_with_authentication_a_join_needs_root_and_a_restart_does_not():
+    async def play(cluster: Cluster) -> None:
+        async with library(cluster, *cluster.members) as client:
+            await client.auth.add_user("app", "secret")
+            await client.auth.add_user("root", "secret")
+            await client.auth.grant_role("root", "root")
+            await client.auth.enable()
+        member = cluster.add(joining("new"))
+        for user, password in (("", ""), ("app", "secret"), ("root", "wrong")):
+            member.settings = joining("new", join_user=user, join_password=password)
+            assert "joining needs a user with the role root" in await outcome(member)
+        member.settings = joining("new", join_user="root", join_password="secret")
+        assert await outcome(member) == ""
+        await kill(member)
+        member.settings = joining("new")
+        assert await outcome(member) == ""
+        assert await roles(cluster, **ROOT) == ["m1", "m2", "new"]
+
+    run_scenario(12, play, members=2)
+
+
+# -- Learners that are added by hand
+
+
+def by_hand(cluster: Cluster) -> NodeSettings:
+    members = {one.name: one.settings.peer_urls for one in cluster.members}
+    listed = members | {"new": ("http://new:2380",)}
+    return joining("new", join=(), joins=True, initial_cluster=listed)
+
+
+@pytest.mark.parametrize("auto_promote", [False, True])
+@pytest.mark.parametrize("promotes_itself", [False, True])
+def test_only_marked_learners_are_promoted_also_after_restarts(
+    monkeypatch, auto_promote, promotes_itself
+):
+    async def as_in_etcd(parts, log) -> None:
+        pass
+
+    async def play(cluster: Cluster) -> None:
+        await trio.sleep(HEALTH_INTERVAL + 1)
+        async with library(cluster, *cluster.members) as client:
+            await client.cluster.add("http://new:2380", learner=True, auto_promote=auto_promote)
+        for member in cluster.members:
+            await kill(member)
+            member.boot()
+        await cluster.until_serving(SECONDS)
+        await trio.sleep(3)
+        assert await roles(cluster) == ["?*", "m1", "m2", "m3"]
+        assert await outcome(cluster.add(by_hand(cluster))) == ""
+        await trio.sleep(0 if promotes_itself and auto_promote else 3)
+        assert (await roles(cluster))[3:] == ["new" if auto_promote else "new*"]
+
+    if not promotes_itself:
+        monkeypatch.setattr(node_module, "promote_if_due", as_in_etcd)
+    run_scenario(13, play)

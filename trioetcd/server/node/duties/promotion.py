@@ -1,0 +1,44 @@
+"""A leader's duty: promotes learners that were added with `--auto-promote`, once they caught up.
+
+A learner of this release promotes itself at startup (`node/join.py`), whichever program leads.
+This duty is for learners that run etcd or an earlier release.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+import trio
+
+from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.raft.core.ready import Status
+from trioetcd.server.api.services.cluster import ClusterService
+from trioetcd.server.peer.links import Links
+from trioetcd.server.peer.protocol import VERSION
+from trioetcd.wire.errors import EtcdError
+
+CHECK_SECONDS = 1.0  # between checks; a learner that lags by less has caught up
+
+
+async def promote_learners(
+    membership: Membership,
+    raft_status: Callable[[], Status],
+    links: Links,
+    cluster: ClusterService,
+    term: int,
+) -> None:
+    while True:
+        commit = raft_status().commit
+        await trio.sleep(CHECK_SECONDS)
+        for member in membership.all:
+            if not (member.is_learner and member.is_auto_promoted and member.is_started):
+                continue
+            progress, channel = raft_status().peers.get(member.id), links.channel(member.id)
+            if progress is None or progress.match < commit or channel is None:
+                continue
+            with suppress(EtcdError):  # `promote` counts and logs refusals
+                # A connection outlasts its machine by seconds; a dead voter may cost the quorum.
+                metadata = links.introduction(member.id)
+                await channel.unary(VERSION, b"", metadata=metadata, timeout=links.timeouts.ping)
+                await cluster.promote(member.id)

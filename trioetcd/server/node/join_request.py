@@ -1,0 +1,240 @@
+"""`--join`: a member without data has itself added to a running cluster, as a learner.
+
+It makes the calls that an operator would, so the cluster may run etcd or an earlier release.  Each
+attempt starts from the member list, and so continues after an attempt that ended at any point.
+The only change of the voters is the removal of one that is down.  `join.py` has the promotion.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+
+import trio
+
+from trioetcd.actors.cluster.join_checks import (
+    JoinRefused,
+    awaited_voter,
+    check_peer_urls,
+    predecessors,
+)
+from trioetcd.actors.cluster.member import Member
+from trioetcd.client.client import Client, open_client
+from trioetcd.client.transport.endpoints import Retry
+from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.components import Seams
+from trioetcd.server.peer.join import CannotJoin, Joining, PeerReport, ask_reports
+from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.wire import errors
+from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.log import Log
+from trioetcd.wire.tls.factory import TLSError
+
+RETRY_SECONDS = 0.5  # between attempts
+_MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
+_NOT_ROOT = (
+    errors.UserEmpty,
+    errors.UserNotFound,
+    errors.AuthFailed,
+    errors.NoPasswordUser,
+    errors.PermissionDenied,
+)
+
+
+class _Obstacle(Exception):
+    """An attempt has failed for a reason that may pass within `patience` seconds."""
+
+    def __init__(self, text: str, patience: float) -> None:
+        super().__init__(text)
+        self.patience = patience
+
+
+async def request_join(settings: NodeSettings, seams: Seams, log: Log, earlier: int) -> Joining:
+    """Have this member added.  `earlier` is the id of its unfinished join, or 0.
+
+    Raises:
+        CannotJoin: the cluster refuses, or an obstacle has lasted too long.
+    """
+    own = Member(earlier, settings.peer_urls, name=settings.name)
+    async with _open_client(settings, seams) as client:
+        return await _JoinRequest(client, own, settings, seams, log).run()
+
+
+async def withdraw(settings: NodeSettings, seams: Seams, log: Log, member_id: int) -> None:
+    """Remove this learner again, so that it does not keep other members from joining."""
+    async with _open_client(settings, seams) as client:
+        try:
+            await client.with_timeout(settings.request_timeout).cluster.remove(member_id)
+        except EtcdError as error:
+            log.warning("failed to remove this learner; the next join will", error=str(error))
+
+
+@asynccontextmanager
+async def _open_client(settings: NodeSettings, seams: Seams) -> AsyncIterator[Client]:
+    """Raises CannotJoin if the URLs or the TLS files cannot be used."""
+    async with AsyncExitStack() as stack:
+        try:
+            client = await stack.enter_async_context(
+                open_client(
+                    *settings.join,
+                    user=settings.join_user,
+                    password=settings.join_password,
+                    tls=settings.join_tls,
+                    allow_plain=True,
+                    network=seams.network,
+                    retry=Retry(rounds=1),
+                    rng=seams.rng,
+                )
+            )
+        except (ValueError, TLSError) as error:
+            raise CannotJoin(f"cannot use --join: {error}") from error
+        yield client
+
+
+class _JoinRequest:
+    def __init__(
+        self, client: Client, own: Member, settings: NodeSettings, seams: Seams, log: Log
+    ) -> None:
+        self._client = client
+        self._own = own
+        self._settings = settings
+        self._seams = seams
+        self._log = log
+        self._timeouts = PeerTimeouts(settings.election_timeout)
+        self._members: list[Member] = []  # at the last attempt
+        self._last_progress = trio.current_time()
+
+    async def run(self) -> Joining:
+        logged = ""
+        while True:
+            try:
+                return await self._attempt()
+            except JoinRefused as refusal:
+                raise CannotJoin(str(refusal)) from refusal
+            except EtcdError as error:
+                self._raise_if_final(error)
+                text = f"{','.join(self._settings.join)}: {error}"
+                obstacle = _Obstacle(text, self._timeouts.join)
+            except _Obstacle as error:
+                obstacle = error
+            if trio.current_time() - self._last_progress > obstacle.patience:
+                raise CannotJoin(f"cannot join the cluster: {obstacle}")
+            if logged != (logged := str(obstacle)):
+                self._log.warning("waiting to join the cluster", reason=logged)
+            await trio.sleep(RETRY_SECONDS)
+
+    def _raise_if_final(self, error: EtcdError) -> None:
+        if isinstance(error, _NOT_ROOT):
+            raise CannotJoin(
+                f"joining needs a user with the role root ({error}): give --join-user and "
+                "ETCD_JOIN_PASSWORD, or --join-cert and --join-key"
+            ) from error
+        if error.status is Status.UNIMPLEMENTED or isinstance(error, errors.InvalidMemberURLs):
+            raise CannotJoin(
+                f"cannot join the cluster: {error}: --join takes client URLs, and "
+                "--initial-advertise-peer-urls has the form scheme://host:port"
+            ) from error
+
+    async def _attempt(self) -> Joining:
+        cluster_id, members = await self._list_members(linearizable=False)
+        if (awaited := awaited_voter(members, self._own)) is not None:
+            return Joining(cluster_id, awaited.id)
+        cluster_id, members = await self._list_members(linearizable=True)
+        if members != self._members:
+            self._members, self._last_progress = members, trio.current_time()
+        check_peer_urls(members, self._own.peer_urls)
+        leaving = predecessors(members, self._own, replace=self._settings.replace)
+        staying = [member for member in members if member not in leaving]
+        reports = await self._ask_reports(staying, cluster_id)
+        for member in leaving:
+            await self._require_down(member, reports, cluster_id)
+        self._require_majority(members, reports)
+        for member in leaving:
+            await self._client.cluster.remove(member.id)
+            self._log.info("removed the member that this one replaces", id=f"{member.id:x}")
+        added = await self._add_learner(staying, reports)
+        self._log.info("added this member as a learner", id=f"{added:x}")
+        return Joining(cluster_id, added)
+
+    async def _list_members(self, *, linearizable: bool) -> tuple[int, list[Member]]:
+        request = etcdserverpb.MemberListRequest(linearizable=linearizable)
+        try:
+            found = await self._client.cluster.call(
+                _MEMBER_LIST, request, etcdserverpb.MemberListResponse
+            )
+        except (errors.RequestTimeout, errors.NoLeader) as error:
+            text = f"it has no leader ({error}); a majority of its members must run"
+            raise _Obstacle(text, self._timeouts.join) from error
+        return found.header.cluster_id, [Member.from_message(one) for one in found.members]
+
+    async def _ask_reports(
+        self, members: Sequence[Member], cluster_id: int
+    ) -> dict[Member, PeerReport]:
+        seams = self._seams
+        return await ask_reports(
+            seams.network, seams.peer_tls, seams.rng, members, cluster_id, self._timeouts.connect
+        )
+
+    def _require_majority(
+        self, members: Sequence[Member], reports: dict[Member, PeerReport]
+    ) -> None:
+        """Check that this member can talk to a quorum, before it changes anything."""
+        voters = [member for member in members if not member.is_learner]
+        reached = [voter for voter in voters if voter in reports and not reports[voter].error]
+        if 2 * len(reached) <= len(voters):
+            raise _Obstacle(
+                f"no majority responds at its peer URLs ({_failures(reports)}); check these URLs, "
+                "the firewall, the peer certificates and --peer-cert-allowed-cn",
+                self._timeouts.join,
+            )
+
+    async def _require_down(
+        self, member: Member, reports: dict[Member, PeerReport], cluster_id: int
+    ) -> None:
+        """Check that no other member is connected to `member`."""
+        known = [report.connected for report in reports.values() if report.connected is not None]
+        if known:
+            is_running = any(member.id in connected for connected in known)
+        else:  # etcd and earlier releases do not tell
+            is_running = not (await self._ask_reports([member], cluster_id))[member].error
+        if is_running:
+            raise _Obstacle(
+                f"member {_show(member)} is running, and only one that is down can be replaced",
+                self._timeouts.silence,
+            )
+
+    async def _add_learner(
+        self, members: Sequence[Member], reports: dict[Member, PeerReport]
+    ) -> int:
+        try:
+            return await self._add()
+        except errors.UnhealthyCluster as error:
+            failures = _failures(reports) or "members have been connected for under five seconds"
+            raise _Obstacle(f"{error} ({failures})", self._timeouts.join) from error
+        except errors.TooManyLearners as error:
+            learners = [member for member in members if member.is_learner]
+            if any(not one.is_started and not reports[one].error for one in learners):
+                self._last_progress = trio.current_time()  # it is still receiving the data
+            raise _Obstacle(
+                f"{error}: wait for {', '.join(map(_show, learners)) or 'the other one'}, or "
+                "promote or remove it",
+                self._timeouts.join,
+            ) from error
+
+    async def _add(self) -> int:
+        cluster, urls = self._client.cluster, self._own.peer_urls
+        try:
+            return (await cluster.add(*urls, learner=True, auto_promote=True)).id
+        except EtcdError as error:
+            if error.status is not Status.UNIMPLEMENTED:  # as in etcd and earlier releases
+                raise
+        return (await cluster.add(*urls, learner=True)).id
+
+
+def _show(member: Member) -> str:
+    return f"{member.id:x} at {','.join(member.peer_urls)}"
+
+
+def _failures(reports: dict[Member, PeerReport]) -> str:
+    return "; ".join(f"{_show(one)}: {it.error}" for one, it in reports.items() if it.error)
