@@ -7,12 +7,14 @@ sync.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from typing import Protocol
 
 from sortedcontainers import SortedDict
 
 from trioetcd.actors.backend.buckets import ALL, KEY
+from trioetcd.actors.backend.checksums import Checksums, Part, Sums, checksum_of, compare, verified
+from trioetcd.actors.backend.errors import naming
 from trioetcd.wire.go import show_size
 
 Row = tuple[bytes, bytes]
@@ -28,8 +30,13 @@ class MapFull(Exception):
 class Engine(Protocol):
     """An open database with one writer at a time.
 
-    Reads see the state of the last commit before `renew`.
+    Reads see the state of the last commit before `renew`.  They verify no checksums, but raise
+    DatabaseDamaged if they meet a page that makes no sense.
     """
+
+    name: str  # for messages
+    # Why the database could not be opened, if an empty one stands in for it until `adopt`.
+    damage: str
 
     def get(self, bucket: str, key: bytes) -> bytes | None: ...
 
@@ -145,6 +152,29 @@ class Engine(Protocol):
         """
         ...
 
+    # Damage; see `checksums.py`.  These are called outside of a transaction.
+
+    def scrub(self) -> Generator[int, None, None]:
+        """Verify the next parts of the database, and yield their bytes; ends with the pass.
+
+        Close the generator before the next transaction.  Another call continues the pass.
+
+        Raises:
+            DatabaseDamaged: it names the file.
+        """
+        ...
+
+    def check(self) -> None:
+        """Verify the whole database at once.  May block.  Raises DatabaseDamaged."""
+        ...
+
+    def set_aside(self) -> None:
+        """Give up the database for good, and let an empty one stand in for it until `adopt`.
+
+        Renames files, and does not sync: call `sync_swap`.
+        """
+        ...
+
     # A database that another member sends is received, kept, and adopted; see
     # `actors/snapshot/transfer.py`.
 
@@ -201,6 +231,7 @@ class Snapshot(Protocol):
 
         Raises:
             Refused: the snapshot was aborted, because the disk had no space for its copy.
+            DatabaseDamaged: at the latest after the last row.
         """
         ...
 
@@ -236,7 +267,11 @@ def size_fields(engine: Engine) -> dict[str, object]:
 class MemoryEngine:
     """A database in dictionaries, for tests, simulation and members without a disk."""
 
+    name = "the database in memory"
+
     def __init__(self) -> None:
+        self.damage = ""
+        self._checksums = Checksums()
         self._buckets: dict[str, SortedDict] = {name: SortedDict() for name in ALL}
         self._staged: list[tuple[str, bytes, bytes | None]] = []
         self._bytes = 0
@@ -275,12 +310,14 @@ class MemoryEngine:
         for bucket, key, value in self._staged:
             rows = self._buckets[bucket]
             old = rows.get(key)
+            self._checksums.replace(bucket, key, old, value)
             self._bytes -= 0 if old is None else len(key) + len(old)
             if value is None:
                 rows.pop(key, None)
             else:
                 rows[key] = value
                 self._bytes += len(key) + len(value)
+        self._checksums.commit()
         self._staged = []
 
     def renew(self) -> None:
@@ -316,10 +353,29 @@ class MemoryEngine:
         return False  # all of it is in memory
 
     def snapshot(self) -> MemorySnapshot:
-        return MemorySnapshot({name: list(rows.items()) for name, rows in self._buckets.items()})
+        buckets = {name: list(rows.items()) for name, rows in self._buckets.items()}
+        return MemorySnapshot(buckets, self._checksums.sums)
 
     def next_copy(self, *, must: bool = False) -> CopyJob | None:
         return None  # snapshots have lists of their own
+
+    def scrub(self) -> Generator[int, None, None]:
+        with naming(self.name):
+            yield from self._checksums.scrub(self._parts)
+
+    def _parts(self, bucket: str, before: bytes | None) -> Iterator[Part]:
+        rows = self._buckets[bucket]
+        for key in rows.irange(None, before, inclusive=(True, False), reverse=True):
+            yield Part(key, checksum_of([(key, rows[key])]), len(key) + len(rows[key]))
+
+    def check(self) -> None:
+        found = {name: checksum_of(rows.items()) for name, rows in self._buckets.items()}
+        with naming(self.name):
+            compare(found, self._checksums.sums)
+
+    def set_aside(self) -> None:
+        self._become(MemoryEngine())
+        self.damage = f"{self.name} is damaged and was set aside"
 
     def receive(self, durable_index: int) -> Engine:
         for index in [index for index in self._kept if index <= durable_index]:
@@ -343,8 +399,12 @@ class MemoryEngine:
         kept = self._kept.pop(index, None)
         if kept is None:
             return False
-        self._buckets, self._bytes = kept._buckets, kept._bytes
+        self._become(kept)
         return True
+
+    def _become(self, other: MemoryEngine) -> None:
+        self._buckets, self._bytes = other._buckets, other._bytes
+        self._checksums, self.damage = Checksums(other._checksums.sums), other.damage
 
     def close(self) -> None:
         pass
@@ -353,11 +413,13 @@ class MemoryEngine:
 class MemorySnapshot:
     """A copy of all rows."""
 
-    def __init__(self, buckets: dict[str, list[Row]]) -> None:
+    def __init__(self, buckets: dict[str, list[Row]], sums: Sums) -> None:
         self._buckets = buckets
+        self._sums = sums
 
     def rows(self, bucket: str) -> Iterator[Row]:
-        return iter(self._buckets[bucket])
+        with naming(MemoryEngine.name):
+            yield from verified(bucket, self._buckets[bucket], self._sums[bucket])
 
     def close(self) -> None:
         self._buckets = {}

@@ -17,14 +17,18 @@ from __future__ import annotations
 import errno
 import mmap
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import lmdb
 
-from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend import checksums
+from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, KEY, META
+from trioetcd.actors.backend.checksums import StoredSums, Sums
 from trioetcd.actors.backend.engine import Engine, MapFull, Row
+from trioetcd.actors.backend.errors import DatabaseDamaged, damaged, naming
+from trioetcd.actors.backend.errors import UnusableDatabase as UnusableDatabase
 from trioetcd.actors.backend.lmdb_environment import (
     Closeable,
     LMDBSnapshot,
@@ -32,8 +36,7 @@ from trioetcd.actors.backend.lmdb_environment import (
     SnapshotCopy,
     open_environment,
 )
-from trioetcd.actors.backend.lmdb_format import UnusableDatabase as UnusableDatabase
-from trioetcd.actors.backend.lmdb_format import check_database
+from trioetcd.actors.backend.lmdb_format import DatabaseFile, check_database
 from trioetcd.wire.support import portability
 from trioetcd.wire.support.durable_files import (
     create_file,
@@ -50,24 +53,38 @@ INCOMING_NAME = "incoming.lmdb"  # another member's database while it is being r
 INCOMING_SYNC_BYTES = 1 << 20  # of it, written to the disk at once: a millisecond or two
 COPY_SUFFIX = ".copy"  # copy of a slow snapshot; the file is unlinked as soon as it is open
 KEPT_SUFFIX = ".snap.lmdb"  # a received database, after its log index; etcd's is `.snap.db`
+DAMAGED_SUFFIX = ".damaged"  # the last database that was set aside
+STAND_IN_SUFFIX = ".empty"  # stands in for a damaged database; unlinked as soon as it is open
+STAND_IN_MAP_BYTES = 1 << 20
 READ_BYTES = 4 << 20  # read ahead in one call, which releases the GIL
 
 
-def check_file(path: Path) -> None:
-    """Check the file at `path` without LMDB, which would trust its contents.
+def check_file(path: Path) -> Sums:
+    """Check the file at `path` without LMDB, which would trust it, and return its checksums.
 
     Raises:
         UnusableDatabase: LMDB must not open the file.
     """
-    with (
-        open(path, "rb") as file,
-        mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content,
-        memoryview(content) as view,
-    ):
-        try:
-            check_database(view)
-        except UnusableDatabase as error:
-            raise UnusableDatabase(f"{path} {error}") from None
+    with open(path, "rb") as file, naming(path):
+        return _check_open_file(file.fileno())
+
+
+def _check_open_file(file: int) -> Sums:
+    try:  # first, because a sector that cannot be read through the map kills the process
+        for at in range(0, os.fstat(file).st_size, READ_BYTES):
+            portability.read_at(file, READ_BYTES, at)
+    except OSError as error:
+        if error.errno != errno.EIO:
+            raise
+        raise damaged(f"it cannot be read: {error.strerror}") from error
+    with _mapped(file) as data:
+        return check_database(data)
+
+
+def _mapped(file: int) -> mmap.mmap:
+    if not os.fstat(file).st_size:
+        raise damaged("it is empty")
+    return mmap.mmap(file, 0, access=mmap.ACCESS_READ)
 
 
 class LMDBEngine:
@@ -80,30 +97,40 @@ class LMDBEngine:
         fsync: bool = True,
         name: str = FILE_NAME,
         map_bytes: int | None = None,
+        tolerate_damage: bool = False,
     ) -> None:
         """Open or create the database called `name` in `directory`.
 
-        `map_bytes` is the initial address space; the default is FIRST_MAP_BYTES.
+        `map_bytes` is the initial address space; the default is FIRST_MAP_BYTES.  With
+        `tolerate_damage`, an empty database stands in for a damaged one; see `Engine.damage`.
 
         Raises:
             UnusableDatabase: the file is damaged, or not a database of this release.
             OSError: the file cannot be opened.
         """
         self._path = directory / name
+        self.name = str(self._path)
+        self.damage = ""
+        self._set_aside = directory / (name + DAMAGED_SUFFIX)
         self._defragmented = directory / (name + ".defrag")
         self._copy = directory / (name + COPY_SUFFIX)
         self._next: OpenDatabase | None = None  # the database that will replace this one
         self._is_renamed = fsync  # the name is not durable yet; at first this is not known
         self._fsync = fsync
-        self._checked: Path | None = None  # a kept database that was checked already
+        self._map_bytes = map_bytes or FIRST_MAP_BYTES
+        self._checked: dict[Path, Sums] = {}  # the kept database that was checked last
         self._retired: list[Closeable] = []  # files and copies to close on the worker
         remove(self._defragmented)
         self._copy.unlink(missing_ok=True)
         if name == FILE_NAME:
             self._remove_incoming()
-        if self._path.exists() and self._path.stat().st_size:
-            check_file(self._path)
-        self._use(open_environment(self._path, map_bytes or FIRST_MAP_BYTES, fsync=fsync))
+        try:
+            self._use(self._open())
+        except DatabaseDamaged as error:
+            if not tolerate_damage:
+                raise
+            self._use(self._open_stand_in())
+            self.damage = str(error)
         self._is_closed = False
         try:
             self.sync_swap()  # the file may be new, or a process may have died after renaming it
@@ -111,11 +138,30 @@ class LMDBEngine:
             self.close()
             raise
 
+    def _open(self) -> OpenDatabase:
+        sums = None
+        if self._path.exists() and self._path.stat().st_size:
+            sums = check_file(self._path)
+        elif self._set_aside.exists():
+            raise DatabaseDamaged(f"{self._path} is damaged: it was moved to {self._set_aside}")
+        return open_environment(self._path, self._map_bytes, sums, fsync=self._fsync)
+
+    def _open_stand_in(self) -> OpenDatabase:
+        path = self._path.with_name(self._path.name + STAND_IN_SUFFIX)
+        remove(path)
+        try:
+            return open_environment(path, STAND_IN_MAP_BYTES, None, fsync=False)
+        finally:
+            remove(path)
+
     def _use(self, opened: OpenDatabase) -> None:
         self._opened = opened
+        self._checksums = opened.checksums
         self._environment, self._databases = opened.environment, opened.databases
         self._read = self._reader()
-        self._write: lmdb.Transaction | None = None
+        self._write: lmdb.Transaction[bytes] | None = None
+        # By transaction number: a snapshot may begin just before or after a commit on the worker.
+        self._recent_sums = {self._read.id(): opened.checksums.sums}
 
     # -- Reads
 
@@ -124,14 +170,31 @@ class LMDBEngine:
         return self._environment.begin(db=self._databases[KEY])
 
     def get(self, bucket: str, key: bytes) -> bytes | None:
-        value: bytes | None = self._read.get(key, db=self._databases[bucket])
+        try:
+            value: bytes | None = self._read.get(key, db=self._databases[bucket])
+        except lmdb.Error as error:
+            raise self._read_error(error) from error
         return value
 
     def rows(self, revisions: list[bytes]) -> Iterator[bytes | None]:
-        return map(self._read.get, revisions)
+        try:
+            yield from map(self._read.get, revisions)
+        except lmdb.Error as error:
+            raise self._read_error(error) from error
 
     def scan(
         self, bucket: str, start: bytes, stop: bytes | None, limit: int, max_bytes: int = 1 << 62
+    ) -> list[Row]:
+        try:
+            return self._scan(bucket, start, stop, limit, max_bytes)
+        except lmdb.Error as error:
+            raise self._read_error(error) from error
+
+    def _read_error(self, error: lmdb.Error) -> DatabaseDamaged:
+        return DatabaseDamaged(f"{self._path} is damaged: {error}")
+
+    def _scan(
+        self, bucket: str, start: bytes, stop: bytes | None, limit: int, max_bytes: int
     ) -> list[Row]:
         rows: list[Row] = []
         size = 0
@@ -156,6 +219,7 @@ class LMDBEngine:
         with self._write_errors():
             self._environment.reader_check()  # a killed reader keeps pages in use
             self._write = self._environment.begin(write=True)
+        self._checksums.begin()
 
     def append(self, bucket: str, rows: list[Row]) -> None:
         assert self._write is not None
@@ -163,6 +227,7 @@ class LMDBEngine:
             _, added = cursor.putmulti(rows, append=True)
         # LMDB silently skips rows that do not come after the last one.
         invariant(added == len(rows), "appended rows come last", bucket=bucket, first=rows[0][0])
+        self._checksums.append(bucket, rows)
 
     def write(self, bucket: str, changes: Iterable[tuple[bytes, bytes | None]]) -> None:
         assert self._write is not None
@@ -170,17 +235,22 @@ class LMDBEngine:
         with self._write_errors():
             for key, value in changes:
                 if value is None:
-                    self._write.delete(key, db=database)
+                    old = self._write.pop(key, db=database)
                 else:
-                    self._write.put(key, value, db=database)
+                    old = self._write.replace(key, value, db=database)
+                self._checksums.replace(bucket, key, old, value)
 
     def commit(self) -> None:
         assert self._write is not None
+        sums = self._checksums.next_sums
+        self._recent_sums = {self._write.id() - 1: self._checksums.sums, self._write.id(): sums}
         try:
+            _store_sums(self._opened, self._write, sums)
             self._write.commit()
         except lmdb.Error as error:
             raise self._write_error(error) from error
         self._write = None
+        self._checksums.commit()
 
     @contextmanager
     def _write_errors(self) -> Iterator[None]:
@@ -255,18 +325,30 @@ class LMDBEngine:
                 sync_large_file(file)
             finally:
                 os.close(file)
-            self._next = self._open_replacement(self._defragmented)
+            self._next = self._open_copy()
         except (lmdb.Error, OSError) as error:
             remove(self._defragmented)
             raise OSError(f"cannot copy {self._path}: {error}") from error
 
-    def _open_replacement(self, path: Path) -> OpenDatabase:
+    def _open_copy(self) -> OpenDatabase:
+        """Open the compact copy, and stamp its checksums: its transactions are numbered anew."""
+        opened = self._open_replacement(self._defragmented, self._checksums.sums)
+        try:
+            with opened.environment.begin(write=True) as transaction:
+                _store_sums(opened, transaction, self._checksums.sums)
+        except lmdb.Error:
+            opened.close()
+            raise
+        return opened
+
+    def _open_replacement(self, path: Path, sums: Sums) -> OpenDatabase:
         """Open the database that will replace this one.
 
         Raises:
             OSError: there is no address space for two maps.
         """
-        return open_environment(path, self._opened.map_bytes, fsync=self._fsync)
+        map_bytes = max(self._opened.map_bytes, self._map_bytes if self.damage else 0)
+        return open_environment(path, map_bytes, sums, fsync=self._fsync)
 
     def swap(self) -> None:
         assert self._next is not None
@@ -286,6 +368,10 @@ class LMDBEngine:
         except OSError:
             self._retire(opened)
             raise
+        self._switch_to(opened)
+        self.damage = ""
+
+    def _switch_to(self, opened: OpenDatabase) -> None:
         self._is_renamed = True
         self._read.abort()
         old = self._opened
@@ -305,6 +391,25 @@ class LMDBEngine:
             self._is_renamed = False  # a failed sync is not repeated
             sync_directory(self._path.parent)
 
+    # -- Damage
+
+    def scrub(self) -> Generator[int, None, None]:
+        with naming(self._path), _mapped(self._opened.file) as data:
+            file = DatabaseFile(data)
+            if file.transaction != max(self._recent_sums):
+                raise damaged("its meta pages have changed")
+            yield from self._checksums.scrub(file.parts)
+
+    def check(self) -> None:
+        with naming(self._path):
+            checksums.compare(_check_open_file(self._opened.file), self._checksums.sums)
+
+    def set_aside(self) -> None:
+        if self._path.exists():
+            replace_file(self._path, self._set_aside)
+        self._switch_to(self._open_stand_in())
+        self.damage = f"{self._path} is damaged: it was moved to {self._set_aside}"
+
     # -- Snapshots
 
     def read_ahead(self, at: int, size: int) -> bool:
@@ -314,7 +419,10 @@ class LMDBEngine:
         return end < os.fstat(file).st_size
 
     def snapshot(self) -> LMDBSnapshot:
-        return LMDBSnapshot(self._opened, self._retire)
+        return LMDBSnapshot(self._opened, self._retire, self.name, self._sums_at)
+
+    def _sums_at(self, transaction: int) -> Sums | None:
+        return self._recent_sums.get(transaction)
 
     def next_copy(self, *, must: bool = False) -> SnapshotCopy | None:
         # Also copy before the map has to grow, when commits would have to wait for the copies.
@@ -368,16 +476,15 @@ class LMDBEngine:
         if not kept.exists():
             return None
         opened = LMDBEngine(kept.parent, fsync=False, name=kept.name)
-        self._checked = kept
+        self._checked = {kept: opened._checksums.sums}
         return opened
 
     def prepare(self, index: int) -> bool:
         kept = self._kept(index)
         if not kept.exists():
             return False
-        if kept != self._checked:
-            check_file(kept)
-        self._next = self._open_replacement(kept)
+        sums = self._checked.pop(kept) if kept in self._checked else check_file(kept)
+        self._next = self._open_replacement(kept, sums)
         return True
 
     def adopt(self, index: int) -> bool:
@@ -436,6 +543,12 @@ class NewDatabase(LMDBEngine):
             self.sync()
         finally:
             super().close()
+
+
+def _store_sums(opened: OpenDatabase, transaction: lmdb.Transaction[bytes], sums: Sums) -> None:
+    index = transaction.get(CONSISTENT_INDEX, b"", db=opened.databases[META])
+    stored = StoredSums(transaction.id(), int.from_bytes(index, "big") % (1 << 64), sums)
+    transaction.put(checksums.ROW_KEY, stored.encode(), db=opened.databases[checksums.TREE])
 
 
 def lock_of(path: Path) -> Path:

@@ -25,7 +25,10 @@ from typing import Protocol
 import lmdb
 
 from trioetcd.actors.backend.buckets import ALL
+from trioetcd.actors.backend.checksums import Checksums, Sums, verified
 from trioetcd.actors.backend.engine import Row
+from trioetcd.actors.backend.errors import damaged, naming
+from trioetcd.actors.backend.lmdb_format import META_PAGES, TREES
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.support import durable_files, portability
 
@@ -49,6 +52,7 @@ class OpenDatabase:
     file: int  # descriptor of the data file, for reading and syncing
     map_bytes: int
     page_bytes: int
+    checksums: Checksums
     is_replaced: bool = False  # whether this is not the member's current database
     snapshots: dict[LMDBSnapshot, None] = field(default_factory=dict)
 
@@ -77,8 +81,10 @@ class OpenDatabase:
         os.close(self.file)
 
 
-def open_environment(path: Path, map_bytes: int, *, fsync: bool) -> OpenDatabase:
+def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bool) -> OpenDatabase:
     """Open or create a file with a map of `map_bytes`, or less if address space is limited.
+
+    `sums` are the checksums of its rows; None for a new file.
 
     Raises:
         OSError: the file cannot be opened.
@@ -98,7 +104,7 @@ def open_environment(path: Path, map_bytes: int, *, fsync: bool) -> OpenDatabase
             str(path),
             subdir=False,
             map_size=map_bytes,
-            max_dbs=len(ALL),
+            max_dbs=len(TREES),
             max_readers=MAX_READERS,
             max_spare_txns=2,
             sync=fsync,
@@ -106,7 +112,7 @@ def open_environment(path: Path, map_bytes: int, *, fsync: bool) -> OpenDatabase
             lib_version=LIB_VERSION,
         )
         try:
-            databases = {name: environment.open_db(name.encode()) for name in ALL}
+            databases = {name: environment.open_db(name.encode()) for name in TREES}
             file = os.open(path, os.O_RDWR)
         except (lmdb.Error, OSError):
             environment.close()
@@ -115,7 +121,8 @@ def open_environment(path: Path, map_bytes: int, *, fsync: bool) -> OpenDatabase
         raise OSError(f"cannot open {path}: {NO_ADDRESS_SPACE}") from error
     except (lmdb.Error, OSError) as error:
         raise OSError(f"cannot open {path}: {error}") from error
-    return OpenDatabase(environment, databases, file, map_bytes, environment.stat()["psize"])
+    page_bytes = environment.stat()["psize"]
+    return OpenDatabase(environment, databases, file, map_bytes, page_bytes, Checksums(sums))
 
 
 def allocate(path: Path, size: int) -> None:
@@ -134,7 +141,6 @@ def allocate(path: Path, size: int) -> None:
 
 MIN_GROWTH_BYTES = 8 << 20  # growth of the database before a snapshot is copied
 GROWTH_PART = 16  # the growth must also be this part of the database: 1/16
-META_PAGES = 2
 READ_BYTES = 1 << 20  # copied at a time where the kernel has no copy_file_range
 NO_KERNEL_COPY = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 
@@ -152,11 +158,16 @@ Retire = Callable[[Closeable], None]
 class LMDBSnapshot:
     """A Snapshot of an LMDB file."""
 
-    def __init__(self, opened: OpenDatabase, retire: Retire) -> None:
+    def __init__(
+        self, opened: OpenDatabase, retire: Retire, name: str, sums_at: Callable[[int], Sums | None]
+    ) -> None:
+        """`sums_at` returns the checksums after the commit with a transaction number."""
+        self._name = name
         self.copy: SnapshotCopy | None = None  # the copy while it is being made
         self._retire = retire
         self._abort_reason = "the snapshot is closed"
         transaction = self._read(opened)
+        self._sums = sums_at(transaction.id())
         self.size = opened.size()  # after the transaction began, since a commit may end at any time
         # Commits write the two meta pages in turn, so this one is unchanged until the second commit
         # from now.
@@ -174,7 +185,17 @@ class LMDBSnapshot:
 
         Raises:
             Refused: the snapshot was aborted.
+            DatabaseDamaged: at the latest after the last row.
         """
+        with naming(self._name):
+            if self._sums is None:
+                raise damaged("its meta pages have changed")
+            try:
+                yield from verified(bucket, self._stored_rows(bucket), self._sums[bucket])
+            except lmdb.Error as error:
+                raise damaged(str(error)) from error
+
+    def _stored_rows(self, bucket: str) -> Iterator[Row]:
         last: bytes | None = None
         while (transaction := self._transaction) is not None:
             with transaction.cursor(db=self.opened.databases[bucket]) as cursor:
@@ -317,6 +338,7 @@ class SnapshotCopy:
             self._file,
             self._size,
             self._source.page_bytes,
+            Checksums(),  # unused: the snapshot has its own
             is_replaced=True,
         )
 

@@ -1,190 +1,303 @@
-"""LMDB format check: whether a file is an intact LMDB database, without using LMDB.
+"""LMDB format check: validates a file's pages and computes its checksums, without using LMDB.
 
 LMDB trusts its files.  It maps them and follows page numbers wherever they lead, so a truncated or
 altered file kills the process with SIGBUS instead of an error, and LMDB has no function that
 validates a file.  Therefore every reachable page is checked first: it is inside the file, it has
-the expected kind, and its contents lie within it.  This takes less than a second for a million
-rows.  No row is ever read this way, and files of another format version are rejected.
+the expected kind, its contents lie within it, and a search finds its keys.  Every other page must
+be in the free list, once.  Files of another format version are rejected.
 
 Format (0.9, 64-bit, little-endian): pages 0 and 1 have a meta record each, and the one with the
 higher transaction number counts.  It names the root pages of two B-trees: the free list, and the
 main tree, whose rows are the named databases, each again a tree with a root. Pages contain nodes.
 The table of their offsets grows from the front of the page, and the nodes grow from the back.  A
-value that is too large for a node has pages of its own. The order of keys and the list of free
-pages are not checked.
+value that is too large for a node has pages of its own.
 
-Pure.  Source: LMDB libraries/liblmdb/mdb.c (MDB_page, MDB_node, MDB_db, MDB_meta).
+Pure.  Source: LMDB libraries/liblmdb/mdb.c (MDB_page, MDB_node, MDB_db, MDB_meta, mdb_audit).
 """
 
 from __future__ import annotations
 
 import struct
+from collections import Counter
 from collections.abc import Iterator
+from mmap import mmap
 from typing import NamedTuple
+
+from google_crc32c import value as crc32c
+
+from trioetcd.actors.backend import checksums
+from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
+from trioetcd.actors.backend.checksums import Part, StoredSums, Sums
+from trioetcd.actors.backend.errors import DatabaseDamaged, UnusableDatabase, damaged
 
 MAGIC = 0xBEEFC0DE
 DATA_VERSION = 1  # LMDB 0.9; py-lmdb also includes 1.0, which writes another version
 NO_PAGE = (1 << 64) - 1  # the root of an empty tree
+META_PAGES = 2
+TREES = (*ALL, checksums.TREE)  # the named databases
 
 _META = struct.Struct("<16xII8xQ48s48sQQ")  # magic, version, map size, free list, main, last, txn
-_TREE = struct.Struct("<IHHQQQQQ")  # pad, flags, depth, branch, leaf, overflow pages, rows, root
+_TREE = struct.Struct("<IHHQQQQQ")
 _PAGE = struct.Struct("<QHHHH")  # number, pad, flags, lower, upper
 _OVERFLOW = struct.Struct("<QHHI")  # number, pad, flags, pages
-_NODE = struct.Struct("<HHHH")  # low, high, flags, key size
-_PAGE_NUMBER = struct.Struct("<Q")
+_NODE = struct.Struct("<IHH")  # size of the value or low bits of the child, flags, key size
+_NUMBER = struct.Struct("<Q")
 
-_BRANCH, _LEAF, _LARGE, _DIRTY = 0x01, 0x02, 0x04, 0x10  # flags of a page
+_PAGE_SIZES = [1 << bits for bits in range(9, 17)]
+_BRANCH, _LEAF, _LARGE, _IS_META = 0x01, 0x02, 0x04, 0x08  # flags of a page
 _VALUE_ELSEWHERE, _IS_TREE = 0x01, 0x02  # flags of a node
-
-
-class UnusableDatabase(Exception):
-    """A file that LMDB must not open.  The message says why, and names a remedy if there is one."""
+_TREE_FLAGS, _INTEGER_KEYS = 0x7E, 0x08  # the free list's other flags are the environment's
+_MAX_DEPTH = 32  # LMDB's limit
 
 
 class _Tree(NamedTuple):
     """A B-tree, as described by the row that names it."""
 
+    pad: int  # the page size, in the record of the free list
+    flags: int
     depth: int
+    branch_pages: int
+    leaf_pages: int
+    large_pages: int
+    rows: int
     root: int
 
     @staticmethod
     def of(record: bytes) -> _Tree:
-        _, _, depth, _, _, _, _, root = _TREE.unpack(record)
-        return _Tree(depth, root)
+        if len(record) != _TREE.size:
+            raise damaged("the record of a tree")
+        return _Tree(*_TREE.unpack(record))
 
 
-def _check_kind(head: bytes) -> int:
-    """Return the page size of the database that begins with `head` (100 bytes or more).
+_EMPTY = _Tree(0, 0, 0, 0, 0, 0, 0, NO_PAGE)
+
+
+def check_database(data: bytes | mmap) -> Sums:
+    """Check every page of a file, and return the checksums of its rows.
+
+    They are compared with the stored ones, unless an earlier release has written the file last.
 
     Raises:
-        UnusableDatabase: the file is not an LMDB database, or has another data version.
+        DatabaseDamaged: the file is damaged.
+        UnusableDatabase: the file has another format version.
     """
-    if len(head) < _META.size or _META.unpack_from(head)[0] != MAGIC:
-        raise UnusableDatabase("is not an LMDB database")
-    version = _META.unpack_from(head)[1]
-    if version != DATA_VERSION:
+    file = DatabaseFile(data)
+    meta = list(file.rows(META))
+    sums = {name: file.checksum(name) for name in ALL if name != META}
+    sums[META] = checksums.checksum_of(meta)
+    index = int.from_bytes(dict(meta).get(CONSISTENT_INDEX, b""), "big")
+    for stored in [StoredSums.decode(*row) for row in file.rows(checksums.TREE)]:
+        if not stored.is_outdated(file.transaction, index):
+            checksums.compare(sums, stored.sums)
+    file.check_free_list()
+    return sums
+
+
+def _page_size(data: bytes | mmap) -> int:
+    """Raises UnusableDatabase."""
+    if not _is_meta(data, 0):
+        if any(_is_meta(data, size) for size in _PAGE_SIZES):
+            raise damaged("page 0 is no meta page")
+        if len(data) < _META.size or _META.unpack_from(data)[0] != MAGIC:
+            raise DatabaseDamaged("is not an LMDB database")
         raise UnusableDatabase(
-            f"was written by an LMDB with data version {version}; "
+            f"was written by an LMDB with data version {_META.unpack_from(data)[1]}; "
             f"this release reads version {DATA_VERSION} (LMDB 0.9)"
         )
-    page_bytes: int = _TREE.unpack(_META.unpack_from(head)[3])[0]
-    if page_bytes < 512 or page_bytes > 65536 or page_bytes & (page_bytes - 1):
-        raise UnusableDatabase(f"is damaged: it claims pages of {page_bytes} bytes")
+    page_bytes = _Tree.of(_META.unpack_from(data)[3]).pad
+    if page_bytes not in _PAGE_SIZES:
+        raise damaged(f"it claims pages of {page_bytes} bytes")
     return page_bytes
 
 
-def check_database(data: memoryview) -> int:
-    """Check every reachable page of a file, and return the number of bytes in use.
-
-    Raises:
-        UnusableDatabase: the file is not an LMDB database, or is damaged.
-    """
-    page_bytes = _check_kind(bytes(data[: _META.size]))
-    check = _Checker(data, page_bytes)
-    try:
-        free, main = check.newest_trees()
-        for _ in check.rows(free):
-            pass
-        for record in check.rows(main):
-            for _ in check.rows(_Tree.of(record)):
-                pass
-    except struct.error as error:
-        raise UnusableDatabase(f"is damaged: {error}") from error
-    return (check.seen.count(1) + 2) * page_bytes
+def _is_meta(data: bytes | mmap, at: int) -> bool:
+    return (
+        at + _META.size <= len(data)
+        and _META.unpack_from(data, at)[:2] == (MAGIC, DATA_VERSION)
+        and _PAGE.unpack_from(data, at)[2] == _IS_META
+    )
 
 
-class _Checker:
-    """A walk through all trees of a file."""
+class DatabaseFile:
+    """One walk through the trees of a file's last commit.  All methods raise DatabaseDamaged."""
 
-    def __init__(self, data: memoryview, page_bytes: int) -> None:
+    def __init__(self, data: bytes | mmap) -> None:
         self._data = data
-        self._page_bytes = page_bytes
-        self._pages = len(data) // page_bytes
-        self.seen = bytearray(self._pages)  # 1 for pages that were reached
+        self._page_bytes = _page_size(data)
+        self._pages = len(data) // self._page_bytes
+        self._seen = bytearray(self._pages)  # 1 for pages that were reached
+        self._counts: Counter[int] = Counter()  # of the present tree: pages by kind; 0: rows
+        self.transaction, self._last_page, self._free, main = self._newest_meta()
+        self._trees = {name: _Tree.of(row) for name, row in self._rows(main, _IS_TREE)}
+        names = {name.encode() for name in TREES}
+        if self._trees.keys() - names and names - self._trees.keys():
+            raise damaged("the name of a tree")
 
-    def newest_trees(self) -> tuple[_Tree, _Tree]:
-        """Return the free list and the main tree of the newer meta page."""
-        if self._pages < 2:
-            raise UnusableDatabase("is damaged: it ends inside its first two pages")
-        found = []
-        for number in (0, 1):
-            magic, version, _, free, main, _, transaction = _META.unpack_from(
-                self._data, number * self._page_bytes
-            )
-            if (magic, version) != (MAGIC, DATA_VERSION):
-                raise UnusableDatabase(f"is damaged: page {number} is no meta page")
-            found.append((transaction, _Tree.of(free), _Tree.of(main)))
-        _, free_list, main_tree = max(found, key=lambda each: each[0])
-        return free_list, main_tree
+    def _newest_meta(self) -> tuple[int, int, _Tree, _Tree]:
+        if self._pages < META_PAGES:
+            raise damaged("it ends inside its first two pages")
+        if not _is_meta(self._data, self._page_bytes):
+            raise damaged("page 1 is no meta page")
+        even, odd = (_META.unpack_from(self._data, at) for at in (0, self._page_bytes))
+        # Commits write the pages in turn; a new file has 0 in both.
+        if (even[-1], odd[-1]) != (0, 0) and (even[-1] % 2 or abs(even[-1] - odd[-1]) != 1):
+            raise damaged("the transaction numbers of its meta pages")
+        *_, free, main, last_page, transaction = odd if odd[-1] > even[-1] else even
+        if _Tree.of(free).pad != self._page_bytes:
+            raise damaged("the page sizes of its meta pages")
+        return transaction, last_page, _Tree.of(free), _Tree.of(main)
 
-    def rows(self, tree: _Tree) -> Iterator[bytes]:
-        """Walk a tree, and yield the rows in it that are trees themselves."""
-        if tree.root == NO_PAGE:
+    # -- Trees
+
+    def checksum(self, bucket: str) -> int:
+        """Check a whole bucket, and return the checksum of its rows."""
+        return sum(part.checksum for part in self.parts(bucket, None))
+
+    def rows(self, name: str) -> Iterator[tuple[bytes, bytes]]:
+        """Check a whole tree, and yield its rows."""
+        return self._rows(self._trees.get(name.encode(), _EMPTY))
+
+    def parts(self, bucket: str, before: bytes | None) -> Iterator[Part]:
+        """Read rows for their checksums; a `checksums.Parts`.  The hot loop of a startup."""
+        data, page_bytes, unpack = self._data, self._page_bytes, _NODE.unpack_from
+        for at, nodes in self._leaves(self._trees.get(bucket.encode(), _EMPTY), before):
+            page, checksum = data[at : at + page_bytes], 0
+            for node in reversed(nodes):
+                size, flags, key_bytes = unpack(page, node)
+                end = node + 8 + key_bytes + size
+                if not flags and end <= page_bytes:
+                    checksum += crc32c(page[node + 8 : end])  # the key, then the value
+                else:  # a part of its own, since a page may have hundreds of large values
+                    key, value = self._row(at, node)
+                    yield Part(key, checksum + crc32c(key + value), len(value))
+                    checksum = 0
+            yield Part(self._key(at, nodes[0]), checksum, page_bytes)
+
+    def check_free_list(self) -> None:
+        """Check that the free pages are exactly those that no tree has.  Call it last."""
+        for name in self._trees.keys() - {name.encode() for name in TREES}:
+            for _ in self._rows(self._trees[name]):  # a later release's
+                pass
+        free: list[int] = []
+        for key, value in self._rows(self._free):
+            count = int.from_bytes(value[: _NUMBER.size], "little")
+            if int.from_bytes(key, "little") > self.transaction or len(value) < 8 * (count + 1):
+                raise damaged("a row of its free list")
+            free += struct.unpack_from(f"<{count}Q", value, _NUMBER.size)
+        seen = self._seen
+        # The last pages may be free without ever having been written.
+        if (
+            META_PAGES + seen.count(1) + len(free) != self._last_page + 1
+            or len(set(free)) != len(free)
+            or not all(META_PAGES <= page <= self._last_page for page in free)
+            or any(seen[page] for page in free if page < len(seen))
+        ):
+            raise damaged("its free list does not match the pages in use")
+
+    def _rows(self, tree: _Tree, flags: int = 0) -> Iterator[tuple[bytes, bytes]]:
+        for at, nodes in self._leaves(tree, None):
+            for node in nodes:
+                yield self._row(at, node, flags)
+
+    def _leaves(self, tree: _Tree, before: bytes | None) -> Iterator[tuple[int, tuple[int, ...]]]:
+        """Yield the position and the nodes of each leaf, the last first, without later keys."""
+        is_free_list = tree is self._free
+        counts = self._counts
+        counts.clear()
+        if (
+            tree.flags & _TREE_FLAGS != (_INTEGER_KEYS if is_free_list else 0)
+            or (tree.root == NO_PAGE) != (tree.depth == 0)
+            or tree.depth > _MAX_DEPTH
+        ):
+            raise damaged("the record of a tree")
+        if tree.depth:
+            order = -1 if is_free_list else 1  # little-endian numbers compare from their end
+            yield from self._subtree(tree.root, tree.depth, b"", None, before, order)
+        found = counts[_BRANCH], counts[_LEAF], counts[_LARGE], counts[0]
+        if before is None and found != tree[3:7]:
+            raise damaged(f"the tree at page {tree.root} has lost or gained rows or pages")
+
+    def _subtree(
+        self,
+        number: int,
+        depth: int,
+        low: bytes,
+        high: bytes | None,
+        before: bytes | None,
+        order: int,
+    ) -> Iterator[tuple[int, tuple[int, ...]]]:
+        """Like `_leaves`, below a page to which searches for low <= key < high lead."""
+        at, nodes = self._nodes(number, _BRANCH if depth > 1 else _LEAF)
+        if depth == 1:
+            first, last = self._key(at, nodes[0])[::order], self._key(at, nodes[-1])[::order]
+            if not low <= first <= last or (high is not None and last >= high):
+                raise damaged(f"the keys of page {number} are out of order")
+            self._counts[0] += len(nodes)
+            if before is not None and last >= before:
+                nodes = tuple(node for node in nodes if self._key(at, node) < before)
+            if nodes:
+                yield at, nodes
             return
-        level = [tree.root]
-        for _ in range(tree.depth - 1):
-            level = [child for number in level for child in self._children(number)]
-        for number in level:
-            yield from self._leaf(number)
+        children = [_NODE.unpack_from(self._data, at + node) for node in nodes]
+        used = sum(_NODE.size + key_bytes + key_bytes % 2 for _, _, key_bytes in children)
+        if min(nodes) + used != self._page_bytes:
+            raise damaged(f"a node of page {number}")
+        for position in reversed(range(len(nodes))):
+            key = self._key(at, nodes[position])[::order] if position else low
+            if before is None or key < before:
+                child = children[position][0] | children[position][1] << 32
+                yield from self._subtree(child, depth - 1, key, high, before, order)
+            high = key
+
+    # -- Pages
 
     def _page(self, number: int, kind: int) -> int:
         """Mark a page as reached, and return its position in the file."""
-        if not 2 <= number < self._pages:
-            raise UnusableDatabase(
-                f"is damaged: page {number} is needed, but it ends after {self._pages} pages"
-            )
+        if not META_PAGES <= number < self._pages:
+            raise damaged(f"page {number} is needed, but it ends after {self._pages} pages")
         at = number * self._page_bytes
-        own, _, flags, *_ = _PAGE.unpack_from(self._data, at)
-        if own != number or flags & ~_DIRTY != kind or self.seen[number]:
-            raise UnusableDatabase(f"is damaged: page {number} is not what it should be")
-        self.seen[number] = 1
+        own, _, flags, _, _ = _PAGE.unpack_from(self._data, at)
+        if own != number or flags != kind or self._seen[number] or number > self._last_page:
+            raise damaged(f"page {number} is not what it should be")
+        self._seen[number] = 1
+        self._counts[kind] += 1
         return at
 
     def _nodes(self, number: int, kind: int) -> tuple[int, tuple[int, ...]]:
         """Return the position of a page, and the offsets of its nodes."""
         at = self._page(number, kind)
         _, _, _, lower, upper = _PAGE.unpack_from(self._data, at)
-        if not _PAGE.size <= lower <= upper <= self._page_bytes:
-            raise UnusableDatabase(f"is damaged: the bounds of page {number}")
+        if not _PAGE.size < lower <= upper <= self._page_bytes or lower % 2:
+            raise damaged(f"the bounds of page {number}")
         nodes = struct.unpack_from(f"<{(lower - _PAGE.size) // 2}H", self._data, at + _PAGE.size)
-        if nodes and (min(nodes) < upper or max(nodes) > self._page_bytes - _NODE.size):
-            raise UnusableDatabase(f"is damaged: a node of page {number}")
+        if min(nodes) != upper or max(nodes) > self._page_bytes - _NODE.size:
+            raise damaged(f"a node of page {number}")
         return at, nodes
 
-    def _children(self, number: int) -> Iterator[int]:
-        at, nodes = self._nodes(number, _BRANCH)
-        for node in nodes:
-            low, high, top, key_bytes = _NODE.unpack_from(self._data, at + node)
-            if node + _NODE.size + key_bytes > self._page_bytes:
-                raise UnusableDatabase(f"is damaged: a node of page {number}")
-            yield low | high << 16 | top << 32
+    def _key(self, at: int, node: int) -> bytes:
+        start = at + node + _NODE.size
+        return self._data[start : start + _NODE.unpack_from(self._data, at + node)[2]]
 
-    def _leaf(self, number: int) -> Iterator[bytes]:
-        at, nodes = self._nodes(number, _LEAF)
-        data, page_bytes, unpack = self._data, self._page_bytes, _NODE.unpack_from
-        for node in nodes:
-            low, high, flags, key_bytes = unpack(data, at + node)
-            size = low | high << 16
-            value = node + 8 + key_bytes
-            if not flags:
-                if value + size > page_bytes:
-                    raise UnusableDatabase(f"is damaged: a row of page {number}")
-            elif flags == _VALUE_ELSEWHERE and value + _PAGE_NUMBER.size <= page_bytes:
-                self._large(_PAGE_NUMBER.unpack_from(data, at + value)[0], size)
-            elif flags == _IS_TREE and size == _TREE.size and value + size <= page_bytes:
-                yield bytes(data[at + value : at + value + size])
-            else:
-                raise UnusableDatabase(f"is damaged: a row of page {number}")
+    def _row(self, at: int, node: int, expected_flags: int = 0) -> tuple[bytes, bytes]:
+        size, flags, key_bytes = _NODE.unpack_from(self._data, at + node)
+        value, end = at + node + _NODE.size + key_bytes, at + self._page_bytes
+        if flags == _VALUE_ELSEWHERE and value + _NUMBER.size <= end:
+            value = self._large(_NUMBER.unpack_from(self._data, value)[0], size)
+        elif flags != expected_flags or value + size > end:
+            raise damaged(f"a row of page {at // self._page_bytes}")
+        return self._key(at, node), self._data[value : value + size]
 
-    def _large(self, number: int, size: int) -> None:
-        """Check a value that has pages of its own, after one page header."""
+    def _large(self, number: int, size: int) -> int:
+        """Check a value that has pages of its own, and return its position."""
         at = self._page(number, _LARGE)
         pages = _OVERFLOW.unpack_from(self._data, at)[3]
         rest = slice(number + 1, number + pages)
         if (
             pages * self._page_bytes < _PAGE.size + size
-            or rest.stop > self._pages
-            or any(self.seen[rest])
+            or rest.stop > min(self._pages, self._last_page + 1)
+            or any(self._seen[rest])
         ):
-            raise UnusableDatabase(f"is damaged: a large value in page {number}")
-        self.seen[rest] = b"\1" * (pages - 1)
+            raise damaged(f"a large value in page {number}")
+        self._seen[rest] = b"\1" * (pages - 1)
+        self._counts[_LARGE] += pages - 1
+        return at + _PAGE.size

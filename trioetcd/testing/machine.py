@@ -19,6 +19,7 @@ import outcome
 import trio
 
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.wal.disk import Lock, ReadableFile, WritableFile
 from trioetcd.testing.disk import SimulatedDisk
 
@@ -167,7 +168,25 @@ class SimulatedEngine(MemoryEngine):
         super().__init__()
         self._mount = mount
         if before is not None:
-            self._buckets, self._bytes, self._kept = before._buckets, before._bytes, before._kept
+            self._become(before)
+            self._kept = before._kept
+            try:
+                self.check()
+            except DatabaseDamaged as error:
+                self._become(MemoryEngine())
+                self.damage = str(error)
+
+    def flip_bit(self, rng: random.Random) -> None:
+        """Damage a stored value."""
+        rows = rng.choice([rows for rows in self._buckets.values() if any(rows.values())])
+        key = rng.choice([key for key, value in rows.items() if value])
+        value = bytearray(rows[key])
+        value[rng.randrange(len(value))] ^= 1 << rng.randrange(8)
+        rows[key] = bytes(value)
+
+    def set_aside(self) -> None:
+        self._mount.touch()
+        super().set_aside()
 
     def commit(self) -> None:
         self._mount.sync()

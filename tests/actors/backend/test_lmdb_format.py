@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.errors import UnusableDatabase
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
-from trioetcd.actors.backend.lmdb_format import UnusableDatabase, check_database
+from trioetcd.actors.backend.lmdb_format import check_database
 
 PAGE = 4096
 
@@ -35,22 +36,21 @@ def database(tmp_path_factory: pytest.TempPathFactory) -> bytes:
         engine.write(bucket, changes)
         engine.commit()
         engine.renew()
-    in_use = engine.size_in_use()
     engine.close()
     data = (directory / FILE_NAME).read_bytes()
-    assert in_use <= check_database(memoryview(data)) < in_use + 64 * PAGE  # and the free list
+    check_database(data)
     return data
 
 
 def refusal(data: bytes) -> str:
     with pytest.raises(UnusableDatabase) as caught:
-        check_database(memoryview(data))
+        check_database(bytes(data))
     return str(caught.value)
 
 
 def test_a_database_that_was_never_written_to_is_valid(tmp_path: Path):
     LMDBEngine(tmp_path).close()
-    check_database(memoryview((tmp_path / FILE_NAME).read_bytes()))
+    check_database((tmp_path / FILE_NAME).read_bytes())
 
 
 @pytest.mark.parametrize("pages", [2, 3, 10, 200])
@@ -67,6 +67,8 @@ def test_a_file_of_another_kind_or_engine_is_refused(database: bytes):
     assert refusal(bytes(PAGE)) == "is not an LMDB database"
     other = bytearray(database)
     other[20:24] = (3).to_bytes(4, "little")
+    assert refusal(bytes(other)) == "is damaged: page 0 is no meta page"
+    other[PAGE + 20 : PAGE + 24] = (3).to_bytes(4, "little")
     assert "data version 3" in refusal(bytes(other))
 
 
@@ -88,7 +90,7 @@ def test_any_file_is_either_valid_or_refused(database: bytes, seed: int):
         data[page * PAGE + at] = rng.choice([0, 255, rng.randrange(256)])
     words = ""
     try:
-        check_database(memoryview(data))
+        check_database(bytes(data))
     except UnusableDatabase as error:
         words = str(error)
     assert words.startswith(("is damaged", "is not an", "was written by")) or not words

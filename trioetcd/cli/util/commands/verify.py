@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import opened
-from trioetcd.cli.util.verification import verify
+from trioetcd.cli.util.verification import Verdict, verify
 from trioetcd.wire.net.network import reason
 
 
@@ -16,20 +17,13 @@ def run_verify(invocation: Invocation) -> None:
     path = invocation.only_argument("verify requires exactly one argument, a data directory")
     if invocation.format not in ("simple", "json"):
         raise CommandFailed(f"{invocation.format} not supported as output format", Exit.BAD_FEATURE)
-    parsed = invocation.parsed
-    with opened(invocation.disk, path, parsed.text("wal-dir")) as found:
-        try:
-            verdict = verify(
-                invocation.disk,
-                found.wal,
-                found.snap,
-                found.engine,
-                since_snapshot=parsed.is_on("since-snapshot"),
-                election_timeout=parsed.number("election-timeout") / 1000,
-                heartbeat_interval=parsed.number("heartbeat-interval") / 1000,
-            )
-        except OSError as error:
-            raise CommandFailed(f"open {error.filename or path}: {reason(error)}") from error
+    try:
+        verdict = _verdict(invocation, path)
+    except CommandFailed as error:
+        if not isinstance(error.__cause__, DatabaseDamaged):
+            raise
+        verdict = Verdict()
+        verdict.fault(str(error))
     if invocation.format == "json":
         shown = {"ok": not verdict.fault_count, "notes": verdict.notes, "faults": verdict.faults}
         invocation.print(json.dumps({**shown, "faultCount": verdict.fault_count}) + "\n")
@@ -41,6 +35,24 @@ def run_verify(invocation: Invocation) -> None:
         raise CommandFailed(f"{named}{f' and {more} more' if more else ''}")
     if invocation.format == "simple":
         invocation.print(f"{path} is whole\n")
+
+
+def _verdict(invocation: Invocation, path: str) -> Verdict:
+    """Opening the database verifies its pages and checksums.  Raises CommandFailed."""
+    parsed = invocation.parsed
+    with opened(invocation.disk, path, parsed.text("wal-dir")) as found:
+        try:
+            return verify(
+                invocation.disk,
+                found.wal,
+                found.snap,
+                found.engine,
+                since_snapshot=parsed.is_on("since-snapshot"),
+                election_timeout=parsed.number("election-timeout") / 1000,
+                heartbeat_interval=parsed.number("heartbeat-interval") / 1000,
+            )
+        except OSError as error:
+            raise CommandFailed(f"open {error.filename or path}: {reason(error)}") from error
 
 
 COMMANDS = [

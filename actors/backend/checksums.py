@@ -1,0 +1,159 @@
+"""Checksums of a database: for each bucket, the sum of the CRC-32C of every row's key and value.
+
+A sum follows the changes: a new row is added, and a deleted one is subtracted.  It is never
+recomputed from stored rows, so no commit, compaction or defragmentation can hide damage: a damaged
+row that is deleted leaves a wrong sum behind.  Lost and duplicated rows change the sum, too.
+
+The scrub compares rows and sums in small steps, between which the database changes.  It goes
+through a bucket from the last row to the first, so that new revisions cannot outrun it, and keeps
+the sum that the rows ahead of it must have.
+
+Pure.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import NamedTuple
+
+from google_crc32c import value as crc32c
+
+from trioetcd.actors.backend.buckets import ALL
+from trioetcd.actors.backend.errors import DatabaseDamaged, damaged
+
+_MASK = (1 << 64) - 1
+_join = b"".join
+
+Sums = Mapping[str, int]
+"""The checksum of each bucket."""
+
+
+class Part(NamedTuple):
+    """Adjacent rows of a bucket, as they are stored."""
+
+    first_key: bytes
+    checksum: int
+    size: int  # bytes
+
+
+Parts = Callable[[str, bytes | None], Iterable[Part]]
+"""Reads the rows of a bucket that come before a key (None: all rows), the last part first."""
+
+
+def checksum_of(rows: Iterable[tuple[bytes, bytes]]) -> int:
+    return sum(map(crc32c, map(_join, rows)))
+
+
+class Checksums:
+    """The sums of one open database, and the position of its scrub."""
+
+    def __init__(self, sums: Sums | None = None) -> None:
+        self.sums: Sums = sums or dict.fromkeys(ALL, 0)  # replaced by a commit, never changed
+        self._unscrubbed: list[str] = []  # buckets; the scrub is in the last one
+        self._before: bytes | None = None  # the scrub continues with the rows before this key
+        self._remaining = 0  # the sum of those rows
+        self.begin()
+
+    # -- A transaction
+
+    def begin(self) -> None:
+        self.next_sums = dict(self.sums)
+        self._remaining_change = 0
+
+    def append(self, bucket: str, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        """Count rows that come after all that the bucket has had, and so behind the scrub."""
+        self.next_sums[bucket] = (self.next_sums[bucket] + checksum_of(rows)) & _MASK
+
+    def replace(self, bucket: str, key: bytes, old: bytes | None, new: bytes | None) -> None:
+        """Count a change of one row; None stands for no row."""
+        change = 0 if new is None else crc32c(key + new)
+        if old is not None:
+            change -= crc32c(key + old)
+        self.next_sums[bucket] = (self.next_sums[bucket] + change) & _MASK
+        if self._before is not None and key < self._before and bucket == self._unscrubbed[-1]:
+            self._remaining_change += change
+
+    def commit(self) -> None:
+        self.sums = self.next_sums
+        self._remaining += self._remaining_change
+        self.begin()
+
+    # -- Verification
+
+    def scrub(self, parts: Parts) -> Iterator[int]:
+        """Continue the scrub, or begin another pass; see `Engine.scrub`."""
+        self._unscrubbed = self._unscrubbed or list(ALL)
+        while self._unscrubbed:
+            bucket = self._unscrubbed[-1]
+            if self._before is None:
+                self._remaining = self.sums[bucket]
+            for self._before, checksum, size in parts(bucket, self._before):  # noqa: B020
+                self._remaining -= checksum
+                yield size
+            if self._remaining & _MASK:
+                raise _mismatch(bucket)
+            self._unscrubbed.pop()
+            self._before = None
+
+
+def compare(found: Sums, expected: Sums) -> None:
+    """Raises DatabaseDamaged unless the sums are equal."""
+    for bucket in ALL:
+        if found[bucket] != expected[bucket]:
+            raise _mismatch(bucket)
+
+
+def verified(
+    bucket: str, rows: Iterable[tuple[bytes, bytes]], expected: int
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield all rows of a bucket.  Raises DatabaseDamaged after the last one if they are wrong."""
+    for row in rows:
+        expected -= crc32c(_join(row))
+        yield row
+    if expected:
+        raise _mismatch(bucket)
+
+
+def _mismatch(bucket: str) -> DatabaseDamaged:
+    return damaged(f"checksum mismatch in bucket {bucket}")
+
+
+# -- The stored form: one row in a tree of its own, which is no bucket.  So it is in no snapshot or
+# hash, and earlier releases ignore it.
+
+TREE = "checksums"
+ROW_KEY = b"1"  # the number of this format
+_ROW = struct.Struct(f">QQ{len(ALL)}Q")
+
+
+class StoredSums(NamedTuple):
+    """The sums, stamped with the commit that they belong to."""
+
+    transaction: int  # LMDB's number of the commit
+    consistent_index: int
+    sums: Sums
+
+    def encode(self) -> bytes:
+        row = _ROW.pack(self.transaction, self.consistent_index, *map(self.sums.get, ALL))
+        return row + struct.pack(">I", crc32c(row))
+
+    @staticmethod
+    def decode(key: bytes, value: bytes) -> StoredSums:
+        """Raises DatabaseDamaged."""
+        row, crc = value[:-4], int.from_bytes(value[-4:], "big")
+        if key != ROW_KEY or len(row) != _ROW.size or crc32c(row) != crc:
+            raise damaged("the row of its checksums is unreadable")
+        transaction, index, *sums = _ROW.unpack(row)
+        return StoredSums(transaction, index, dict(zip(ALL, sums, strict=True)))
+
+    def is_outdated(self, transaction: int, consistent_index: int) -> bool:
+        """Return whether a release without checksums has written to the database since.
+
+        Its commits change the transaction number.  Its defragmentation restarts the numbering, so
+        the same number may come again, but then with a later index.  An index that differs in
+        a single bit under the same number is damage.
+        """
+        is_later = consistent_index > self.consistent_index
+        changed_bits = (consistent_index ^ self.consistent_index).bit_count()
+        return transaction != self.transaction or (is_later and changed_bits > 1)

@@ -1,0 +1,248 @@
+"""Checksums find every change that the engine has not made itself, and nothing else."""
+
+from __future__ import annotations
+
+import os
+import random
+import struct
+from contextlib import closing
+from itertools import islice
+from pathlib import Path
+
+import lmdb
+import pytest
+
+from trioetcd.actors.backend.buckets import ALL, AUTH_USERS, CONSISTENT_INDEX, KEY, LEASE, META
+from trioetcd.actors.backend.engine import Engine, MemoryEngine
+from trioetcd.actors.backend.errors import DatabaseDamaged
+from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine, check_file
+from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
+from trioetcd.actors.backend.lmdb_format import check_database
+
+PAGE = 4096
+
+
+def row(number: int) -> bytes:
+    return struct.pack(">Q1sQ", number, b"_", 0)
+
+
+def commit(engine: Engine, bucket: str, changes, *, append: bool = False) -> None:
+    engine.begin()
+    (engine.append if append else engine.write)(bucket, changes)
+    engine.commit()
+    engine.renew()
+
+
+def filled(directory: Path) -> LMDBEngine:
+    """Branch, leaf, large and free pages."""
+    engine = LMDBEngine(directory, fsync=False)
+    commit(engine, KEY, [(row(n), b"value %04d " % n * 9) for n in range(300)], append=True)
+    commit(engine, KEY, [(row(300), b"large " * 1500)], append=True)
+    commit(engine, KEY, [(row(n), None) for n in range(0, 200, 2)])
+    commit(engine, LEASE, [(b"lease %d" % n, b"ttl %d." % n) for n in range(20)])
+    commit(engine, AUTH_USERS, [(b"alice", b"secret")])
+    commit(engine, META, [(CONSISTENT_INDEX, (64).to_bytes(8, "big"))])
+    return engine
+
+
+def flip(directory: Path, text: bytes) -> None:
+    """Flip a bit in every copy of a text, in place."""
+    path = directory / FILE_NAME
+    data, at = path.read_bytes(), -1
+    assert text in data
+    with path.open("r+b") as file:
+        while (at := data.find(text, at + 1)) >= 0:
+            os.pwrite(file.fileno(), bytes([data[at + len(text) - 1] ^ 1]), at + len(text) - 1)
+
+
+def all_rows(engine: Engine) -> dict[str, list]:
+    return {bucket: engine.scan(bucket, b"", None, 1 << 30) for bucket in ALL}
+
+
+def read_snapshot(engine: Engine) -> None:
+    with closing(engine.snapshot()) as snapshot:
+        for bucket in ALL:
+            list(snapshot.rows(bucket))
+
+
+DETECTORS = {
+    "check": lambda engine: engine.check(),
+    "scrub": lambda engine: list(engine.scrub()),
+    "snapshot": read_snapshot,
+    "startup": lambda engine: check_file(Path(engine.name)),
+}
+PLACES = {
+    "value": b"value 0251 ",
+    "large value": b"large large",
+    "revision": row(251),
+    "lease": b"ttl 7.",
+    "user": b"secret",
+    "index": CONSISTENT_INDEX + (64).to_bytes(8, "big"),
+}
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("detector", DETECTORS)
+def test_a_flipped_bit_is_reported_with_the_name_of_the_file(tmp_path, detector, place):
+    with closing(filled(tmp_path)) as engine:
+        DETECTORS[detector](engine)
+        flip(tmp_path, PLACES[place])
+        with pytest.raises(DatabaseDamaged, match=f"^{tmp_path / FILE_NAME} is damaged: "):
+            DETECTORS[detector](engine)
+
+
+def defragment(engine: Engine) -> None:
+    engine.defragment()
+    engine.swap()
+
+
+@pytest.mark.parametrize("detector", DETECTORS)
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda engine: commit(engine, LEASE, [(b"lease 7", None)]),
+        lambda engine: commit(engine, LEASE, [(b"lease 7", b"new")]),
+        lambda engine: commit(engine, LEASE, [(b"lease 8", b"new")]),
+        defragment,
+    ],
+    ids=["deleted", "overwritten", "copied with its page", "defragmented"],
+)
+def test_no_later_change_hides_damage(tmp_path, change, detector):
+    with closing(filled(tmp_path)) as engine:
+        flip(tmp_path, PLACES["lease"])
+        change(engine)
+        with pytest.raises(DatabaseDamaged, match="checksum mismatch in bucket lease"):
+            DETECTORS[detector](engine)
+
+
+@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("kind", ["lmdb", "memory"])
+def test_changes_between_the_steps_of_a_scrub_raise_no_false_alarm(tmp_path, kind, seed):
+    rng, newest, passes = random.Random(seed), 0, 0
+    engine = LMDBEngine(tmp_path, fsync=False) if kind == "lmdb" else MemoryEngine()
+
+    def value() -> bytes:
+        return rng.randbytes(rng.choice([0, 9, 100, 100, 900, 3000, 20_000]))
+
+    for _ in range(150):
+        engine.begin()
+        new = range(newest, newest := newest + rng.randrange(1, 30))
+        engine.append(KEY, [(row(number), value()) for number in new])
+        first = rng.randrange(newest)
+        engine.write(KEY, [(row(n), None) for n in range(first, first + rng.choice([0, 5, 200]))])
+        names = [b"%d" % rng.randrange(90) * rng.choice([1, 99]) for _ in range(9)]
+        engine.write(AUTH_USERS, [(name, rng.choice([None, value()])) for name in names])
+        rng.choice([engine.commit] * 9 + [engine.abort])()
+        engine.renew()
+        if rng.random() < 0.03:
+            defragment(engine)
+        steps = rng.randrange(1, 60)
+        with closing(engine.scrub()) as parts:
+            passes += len(list(islice(parts, steps))) < steps
+        if rng.random() < 0.2:
+            engine.check()
+    engine.close()
+    assert passes > 5
+
+
+def test_a_scrub_ends_although_rows_are_appended_faster_than_it_reads(tmp_path):
+    with closing(filled(tmp_path)) as engine:
+        for step in range(1, 30):
+            with closing(engine.scrub()) as parts:
+                if next(parts, None) is None:
+                    return
+            new = [(row(1000 * step + number), bytes(100)) for number in range(100)]
+            commit(engine, KEY, new, append=True)
+    pytest.fail("the pass did not end")
+
+
+def test_any_flipped_bit_is_either_reported_or_without_effect(tmp_path):
+    """Without effect: LMDB finds every row, also after it has reused all free pages."""
+    with closing(filled(tmp_path)) as engine:
+        rows = all_rows(engine)
+    path, rng = tmp_path / FILE_NAME, random.Random(0)
+    intact, reported = path.read_bytes(), 0
+    new = [(row(number), bytes(900)) for number in range(400, 460)]
+    for _ in range(1500):
+        data = bytearray(intact)
+        within = rng.choice([rng.randrange(24), rng.randrange(160), -rng.randrange(1, 500)])
+        data[rng.randrange(len(data) // PAGE) * PAGE + within % PAGE] ^= 1 << rng.randrange(8)
+        try:
+            check_database(bytes(data))
+        except DatabaseDamaged:
+            reported += 1
+            continue
+        path.write_bytes(data)
+        with closing(LMDBEngine(tmp_path, fsync=False)) as engine:
+            commit(engine, KEY, new, append=True)
+            assert all(engine.get(name, key) == value for name in ALL for key, value in rows[name])
+            engine.check()
+    assert reported > 500
+
+
+# -- Releases without checksums
+
+
+def earlier_release(directory: Path, *, commits: int, index: int, defragments=False) -> None:
+    """Open the buckets alone, and commit as those releases do."""
+
+    def opened():
+        path = str(directory / FILE_NAME)
+        return lmdb.open(path, subdir=False, max_dbs=len(ALL), sync=False, lib_version=LIB_VERSION)
+
+    if defragments:
+        with opened() as environment:
+            environment.copy(str(directory / "copy"), compact=True)
+        (directory / "copy").replace(directory / FILE_NAME)
+    with opened() as environment:
+        buckets = {name: environment.open_db(name.encode()) for name in ALL}
+        for number in range(commits):
+            with environment.begin(write=True) as transaction:
+                transaction.delete(row(250 + number), db=buckets[KEY])
+                transaction.put(CONSISTENT_INDEX, index.to_bytes(8, "big"), db=buckets[META])
+
+
+@pytest.mark.parametrize(
+    "use",
+    [
+        {"commits": 3, "index": 65},
+        {"commits": 1, "index": 64},  # a compaction that continues without a leader
+        {"commits": 0, "index": 64, "defragments": True},
+        {"commits": 1, "index": 70, "defragments": True},  # the same transaction number again
+    ],
+)
+def test_a_database_gains_checksums_again_after_an_earlier_release(tmp_path, use):
+    with closing(filled(tmp_path)) as engine:
+        defragment(engine)
+    earlier_release(tmp_path, **use)
+    with closing(LMDBEngine(tmp_path, fsync=False)) as engine:
+        for detect in DETECTORS.values():
+            detect(engine)
+        commit(engine, LEASE, [])
+    flip(tmp_path, PLACES["user"])
+    with pytest.raises(DatabaseDamaged, match="checksum mismatch in bucket authUsers"):
+        LMDBEngine(tmp_path)
+
+
+# -- Setting aside
+
+
+def test_a_database_that_was_set_aside_stays_damaged_until_another_is_adopted(tmp_path):
+    filled(tmp_path).close()
+    flip(tmp_path, PLACES["value"])
+    damaged = (tmp_path / FILE_NAME).read_bytes()
+    for _ in range(2):
+        with closing(LMDBEngine(tmp_path, tolerate_damage=True)) as engine:
+            assert engine.damage.startswith(f"{tmp_path / FILE_NAME} is damaged")
+            assert not any(all_rows(engine).values())
+            engine.set_aside()
+    with closing(LMDBEngine(tmp_path, tolerate_damage=True)) as engine:
+        received = engine.receive(0)
+        commit(received, KEY, [(row(1), bytes(2 << 20))], append=True)
+        engine.keep(received, 9)
+        assert engine.adopt(9)
+        assert not engine.damage
+        commit(engine, KEY, [(row(2), bytes(20 << 20))], append=True)
+    LMDBEngine(tmp_path).close()
+    assert sorted(os.listdir(tmp_path)) == ["db.lmdb", "db.lmdb-lock", "db.lmdb.damaged"]
+    assert (tmp_path / "db.lmdb.damaged").read_bytes() == damaged
