@@ -11,6 +11,9 @@ one notice per slice.
 
 An entry may be too long for one step: the deletion of a million keys, or a comparison with them. It
 is then applied incrementally, and other tasks see the previous state until it is complete.
+
+While the database is damaged, entries are dropped.  Raft hands them out again after the snapshot
+that repairs it.
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ import heapq
 import itertools
 import math
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import NamedTuple, Protocol
@@ -30,7 +34,7 @@ from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, META
 from trioetcd.actors.cluster.member import conf_state_json
-from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, Reply
+from trioetcd.actors.kernel import ActorStopped, Call, Continuation, Inbox, Notice, Reply
 from trioetcd.actors.lease.table import LeaseChanges
 from trioetcd.actors.mvcc.compaction import BackgroundCompaction, CompactionTimes
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
@@ -270,6 +274,25 @@ class _Apply:
                     self._snapshot = message.snapshot
                 case WaitCompacted() | WaitCompactionIdle():
                     self._compaction_waiters.append(message)
+        if self._backend.damage:
+            self._entries, self.deadline = [], math.inf
+            if self._snapshot is None:
+                return None
+        try:
+            return self._advance()
+        except Exception as error:
+            self._backend.suspect()  # in this step: half an entry may have been applied
+            return partial(self._fail_unless_damaged, error)
+
+    async def _fail_unless_damaged(self, error: Exception) -> None:
+        """Raise an error of applying, unless damage explains it: a repair replaces all state."""
+        self._backend.suspect()
+        with suppress(ActorStopped):
+            await self._backend.flush()
+        if not self._backend.damage:
+            raise error
+
+    def _advance(self) -> Continuation | None:
         if self._entries:
             if self._rows.pending_bytes > BACKLOG_BYTES:
                 return self._backend.flush
@@ -325,7 +348,18 @@ class _Apply:
         callers that wait for its durability need not wait for this entry.
         """
         await self._backend.flush()
+        if self._backend.damage:
+            return
         self._rows.is_whole = False
+        try:
+            for _ in self._slices_of(entry):
+                await trio.lowlevel.checkpoint()
+                if self._backend.damage:
+                    return
+        except Exception as error:
+            await self._fail_unless_damaged(error)
+
+    def _slices_of(self, entry: Entry) -> Iterator[None]:
         began = self._now()
         try:
             result = self._applier.apply(entry.data, entry.index)
@@ -340,7 +374,7 @@ class _Apply:
                     break
                 finally:
                     self._long_steps.ended("entries", at)
-                await trio.lowlevel.checkpoint()
+                yield
         self._report([entry], [result], (), 1, began)
 
     def _change_configuration(

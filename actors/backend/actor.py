@@ -1,15 +1,20 @@
-"""Backend actor: commits applied changes to the database in the background.
+"""Backend actor: commits applied changes to the database in the background, and scrubs it.
 
-Inbox     16 calls (flush, defragment, install, read ahead); one notice (there are changes).
+Inbox     16 calls (flush, defragment, install, read ahead, set aside); two notices (there are
+          changes; damage is suspected).
 Waits on  its worker thread.
 Restarts  no: after a failed commit the disk cannot be trusted.
+
+Only wrong checksums and invalid pages count as damage.  A row that makes no sense may also be a
+bug that all members share, so it is a suspicion, upon which the whole database is checked.  Nothing
+is committed to a damaged database.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, closing, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -20,6 +25,7 @@ import trio
 from trioetcd.actors.backend.backend import Backend, Layer, limit_bytes
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import Engine, MapFull, Row, Snapshot, size_fields
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice, Worker
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.go import show_duration
@@ -42,6 +48,10 @@ PAUSES = 10  # in a batch interval, at most
 FEW_BYTES = 1 << 20  # of changes, below which they wait for the whole batch interval
 QUOTA_SHARE = 1024  # the quota counts committed changes, so it may be exceeded by this fraction
 LARGE_COMMIT_BYTES = 2 << 20  # other fdatasyncs wait some milliseconds for so much
+# A step of the scrub, and the pause after it: about 1 % of a CPU.
+SCRUB_BYTES = 256 << 10
+SCRUB_SECONDS = 0.001  # a step ends earlier after this time: pages may have to come from the disk
+SCRUB_PAUSE = 0.05
 
 
 # Messages
@@ -78,8 +88,18 @@ class Install(Call[None]):
 
 
 @dataclass(frozen=True, slots=True)
+class SetAside(Call[None]):
+    """Replace the database by an empty one until the next `Install`, if it is still damaged."""
+
+
+@dataclass(frozen=True, slots=True)
 class Changed(Notice):
     """Changes have been applied."""
+
+
+@dataclass(frozen=True, slots=True)
+class Suspected(Notice):
+    """Check the whole database."""
 
 
 class CommitTimes(Protocol):
@@ -100,8 +120,21 @@ class LargeWrites(Protocol):
 class BackendActor:
     """Handle of the backend actor, for other tasks."""
 
-    def __init__(self, backend: Backend, batch_rows: int, large_writes: LargeWrites) -> None:
-        """A batch is full, and committed at once, with `batch_rows` changes or BATCH_BYTES."""
+    def __init__(
+        self,
+        backend: Backend,
+        batch_rows: int,
+        large_writes: LargeWrites,
+        on_health_change: Callable[[], None] = lambda: None,
+    ) -> None:
+        """A batch is full, and committed at once, with `batch_rows` changes or BATCH_BYTES.
+
+        `on_health_change` is called in the step that changes `damage` or `is_suspect`.
+        """
+        self.damage = backend.engine.damage  # what is wrong with the database, with its name
+        self.is_suspect = False  # the whole database is being checked
+        self.scrubs = 0  # passes that found no damage
+        self._on_health_change = on_health_change
         self.inbox = Inbox("backend", calls=INBOX_CALLS)
         self.backend = backend
         self.batch_rows = batch_rows
@@ -141,16 +174,37 @@ class BackendActor:
 
         With `read_ahead`, the worker first reads the database into memory.  The snapshot's rows are
         read on the event loop, which would otherwise wait for the disk.
+
+        Raises:
+            Refused: the database is damaged.  The snapshot's rows raise it for a wrong checksum.
         """
         offset = 0
         while read_ahead and await self.inbox.call(ReadAhead(offset)):
             offset += READ_AHEAD_BYTES
         await self.flush()
+        if self.damage:
+            raise _refusal(self.damage)
         return _OpenSnapshot(self)
+
+    def suspect(self) -> None:
+        """Have the whole database checked before the next call is answered."""
+        if not self.is_suspect and not self.damage:
+            self.is_suspect = True
+            self.inbox.notify(Suspected())
+            self._on_health_change()
+
+    def set_damage(self, damage: str) -> None:
+        """Record what is wrong with the database; empty if nothing is."""
+        self.damage, self.is_suspect = damage, False
+        self._on_health_change()
+
+    async def set_aside(self) -> None:
+        """Give up the damaged database, durably; see `SetAside`."""
+        await self.inbox.call(SetAside())
 
     def close_unused_files(self) -> None:
         """Have the worker close files that a defragmentation or a snapshot has left, if any."""
-        if self.backend.engine.has_unused_files():
+        if self.backend.engine.has_unused_files() and not self.damage:
             self.changed()  # every commit begins by closing them
 
     async def defragment(self) -> None:
@@ -171,15 +225,23 @@ class BackendActor:
         await self.inbox.call(Install(index, prepare, restore))
 
 
+def _refusal(damage: str) -> Refused:
+    return Refused(Status.UNAVAILABLE, f"etcdserver: {damage}")
+
+
 class _OpenSnapshot:
-    """A Snapshot that may be the last reader of a replaced file, which the worker must close."""
+    """A Snapshot that reports damage, and has the worker close a replaced file after it."""
 
     def __init__(self, handle: BackendActor) -> None:
         self._handle = handle
         self._snapshot = handle.backend.engine.snapshot()
 
     def rows(self, bucket: str) -> Iterator[Row]:
-        return self._snapshot.rows(bucket)
+        try:
+            yield from self._snapshot.rows(bucket)
+        except DatabaseDamaged as error:
+            self._handle.suspect()  # the snapshot may be of a file that has been replaced since
+            raise _refusal(str(error)) from error
 
     def close(self) -> None:
         self._snapshot.close()
@@ -194,14 +256,16 @@ async def run_backend(
     times: CommitTimes,
     directory: str,
     log: Log,
+    scrub_interval: float = math.inf,
     task_status: trio.TaskStatus[BackendActor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Commit changes when `schedule` says so, or when a batch is full.
 
     `worker` must be a single thread.  `directory` is the database's, for the log.  A cancelled
-    actor makes a last commit before it stops.
+    actor makes a last commit before it stops.  `scrub_interval` is the pause before each pass of
+    the scrub, in seconds.
     """
-    actor = _Committer(handle, worker, schedule, times, directory, log)
+    actor = _Committer(handle, worker, schedule, times, directory, log, scrub_interval)
     with handle.inbox:
         task_status.started(handle)
         try:
@@ -225,6 +289,7 @@ class _Committer:
         times: CommitTimes,
         directory: str,
         log: Log,
+        scrub_interval: float,
     ) -> None:
         self._handle = handle
         self._backend = handle.backend
@@ -235,25 +300,63 @@ class _Committer:
         self._directory = directory
         self._log = log
         self._pending_since: float | None = None  # when the first uncommitted change was reported
-        self.deadline = math.inf
+        self._commit_at = math.inf
+        self._scrub_interval = scrub_interval
+        self._scrub_at = trio.current_time() + scrub_interval
 
-    def step(self, messages: list[Changed | Call[Any]]) -> Continuation | None:
+    @property
+    def deadline(self) -> float:
+        return min(self._commit_at, self._scrub_at)
+
+    def step(self, messages: list[Changed | Suspected | Call[Any]]) -> Continuation | None:
         """Commit if a caller waits, the batch is full or the time has come; else wait for more."""
         handle, now = self._handle, trio.current_time()
+        if now >= self._scrub_at:
+            self._scrub_at = now + (SCRUB_PAUSE if self._scrub(now) else self._scrub_interval)
         if self._pending_since is None:
             if not messages:
                 return None
             self._pending_since = now
         calls = [message for message in messages if isinstance(message, Call)]
         size = self._backend.pending_bytes
-        self.deadline = self._schedule.due(self._pending_since, handle.changed_at, size)
-        if not calls and not handle.is_batch_full and now < self.deadline:
+        self._commit_at = self._schedule.due(self._pending_since, handle.changed_at, size)
+        if not (calls or handle.is_suspect or handle.is_batch_full) and now < self._commit_at:
             return None
-        self._pending_since, self.deadline = None, math.inf
+        self._pending_since, self._commit_at = None, math.inf
         handle.reset_notice()
         return partial(self._commit_and_respond, calls)
 
+    def _scrub(self, began: float) -> bool:
+        """Verify the next part of the database.  Returns False at the end of a pass."""
+        if self._handle.damage:
+            return False
+        size = 0
+        try:
+            with closing(self._engine.scrub()) as parts:
+                for part in parts:
+                    size += part
+                    if size >= SCRUB_BYTES or trio.current_time() - began >= SCRUB_SECONDS:
+                        return True
+        except DatabaseDamaged as error:
+            self._handle.set_damage(str(error))
+        else:
+            self._handle.scrubs += 1
+        finally:
+            long_steps().ended("scrub", began)
+        return False
+
+    async def _check(self) -> None:
+        """Verify the whole database on the worker."""
+        try:
+            await self._worker.run(self._engine.check)
+        except DatabaseDamaged as error:
+            self._handle.set_damage(str(error))
+        else:
+            self._handle.set_damage("")
+
     async def _commit_and_respond(self, calls: list[Call[Any]]) -> None:
+        if self._handle.is_suspect:
+            await self._check()
         written = await self.commit()
         for call in calls:
             match call:
@@ -262,10 +365,14 @@ class _Committer:
                 case ReadAhead():
                     read = self._engine.read_ahead
                     call.reply.answer(await self._worker.run(read, call.offset, READ_AHEAD_BYTES))
+                case Defragment() if self._handle.damage:
+                    call.reply.refuse(_refusal(self._handle.damage))
                 case Defragment():
                     await self._defragment(call)
                 case Install():
                     await self._install(call)
+                case SetAside():
+                    await self._set_aside(call)
         await self._copy_for_snapshot(written)
         self._handle.close_unused_files()
 
@@ -275,6 +382,19 @@ class _Committer:
         Returns the number of bytes.  A cancellation waits until the commit is complete, because
         half of it would be useless.
         """
+        if self._handle.damage:
+            return 0
+        try:
+            return await self._commit()
+        except Exception:  # LMDB has many errors for a damaged page
+            with trio.CancelScope(shield=True):
+                await self._worker.run(self._engine.abort)
+                await self._check()
+            if not self._handle.damage:
+                raise
+            return 0
+
+    async def _commit(self) -> int:
         backend, engine, run = self._backend, self._engine, self._worker.run
         with trio.CancelScope(shield=True):
             began = trio.current_time()
@@ -339,6 +459,13 @@ class _Committer:
         log_defragmented(engine, self._directory, before, seconds, self._log)
         call.reply.answer(None)
 
+    async def _set_aside(self, call: SetAside) -> None:
+        if self._handle.damage:
+            self._engine.set_aside()
+            self._backend.reload()
+            await self._worker.run(self._engine.sync_swap)
+        call.reply.answer(None)
+
     async def _install(self, call: Install) -> None:
         engine, run = self._engine, self._worker.run
         received = await run(engine.open_kept, call.index)
@@ -353,6 +480,7 @@ class _Committer:
         engine.adopt(call.index)
         self._backend.reload()
         call.restore()
+        self._handle.set_damage("")
         call.reply.answer(None)
 
 

@@ -85,12 +85,12 @@ class Backend:
 
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
-        self.is_whole = True
         self.reload()
 
     def reload(self) -> None:
         """Drop all changes, because the engine has another state."""
         engine = self.engine
+        self.is_whole = True
         self.listed = RowCache()  # for ranges that `RangeCursor` reads in one step
         self._pending = Layer()
         self._committing: Layer | None = None

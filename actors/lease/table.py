@@ -96,6 +96,7 @@ class LeaseTable:
         self._leases.clear()
         self._lease_of.clear()
         self._changes = LeaseChanges()
+        self._unpublished = None
         for row in rows:
             stored = leasepb.Lease.FromString(row)
             self._leases[stored.ID] = Lease(max(stored.TTL, self._min_ttl), stored.RemainingTTL)

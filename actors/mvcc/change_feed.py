@@ -14,7 +14,14 @@ from typing import NamedTuple
 from trioetcd.actors.backend.backend import Backend, may_be_cut
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.mvcc.index import KeyIndex
-from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key, row_key, tombstone_key
+from trioetcd.actors.mvcc.rows import (
+    is_tombstone,
+    key_of,
+    missing_row,
+    parse_row_key,
+    row_key,
+    tombstone_key,
+)
 
 LIMIT_BYTES = 32 << 20
 EVENT_BYTES = 200  # memory of one event, in addition to its key and value
@@ -138,7 +145,8 @@ def changes_of(
         if size >= FEW_BYTES and main != events[-1].main:
             break
         keyvalue = rows.row(tombstone_key(main, sub) if is_deletion else row_key(main, sub))
-        assert keyvalue is not None
+        if keyvalue is None:
+            raise missing_row()
         events.append(Event(main, sub, changed, keyvalue, is_deletion))
         size += len(keyvalue)
     return events

@@ -18,7 +18,7 @@ from trioetcd.actors.backend.row_cache import RowCache, frame_rows, row_prefix, 
 from trioetcd.actors.mvcc.checks import has_filters, is_key_order
 from trioetcd.actors.mvcc.index import KeyIndex, KeyRevision, Record
 from trioetcd.actors.mvcc.pins import Pin, Pins
-from trioetcd.actors.mvcc.rows import encode_put, row_keys
+from trioetcd.actors.mvcc.rows import encode_put, missing_row, parse_row, row_keys
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES, SORTED_ITEMS, sort_in_slices
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb, mvccpb
@@ -273,8 +273,8 @@ class RangeCursor:
     def _read(self, entries: Sequence[tuple[int, ...]], max_bytes: int) -> list[bytes]:
         kvs = self._rows.rows_up_to(row_keys(entries), max_bytes)
         # `all` is four times as fast as `in`, but an empty row is false, too.
-        is_complete = all(kvs) or None not in kvs
-        invariant(is_complete, "a revision of the index has no row", entries=entries)
+        if not all(kvs) and None in kvs:
+            raise missing_row()
         return cast("list[bytes]", kvs)
 
     def _finish(self) -> bool:
@@ -358,7 +358,7 @@ class _ResponseBody:
         self._matched += len(kvs)
         kvs = kvs[:remaining]
         if self._sort_key is not None:
-            self._order += [self._sort_key(_parse(kv)) for kv in kvs]
+            self._order += [self._sort_key(parse_row(kv)) for kv in kvs]
         if self._strip is not None and not is_stripped:
             kvs = list(map(self._strip, kvs))
         if self._sort_key is not None:
@@ -404,8 +404,6 @@ class _ResponseBody:
         return True
 
 
-_parse = mvccpb.KeyValue.FromString
-
 _SORT_KEYS: dict[int, Callable[[mvccpb.KeyValue], Any]] = {
     _Range.KEY: lambda kv: kv.key,
     _Range.VERSION: lambda kv: kv.version,
@@ -445,7 +443,7 @@ def _filter_of(request: _Range) -> Callable[[bytes], bool]:
     mods, creates = _revision_ranges(request)
 
     def passes(kv: bytes) -> bool:
-        parsed = _parse(kv)
+        parsed = parse_row(kv)
         return parsed.mod_revision in mods and parsed.create_revision in creates
 
     return passes
@@ -459,7 +457,7 @@ def stripper(request: _Range, store: ReadableStore) -> Callable[[bytes], bytes]:
     has_lease = not store.follows_3_7 or request.sort_target == _Range.VALUE
 
     def strip(kv: bytes) -> bytes:
-        parsed = _parse(kv)
+        parsed = parse_row(kv)
         parsed.ClearField("value")
         if not has_lease:
             parsed.ClearField("lease")

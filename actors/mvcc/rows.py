@@ -16,6 +16,9 @@ import struct
 from collections.abc import Callable, Iterable
 from typing import cast
 
+from google.protobuf.message import DecodeError
+
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.wire.pb import mvccpb
 from trioetcd.wire.pb.varint import decode, encode, encode_length, encode_signed
 
@@ -56,6 +59,21 @@ def is_tombstone(row: bytes) -> bool:
 # -- Values
 
 _join = b"".join
+_parse = mvccpb.KeyValue.FromString
+
+
+def missing_row() -> DatabaseDamaged:
+    return DatabaseDamaged("a revision of the index has no row")
+
+
+def parse_row(keyvalue: bytes | None) -> mvccpb.KeyValue:
+    """Parse a stored KeyValue that the index refers to.  Raises DatabaseDamaged."""
+    if keyvalue is None:
+        raise missing_row()
+    try:
+        return _parse(keyvalue)
+    except DecodeError as error:
+        raise DatabaseDamaged("a row is no KeyValue") from error
 
 
 def encode_put(key: bytes, value: bytes, create: int, mod: int, version: int, lease: int) -> bytes:
@@ -90,8 +108,11 @@ def is_created_at(keyvalue: bytes, key: bytes, revision: int) -> bool:
 def key_of(keyvalue: bytes) -> bytes:
     """Return the key of a stored KeyValue without parsing the value."""
     if keyvalue[:1] != b"\x0a":  # no field 1: an empty put; see `store._parse_rows`
-        return mvccpb.KeyValue.FromString(keyvalue).key
-    size, at = keyvalue[1], 2
-    if size > 0x7F:
-        size, at = decode(keyvalue, 1)
+        return parse_row(keyvalue).key
+    try:
+        size, at = keyvalue[1], 2
+        if size > 0x7F:
+            size, at = decode(keyvalue, 1)
+    except (IndexError, ValueError):
+        return parse_row(keyvalue).key
     return keyvalue[at : at + size]

@@ -32,6 +32,8 @@ from trioetcd.actors.mvcc.rows import (
     encode_put,
     encode_tombstone,
     is_tombstone,
+    missing_row,
+    parse_row,
     parse_row_key,
     row_key,
     row_keys,
@@ -207,7 +209,8 @@ class Store:
         if record is None or not record[3]:
             return b""
         row = self.backend.row(row_key(record[0], record[1]))
-        assert row is not None
+        if row is None:
+            raise missing_row()
         return b"\x12%b%b\x20\x01" % (encode_length(len(row)), row)  # kvs = 2, count = 4
 
     def read_key_at(self, key: bytes, revision: int) -> bytes:
@@ -286,7 +289,7 @@ class Store:
             self.counts.ranges += 1
             previous = self.current_row(request.key)
         if previous is not None and keeps:
-            old = mvccpb.KeyValue.FromString(previous)
+            old = parse_row(previous)
             value = old.value if request.ignore_value else value
             lease = old.lease if request.ignore_lease else lease
         self.put(request.key, value, lease)
@@ -427,7 +430,10 @@ class Store:
         self.revision = found.revision
         self.compact_revision = found.compact_revision
         self.finished_compaction = found.finished_compaction
-        self.changes = 0
+        # A damaged store may have stopped within a revision, and may have hashed wrong rows.
+        self.changes = self.feed.unpublished = 0
+        self.has_unpublished = False
+        self.compaction_hashes.clear()
         if self.feed.is_active:
             self.feed.skip_to(self.revision)
         for key, lease in found.leased.items():

@@ -23,11 +23,11 @@ from trioetcd.actors.mvcc.ranges import (
     bounds,
     keys_to_read,
 )
-from trioetcd.actors.mvcc.rows import row_key, row_keys
+from trioetcd.actors.mvcc.rows import parse_row, row_key, row_keys
 from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
 from trioetcd.actors.mvcc.store import Answer, OperationCounts, Store
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
-from trioetcd.wire.pb import etcdserverpb, mvccpb
+from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import encode, encode_length
 
 # Field 1 of a response, a ResponseHeader that has the revision alone (its field 3), up to the
@@ -257,8 +257,6 @@ _RELATIONS: dict[int, Callable[[Any, Any], bool]] = {
     _Compare.LESS: operator.lt,
 }
 
-_parse = mvccpb.KeyValue.FromString
-
 
 def holds(source: ReadableStore, compare: _Compare) -> bool:
     """Return whether a comparison is true for every key that it names.
@@ -324,7 +322,7 @@ def _slice(
     if target not in _GIVEN:
         return keys, [0] * len(entries)
     field = operator.attrgetter(_GIVEN[target])
-    return keys, [field(_parse(row)) for row in source.backend.rows(row_keys(entries)) if row]
+    return keys, [field(parse_row(row)) for row in source.backend.rows(row_keys(entries)) if row]
 
 
 def _always(stored: object, given: object) -> bool:
@@ -342,5 +340,4 @@ def _absent(target: int) -> int | None:
 def _stored(source: ReadableStore, record: Record, target: int) -> Any:
     """Return the compared field from the row of a key's newest revision."""
     row = source.backend.row(row_key(record[0], record[1]))
-    assert row is not None
-    return getattr(_parse(row), _GIVEN[target]) if target in _GIVEN else 0
+    return getattr(parse_row(row), _GIVEN[target]) if target in _GIVEN else 0

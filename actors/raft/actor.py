@@ -145,6 +145,13 @@ class HastenElection(Notice):
     within: float
 
 
+@dataclass(frozen=True, slots=True)
+class StateUsable(Notice):
+    """The state machine was lost, or has been replaced since; see `Raft.lose_state`."""
+
+    is_usable: bool
+
+
 class RaftActor:
     """Handle of the raft actor."""
 
@@ -214,6 +221,9 @@ class RaftActor:
     def hasten_election(self, within: float) -> None:
         """For a member that starts while others wait for it; `within` is in seconds."""
         self.inbox.notify(HastenElection(within))
+
+    def state_usable(self, is_usable: bool) -> None:
+        self.inbox.notify(StateUsable(is_usable))
 
 
 async def run_raft(
@@ -330,5 +340,9 @@ def handle(messages: list[object], driver: Driver, now: float) -> None:
                     core.report_snapshot(peer, now, arrived=arrived)
             case HastenElection(within=within):
                 core.hasten_election(now, within)
+            case StateUsable(is_usable=True):
+                core.has_state = True
+            case StateUsable():
+                core.lose_state(now)
     if readers:
         driver.reads.ask(readers, now)

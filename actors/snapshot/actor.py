@@ -146,7 +146,8 @@ class _Saver:
             local_member_snapshot_count=retention.snapshot_count,
             snapshot_forced=False,
         )
-        await self.backend.flush()
+        if await self.backend.flush() < index:
+            return  # the database is damaged, or was replaced by an earlier one for that reason
         metadata = SnapshotMetadata(index, applied.term, applied.conf_state)
         began = trio.current_time()
         await self.worker.run(files.save, self.disk, self.directory, Snapshot(metadata))

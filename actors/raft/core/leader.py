@@ -98,6 +98,9 @@ class Leader:
         Source: etcd-io/raft `tickHeartbeat`.
         """
         config = self._raft.config
+        if not self._raft.has_state and (now >= self._transfer_until or not self.transferring_to):
+            self._hand_over(now)
+            return
         if now >= self._transfer_until:
             self._end_transfer()  # the transfer has failed, and this member stays leader
         if now >= self._check_quorum_at:
@@ -128,6 +131,13 @@ class Leader:
             raft.terms.become_follower(raft.term, NO_NODE, now)
         elif self._is_disk_stuck() and not raft.configuration.is_alone(raft.id):
             self._hand_over(now)
+
+    def resign(self, now: float) -> None:
+        """Transfer the leadership; `wake` steps down if that fails."""
+        if self._raft.configuration.is_alone(self._raft.id):
+            self._raft.terms.become_follower(self._raft.term, NO_NODE, now)
+        else:
+            self.transfer_leadership(self.replication.most_advanced_voter(), now)
 
     def _is_disk_stuck(self) -> bool:
         """Whether one write has been under way for a whole election timeout.

@@ -302,6 +302,13 @@ class Log:
         del self._conf_changes[: bisect_right(self._conf_changes, index)]
         self.offset, self._offset_term = index, term
 
+    def apply_from(self, index: int) -> None:
+        """Begin the log after a stable entry, whose snapshot is about to be installed."""
+        self.commit_to(index)
+        self.applied = self.applying = index
+        self.compact(index)
+        self.applied = index - 1  # below `offset`, so nothing is handed out until it is installed
+
     def start_of_recent(self, max_bytes: int) -> int:
         """The lowest index after which the applied entries occupy at most `max_bytes`."""
         indexes = range(self.offset, self.applied + 1)

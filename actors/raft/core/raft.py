@@ -46,6 +46,9 @@ from trioetcd.actors.raft.types import (
 )
 from trioetcd.wire.support.invariant import invariant
 
+# `context` of a SNAPSHOT that a member without a state machine has requested from any other member
+REPAIR = 1
+
 
 class Raft:
     """The state machine of one member.
@@ -76,6 +79,8 @@ class Raft:
         self._outbox: list[Message] = []
         self.writes = LogWrites(hard_state)
         self._snapshot: Snapshot | None = None  # a leader's snapshot that must be written
+        self.has_state = True  # see `lose_state`
+        self._offered: Snapshot | None = None  # for a repair; waits until its entry is written
         self._read_states: list[ReadState] = []
         # Random, so that tokens from before a restart match nothing.
         self._last_token = rng.getrandbits(62)
@@ -198,6 +203,53 @@ class Raft:
         if isinstance(self.role_state, Follower):
             self.role_state.hasten(now + within)
 
+    # A state machine that is lost, because its database is damaged
+
+    def lose_state(self, now: float) -> None:
+        """Apply nothing and do not lead until `has_state` is set again, after a snapshot.
+
+        The member still votes and appends, since its log is intact.
+        """
+        self.has_state = False
+        if isinstance(self.role_state, Leader):
+            self.role_state.resign(now)
+        elif isinstance(self.role_state, Candidate):
+            self.terms.become_follower(self.term, NO_NODE, now)
+
+    @property
+    def needs_state(self) -> bool:
+        """Whether the state machine is lost, and no snapshot is about to replace it."""
+        return not self.has_state and self._offered is None and self.log.applied >= self.log.offset
+
+    def _offer_state(self, snapshot: Snapshot, sender_term: int, now: float) -> None:
+        """Handle a snapshot for a repair.  It is committed state, so its sender need not lead."""
+        if not self.needs_state:
+            return
+        term = max(self.term, sender_term, snapshot.metadata.term)
+        if term > self.term or self.role is not Role.FOLLOWER:
+            self.terms.become_follower(term, NO_NODE, now)
+        self._offered = snapshot
+        self._take_offered_state()
+
+    def _take_offered_state(self) -> None:
+        """Continue from the offered snapshot, and keep the entries after it; thesis §5.1.
+
+        The snapshot may be older than what was applied.  The entries after it are then applied
+        again, as after a restart.
+        """
+        snapshot, log = self._offered, self.log
+        assert snapshot is not None
+        index, term, conf_state = snapshot.metadata
+        if log.term(index) != term:
+            self.restore_snapshot(snapshot)  # ignores it if it is older than the log's beginning
+        elif index > log.stable:
+            return
+        else:
+            log.apply_from(index)
+            self._snapshot = snapshot
+            self.configuration = Configuration.of(conf_state)
+        self._offered = None
+
     # Reports of the driver
 
     def ready(self) -> Ready | None:
@@ -207,7 +259,7 @@ class Raft:
         write, free = self.writes.begin(self.log, last, self.term, self.vote, self._snapshot)
         self._snapshot = None
         self._outbox += free  # never a candidate's own vote, which waits for a write
-        committed = self.log.begin_apply(self.config.max_apply_bytes)
+        committed = self.log.begin_apply(self.config.max_apply_bytes) if self.has_state else []
         if self._published == (self.term, self.leader, role.role):
             if not (write or committed or self._outbox or self._read_states):
                 return None
@@ -225,6 +277,8 @@ class Raft:
         free = self.writes.finish(self.log, receipt)
         if isinstance(self.role_state, Leader):
             self.role_state.persisted(now)
+        elif self._offered is not None:
+            self._take_offered_state()
         for message in free:
             if message.to == self.id:
                 self.step(message, now)  # a candidate's own vote
@@ -267,7 +321,7 @@ class Raft:
         """Drop the log entries through `index`, except those that a follower is about to need."""
         if isinstance(self.role_state, Leader):
             index = self.role_state.replication.compactable(index, now)
-        self.log.compact(index)
+        self.log.compact(min(index, self.log.applied))  # a repair may have set `applied` back
 
     # State
 
@@ -315,6 +369,9 @@ class Raft:
         kind = message.type
         if kind in ELECTION_MESSAGES:
             self._voter.learn_commit(message)
+        elif message.snapshot is not None and message.context == REPAIR:
+            self._offer_state(message.snapshot, message.term, now)
+            return
         if (
             kind not in TERMLESS
             and message.term != self.term
@@ -373,7 +430,7 @@ class Raft:
         if self.id not in configuration.members:
             return False
         self.log.restore(snapshot.metadata)
-        self._snapshot = snapshot
+        self._snapshot, self._offered = snapshot, None
         self.configuration = configuration
         return True
 
@@ -385,6 +442,7 @@ class Raft:
         """
         return (
             self.configuration.is_voter(self.id)
+            and self.has_state
             and self.log.applied >= self.log.offset
             and self.log.committed_change <= self.log.applied
         )

@@ -30,7 +30,7 @@ class Storage:
 
     async def flush(self) -> int:
         await trio.sleep(0.5)
-        return 0
+        return 1 << 32  # all that was applied
 
     async def record_snapshot(self, record: SnapshotRecord, max_segments: int) -> None:
         await trio.sleep(1)
