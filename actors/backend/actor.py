@@ -178,13 +178,18 @@ class BackendActor:
         Raises:
             Refused: the database is damaged.  The snapshot's rows raise it for a wrong checksum.
         """
-        offset = 0
-        while read_ahead and await self.inbox.call(ReadAhead(offset)):
-            offset += READ_AHEAD_BYTES
+        if read_ahead:
+            await self.read_ahead()
         await self.flush()
         if self.damage:
             raise _refusal(self.damage)
         return _OpenSnapshot(self)
+
+    async def read_ahead(self) -> None:
+        """Have the worker read the database into memory."""
+        offset = 0
+        while await self.inbox.call(ReadAhead(offset)):
+            offset += READ_AHEAD_BYTES
 
     def suspect(self) -> None:
         """Have the whole database checked before the next call is answered."""

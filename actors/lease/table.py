@@ -77,7 +77,7 @@ class LeaseTable:
         TTLs below `min_ttl` are raised to it; see the function of that name.
         """
         self._rows = rows
-        self._min_ttl = min_ttl
+        self.min_ttl = min_ttl
         self._persist_checkpoints = persist_checkpoints
         self._leases: dict[LeaseID, Lease] = {}
         self._lease_of: dict[bytes, LeaseID] = {}
@@ -99,7 +99,7 @@ class LeaseTable:
         self._unpublished = None
         for row in rows:
             stored = leasepb.Lease.FromString(row)
-            self._leases[stored.ID] = Lease(max(stored.TTL, self._min_ttl), stored.RemainingTTL)
+            self._leases[stored.ID] = Lease(max(stored.TTL, self.min_ttl), stored.RemainingTTL)
 
     # -- Applied entries
 
@@ -117,7 +117,7 @@ class LeaseTable:
             raise LeaseTTLTooLarge
         if lease_id in self._leases:
             raise LeaseExists
-        lease = self._leases[lease_id] = Lease(max(ttl, self._min_ttl))
+        lease = self._leases[lease_id] = Lease(max(ttl, self.min_ttl))
         self._store(lease_id, lease)
         self._changes.granted[lease_id] = lease.ttl
         self.granted_total += 1
