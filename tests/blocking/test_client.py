@@ -44,6 +44,18 @@ def test_methods_wait_for_their_answers(client):
         client.put("", "x")
 
 
+def test_quotas_are_set_enforced_listed_and_removed(client):
+    assert client.maintenance.set_quota("q/", max_keys=1).max_keys == 1
+    client.put("q/a", "1")
+    with pytest.raises(errors.QuotaExceeded, match='"q/" is limited to 1 key'):
+        client.put("q/b", "1")
+    [quota] = client.maintenance.quotas()
+    assert (quota.prefix, quota.max_bytes, quota.used_keys, quota.used_bytes) == (b"q/", None, 1, 4)
+    client.maintenance.remove_quota("q/")
+    assert client.maintenance.quotas() == []
+    client.put("q/b", "1")
+
+
 def test_a_client_works_without_a_block(server):
     client = blocking.open_client(server.url)
     client.put("a", "1")

@@ -13,7 +13,8 @@ import trioetcd.aio
 from tests import asyncio_in_trio
 from trioetcd import STM, LeaseLost, open_client
 from trioetcd.client import put
-from trioetcd.wire.errors import KeyNotProvided
+from trioetcd.testing import serve
+from trioetcd.wire.errors import KeyNotProvided, QuotaExceeded
 from trioetcd.wire.pb import etcdserverpb
 
 LOOPS = {
@@ -68,6 +69,21 @@ async def test_calls_are_awaited(program):
         return (await client.get("b")).text
 
     assert await program(main) == "2"
+
+
+def test_quotas_are_set_enforced_listed_and_removed():
+    async def main(url):
+        async with trioetcd.aio.open_client(url) as client:
+            quota = await client.maintenance.set_quota("q/", max_bytes=4)
+            assert await client.maintenance.quotas() == [quota]
+            await client.put("q/a", "1")
+            with pytest.raises(QuotaExceeded, match='"q/" is limited to 4 bytes'):
+                await client.put("q/a", "12")
+            await client.maintenance.remove_quota("q/")
+            return await client.maintenance.quotas()
+
+    with serve() as server, asyncio.Runner(loop_factory=asyncio.SelectorEventLoop) as runner:
+        assert runner.run(main(server.url)) == []
 
 
 async def test_any_method_is_called_by_its_path(program):
