@@ -466,6 +466,7 @@ class ApplyTimes:
         self._of_puts = Histogram(BOUNDS)
         self.slow_seconds = math.inf  # a slice that takes longer counts as slow
         self.slow = 0  # number of slow slices
+        self.latest_mean = 0.0  # seconds for one request of the latest slice
         self.v2_requests = 0  # requests of the v2 API in the present slice
         # Requests of the present slice other than successful puts, by kind and success.
         self._counted: dict[tuple[int, bool], int] = {}
@@ -492,7 +493,7 @@ class ApplyTimes:
         """End a slice: `requests` were applied in `seconds`. Returns True if that was slow."""
         if not requests:
             return False
-        mean = seconds / requests
+        mean = self.latest_mean = seconds / requests
         puts = requests
         if self._counted or self.v2_requests:
             puts -= self._note_counted(mean)

@@ -36,6 +36,7 @@ MAX_WAITING_TRANSFERS = 64
 HASTENED_SHARE = 0.3  # part of the random wait that remains when the connection to the leader broke
 
 _PROPOSE_REPLY = MessageType.PROPOSE_REPLY  # globals are faster to look up than members of an enum
+_SIGNS_OF_READS = MessageType.READ_INDEX, MessageType.HEARTBEAT  # if they have a context
 
 
 class StableStorage(Protocol):
@@ -97,6 +98,8 @@ class Driver:
             proposer.declined(message, now)
         elif message.sender == proposer.lost_leader and message.type in LEADER_MESSAGES:
             proposer.leader_heard(now)
+        elif message.context and message.type in _SIGNS_OF_READS:
+            self.status.others_called_at = now
 
     def persisted(self, receipt: int, now: float) -> None:
         """Writes up to `receipt` are durable; leaders' snapshots among them are installed."""

@@ -169,7 +169,7 @@ class Proposer:
         if self.forwarded.groups:
             own += self.forwarded.answer(entries, results)
         if own < len(entries):
-            self._status.others_wrote_at = now
+            self._status.others_called_at = now
 
     def give_up(self) -> None:
         """Refuse what may be in a log: a leader's snapshot hides whether it was applied."""

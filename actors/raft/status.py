@@ -19,8 +19,9 @@ class RaftStatus:
     leading_term: int = 0  # `term` while this member leads, else 0
     commit_index: int = 0
     unapplied: int = 0  # entries in the log that are not applied yet
+    awaits_read_index: bool = False  # none has arrived since the latest request
     reads_open: bool = False  # local reads are linearizable without a read index
-    others_wrote_at: float = -math.inf  # when a request from another member was last applied
+    others_called_at: float = -math.inf  # the latest sign of a client's call at another member
     leader_changes: int = 0
     proposals_failed: int = 0
     late_heartbeats: int = 0  # heartbeats that this leader sent at least one interval late

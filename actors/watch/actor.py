@@ -16,7 +16,7 @@ import trio
 from trioetcd.actors.kernel import Call, Continuation, Inbox, Notice
 from trioetcd.actors.watch.encoding import Header
 from trioetcd.actors.watch.hub import FRAGMENT_BYTES, WatchableStore, WatchSet
-from trioetcd.actors.watch.watcher import ProgressSchedule, ResponseSink, Stream
+from trioetcd.actors.watch.watcher import Client, ProgressSchedule, ResponseSink, Stream
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.timing import long_steps
 
@@ -94,10 +94,10 @@ class WatchHub:
         self.watches: WatchSet | None = None  # for the metrics
         self._opened = 0
 
-    def open(self, sink: ResponseSink) -> Stream:
+    def open(self, sink: ResponseSink, client: Client) -> Stream:
         """Open a stream.  The caller closes it when its client has gone."""
         self._opened += 1
-        return Stream(sink, self._opened)
+        return Stream(sink, self._opened, client)
 
     def close(self, stream: Stream) -> None:
         """Close a stream.
@@ -186,26 +186,39 @@ class _Hub:
 
         So when a request is handled, all changes that the store had at its arrival have been sent.
         """
-        self.messages = messages
+        self.messages, began = messages, self._now()
         publication = self._watches.publish()
         for _ in publication:  # it pauses: there are more changes than one step may send
+            self._charge(began)
             return partial(self._finish, publication)
-        self._handle_messages()
+        self._handle_messages(began)
         return trio.lowlevel.checkpoint if self._watches.behind else None
 
     async def _finish(self, publication: Iterator[None]) -> None:
         await trio.lowlevel.checkpoint()
+        began = self._now()
         for _ in publication:
+            self._charge(began)
             await trio.lowlevel.checkpoint()
-        self._handle_messages()
+            began = self._now()
+        self._handle_messages(began)
 
-    def _handle_messages(self) -> None:
-        watches, now = self._watches, self._now()
+    def _handle_messages(self, began: float) -> None:
+        watches = self._watches
         for message in self.messages:
-            handle(message, watches, now)
-        watches.send_progress(now)
+            handle(message, watches, began)
+        watches.send_progress(began)
         watches.catch_up()
-        self._long_steps.ended("watches", now)
+        self._charge(began)
+        self._long_steps.ended("watches", began)
+
+    def _charge(self, began: float) -> None:
+        """Divide the time of a step among the clients of the watchers that it has served."""
+        if served := self._watches.served:
+            share = (self._now() - began) / len(served)
+            for stream in served:
+                stream.client.used += share
+            served.clear()
 
 
 def handle(message: object, watches: WatchSet, now: float) -> None:

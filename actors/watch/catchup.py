@@ -1,10 +1,10 @@
 """Catch-up: watchers that read history, many at once and in bounded steps.
 
 Reading history costs the same for one watcher as for hundreds, so they read in rounds.  A round has
-the watcher that has waited longest, and those that need nothing older and nothing much newer; they
-share one pass over the rows.  A round ends when it has caught up.  After STEPS_PER_ROUND it ends as
-well, and its watchers go to the back of the queue, so a watcher that starts a million revisions ago
-does not delay the others for long.
+the next watcher of the queue, and those that need nothing older and nothing much newer; they share
+one pass over the rows.  A round ends when it has caught up.  After STEPS_PER_ROUND it ends as well,
+and its watchers go to the back of the queue, so a watcher that starts a million revisions ago does
+not delay the others for long.  In the queue clients take turns, however many watchers each has.
 
 Most watchers have missed nothing, or a few events.  The store's index finds those at once, without
 reading changes of other keys, of which one transaction may have a million.
@@ -14,22 +14,25 @@ Source: etcd server/storage/mvcc/watchable_store.go (syncWatchers, whose "unsync
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections import OrderedDict
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import chain
 from typing import Protocol
 
 from trioetcd.actors.mvcc.change_feed import FEW_BYTES, Event
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.watch.key_interest import Interest, Interests, Previous
-from trioetcd.actors.watch.watcher import State, Watcher
+from trioetcd.actors.watch.watcher import Client, State, Watcher
 
 LOOKED_UP_WATCHERS = 50  # looked up in one step; each may have a thousand keys
 WATCHERS_PER_ROUND = 512  # etcd's
 STEPS_PER_ROUND = 8
+LOOKUP_STEPS = 10  # before a round begins, so that it has many watchers; then they alternate
 CHANGES_PER_STEP = 1000  # etcd's maximum of revisions in one batch
 FIRST_CHANGES = 64  # in the first step; the limit doubles while the values are small
 STEP_BYTES = 1 << 20  # of changes; a step that has more halves the limit of the next one
+MATCH_BYTES = 128  # of STEP_BYTES, for a change in an interest: ranges may overlap many times
 RESPONSE_BYTES = 1 << 20  # of events; only a single revision may have more. Clients accept 4 MiB
 
 # Sends events to watchers, with the revision for the header; returns the watchers whose sink is
@@ -57,11 +60,51 @@ class History(Protocol):
 
 @dataclass(slots=True)
 class StepResult:
-    """Watchers that have left the catch-up in a step."""
+    """Watchers for which a step has read, and those that have left the catch-up."""
 
+    served: list[Watcher] = field(default_factory=list)
     caught_up: list[Watcher] = field(default_factory=list)  # they have reached the store's revision
     blocked: list[Watcher] = field(default_factory=list)
     compacted: list[Watcher] = field(default_factory=list)  # they need compacted changes
+
+
+class _FairQueue:
+    """Watchers in the order of their arrival for each client; clients take turns."""
+
+    def __init__(self) -> None:
+        self._of: OrderedDict[Client, OrderedDict[Watcher, None]] = OrderedDict()
+        self._size = 0
+
+    def __len__(self) -> int:
+        return self._size
+
+    def __contains__(self, watcher: Watcher) -> bool:
+        return watcher in self._of.get(watcher.stream.client, ())
+
+    def __iter__(self) -> Iterator[Watcher]:
+        return chain.from_iterable(self._of.values())
+
+    def extend(self, watchers: Iterable[Watcher]) -> None:
+        for watcher in watchers:
+            own = self._of.get(watcher.stream.client)
+            if own is None:
+                own = self._of[watcher.stream.client] = OrderedDict()
+            own[watcher] = None
+            self._size += 1
+
+    def remove(self, watcher: Watcher) -> None:
+        client = watcher.stream.client
+        del self._of[client][watcher]
+        self._size -= 1
+        if not self._of[client]:
+            del self._of[client]
+
+    def pop(self) -> Watcher:
+        """Remove the first watcher of the client whose turn it is."""
+        watcher = next(iter(self))
+        self._of.move_to_end(watcher.stream.client)
+        self.remove(watcher)
+        return watcher
 
 
 class CatchUp:
@@ -71,14 +114,15 @@ class CatchUp:
     """
 
     def __init__(self) -> None:
-        self._new: dict[Watcher, None] = {}  # watchers to be looked up in the index first
-        self._queue: dict[Watcher, None] = {}  # watchers that wait for a round, in order
+        self._new = _FairQueue()  # watchers to be looked up in the index first
+        self._queue = _FairQueue()  # watchers that wait for a round
         self._round: dict[Watcher, None] = {}
         self._interests = Interests()  # interests of the watchers in the round
         self._at = 0  # the next revision that the round reads
         self._sub = 0  # where to continue in a revision that has more changes than a step reads
         self._touched: list[Interest] = []  # interests with events of such a revision
         self._steps_left = 0
+        self._lookups = 0  # steps since the last one of a round
         self._limit = FIRST_CHANGES  # changes to read in the next step
 
     def __len__(self) -> int:
@@ -86,13 +130,13 @@ class CatchUp:
 
     def add(self, watcher: Watcher) -> None:
         watcher.state = State.BEHIND
-        self._new[watcher] = None
+        self._new.extend((watcher,))
 
     def remove(self, watcher: Watcher) -> None:
         if watcher in self._new:
-            del self._new[watcher]
+            self._new.remove(watcher)
         elif watcher in self._queue:
-            del self._queue[watcher]
+            self._queue.remove(watcher)
         else:
             del self._round[watcher]
             self._interests.remove(watcher)
@@ -100,21 +144,25 @@ class CatchUp:
     def step(self, history: History, previous: Previous, send: Send) -> StepResult:
         """Read and send a part of history."""
         outcome = StepResult()
-        if self._new:
+        if self._new and not self._is_round_due():
+            self._lookups += 1
             self._look_up(history, previous, send, outcome)
             if self._new or outcome.caught_up or outcome.blocked or not self._queue:
                 return outcome
+        self._lookups = 0
         if not self._round:
             self._begin_round()
         if self._at < history.compact_revision:  # a compaction has overtaken the round
             self._drop_compacted(history.compact_revision, outcome)
         if not self._round:
             return outcome
+        outcome.served += self._round
         now = history.revision
         limit = self._limit
         changes = history.events(self._at, now, limit, self._sub)
         matched = self._interests.gather(changes, previous)
-        self._adapt(max([_size(changes), *map(_gathered, matched)]))
+        matches = sum([len(interest.events) for interest in matched])
+        self._adapt(max([_size(changes), MATCH_BYTES * matches, *map(_gathered, matched)]))
         self._touched += matched
         # A revision with more changes than one step reads is gathered over several steps, and then
         # sent as a whole: clients must not see half of it.
@@ -134,21 +182,28 @@ class CatchUp:
         if self._at > now:
             outcome.caught_up += self._end_round()
         elif not self._steps_left:
-            self._queue |= self._end_round()
+            self._queue.extend(self._end_round())
         return outcome
+
+    def _is_round_due(self) -> bool:
+        """Whether lookups must pause, of which one client may cause any number."""
+        if self._round:
+            return self._lookups > 0
+        return len(self._queue) > 0 and self._lookups >= LOOKUP_STEPS
 
     def _look_up(
         self, history: History, previous: Previous, send: Send, outcome: StepResult
     ) -> None:
         """Send new watchers the changes that the index finds for them, and queue the others."""
         now, size = history.revision, 0
-        for watcher in list(islice(self._new, LOOKED_UP_WATCHERS)):
-            del self._new[watcher]
+        for _ in range(min(len(self._new), LOOKED_UP_WATCHERS)):
+            watcher = self._new.pop()
+            outcome.served.append(watcher)
             changes = None
             if watcher.next_revision >= history.compact_revision:
                 changes = history.events_of(watcher.key, watcher.end, watcher.next_revision, now)
             if changes is None:
-                self._queue[watcher] = None
+                self._queue.extend((watcher,))
                 continue
             more = _size(changes)
             reached = now if more < FEW_BYTES else changes[-1].main
@@ -160,7 +215,7 @@ class CatchUp:
             else:
                 watcher.next_revision = max(watcher.next_revision, reached + 1)
                 if reached < now:
-                    self._new[watcher] = None
+                    self._new.extend((watcher,))
                 else:
                     outcome.caught_up.append(watcher)
             size += more
@@ -168,8 +223,9 @@ class CatchUp:
                 break
 
     def _begin_round(self) -> None:
-        first = next(iter(self._queue))
+        first = self._queue.pop()
         self._read_from(first.next_revision)
+        self._round[first] = None
         horizon = self._at + STEPS_PER_ROUND * CHANGES_PER_STEP
         for watcher in self._queue:
             if self._at <= watcher.next_revision <= horizon:
@@ -177,7 +233,8 @@ class CatchUp:
                 if len(self._round) == WATCHERS_PER_ROUND:
                     break
         for watcher in self._round:
-            del self._queue[watcher]
+            if watcher is not first:
+                self._queue.remove(watcher)
             self._interests.add(watcher)
         self._steps_left = STEPS_PER_ROUND
 

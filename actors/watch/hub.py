@@ -11,7 +11,7 @@ Source: etcd server/storage/mvcc/watchable_store.go, watcher.go; api/v3rpc/watch
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Protocol
 
 from sortedcontainers import SortedDict
@@ -30,7 +30,7 @@ from trioetcd.actors.watch.encoding import (
     id_field,
     refused_fields,
 )
-from trioetcd.actors.watch.key_interest import Interests
+from trioetcd.actors.watch.key_interest import Interest, Interests
 from trioetcd.actors.watch.watcher import ProgressSchedule, State, Stream, Watcher, options_of
 from trioetcd.wire.errors import TooManyRequests
 from trioetcd.wire.pb import etcdserverpb
@@ -81,6 +81,7 @@ class WatchSet:
         self._fragment_bytes = fragment_bytes
         self._synced = Interests()
         self._future: SortedDict = SortedDict()  # revision -> watchers that start at it
+        self.served: list[Stream] = []  # once for each response or read; the caller clears it
         self.events_total = 0
         self.watchers = 0
 
@@ -175,6 +176,7 @@ class WatchSet:
             self.behind.add(watcher)
 
     def _answer(self, stream: Stream, fields: bytes) -> None:
+        self.served.append(stream)
         stream.sink.push(frame(self.header(self.store.revision), fields))
 
     # -- Collections of watchers
@@ -250,19 +252,21 @@ class WatchSet:
                 yield
                 matched += self._synced.gather(batch[at : at + MATCHED_PER_TURN], self.previous)
             for interest in matched:
-                offers += len(interest.watchers)
-                last = interest.revisions[-1]
-                failed = send_in_parts(interest, interest.watchers, 0, self.send, last)
+                for watchers in _slices(interest.watchers):
+                    self._publish_to(watchers, interest)
+                    offers += len(watchers)
+                    if offers >= OFFERS_PER_TURN:
+                        offers = 0
+                        yield
                 interest.clear()
-                for watcher in failed:
-                    watcher.next_revision = max(watcher.next_revision, self.position + 1)
-                    self._synced.remove(watcher)
-                    self._block(watcher)
-                if offers >= OFFERS_PER_TURN:
-                    offers = 0
-                    yield
             self._reach(batch[-1].main)
         self._release_feed()
+
+    def _publish_to(self, watchers: Collection[Watcher], interest: Interest) -> None:
+        for watcher in send_in_parts(interest, watchers, 0, self.send, interest.revisions[-1]):
+            watcher.next_revision = max(watcher.next_revision, self.position + 1)
+            self._synced.remove(watcher)
+            self._block(watcher)
 
     def _reach(self, revision: int) -> None:
         """Advance `position`, up to which synced watchers have everything.
@@ -309,6 +313,7 @@ class WatchSet:
         if not self.behind:
             return
         outcome = self.behind.step(self.store, self.previous, self.send)
+        self.served += [watcher.stream for watcher in outcome.served]
         for watcher in outcome.caught_up:
             self._place(watcher)
         for watcher in outcome.blocked:
@@ -351,12 +356,14 @@ class WatchSet:
         body = b"".join(events)
         made: dict[bytes, bytes] = {}  # id field -> frame; watchers with the same id share it
         full = []
+        refusing: set[Stream] = set()  # no further frames are built for them
         sent = 0
         for watcher in watchers:
             stream, fields = watcher.stream, watcher.id_field
-            if stream.blocked:
+            if stream.blocked or stream in refusing:
                 full.append(watcher)
                 continue
+            self.served.append(stream)
             data = made.get(fields)
             if data is None:
                 if len(made) == SHARED_FRAMES:
@@ -374,8 +381,17 @@ class WatchSet:
                 watcher.is_quiet = False
             else:
                 full.append(watcher)
+                refusing.add(stream)
         self.events_total += sent * len(events)
         return full
+
+
+def _slices(watchers: Collection[Watcher]) -> list[Collection[Watcher]]:
+    """Cut the watchers of an interest into slices of OFFERS_PER_TURN."""
+    every = list(watchers)
+    if len(every) <= OFFERS_PER_TURN:
+        return [every]
+    return [every[at : at + OFFERS_PER_TURN] for at in range(0, len(every), OFFERS_PER_TURN)]
 
 
 def _batches(changes: list[Event]) -> Iterator[list[Event]]:

@@ -46,6 +46,12 @@ class ResponseSink(Protocol):
         ...
 
 
+class Client(Protocol):
+    """The owner of streams.  Clients take turns to read history."""
+
+    used: float  # seconds of work, to which the hub adds its own
+
+
 class State(Enum):
     """State of a watcher: its position in history, and the collection of the hub that it is in."""
 
@@ -62,6 +68,7 @@ class Stream:
 
     __slots__ = (
         "blocked",
+        "client",
         "is_closed",
         "next_id",
         "next_progress",
@@ -71,8 +78,9 @@ class Stream:
         "watchers",
     )
 
-    def __init__(self, sink: ResponseSink, number: int) -> None:
+    def __init__(self, sink: ResponseSink, number: int, client: Client) -> None:
         self.sink = sink
+        self.client = client
         self.number = number
         self.is_closed = False  # the client has gone, or the hub has stopped
         self.watchers: dict[int, Watcher] = {}

@@ -16,6 +16,7 @@ from trioetcd.actors.raft.core.progress import PROBE, REPLICATE, SNAPSHOT, Infli
 from trioetcd.actors.raft.core.ready import PeerStatus
 from trioetcd.actors.raft.types import (
     NO_REPLY,
+    OTHERS_READ,
     Entry,
     Message,
     MessageType,
@@ -38,6 +39,7 @@ class Replication:
         self._raft = raft
         self.progress: dict[NodeID, Progress] = {}
         self.peers: list[tuple[NodeID, Progress]] = []  # the other members, by id
+        self.readers: set[NodeID] = set()  # requested a read index since the last heartbeats
         self.follow_configuration(active=False)
 
     def follow_configuration(self, *, active: bool) -> None:
@@ -187,9 +189,11 @@ class Replication:
     def send_heartbeats(self, context: int) -> None:
         """Send heartbeats; `context` is the newest round of reads, or 0.
 
+        From their context followers learn that clients read at other members, and then limit the
+        writes of their own clients.
         Source: etcd-io/raft `sendHeartbeat`.
         """
-        raft = self._raft
+        raft, readers = self._raft, self.readers
         for peer, progress in self.peers:
             raft.send(
                 Message(
@@ -199,9 +203,10 @@ class Replication:
                     # No more than the follower is known to have: its later entries may be another
                     # leader's.
                     commit=min(progress.match, raft.log.safe_commit),
-                    context=context,
+                    context=context or (OTHERS_READ if readers - {peer} else 0),
                 )
             )
+        readers.clear()
 
     # Replies
 

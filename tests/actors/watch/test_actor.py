@@ -26,7 +26,7 @@ class Waiter(Client):
 
     def __init__(self, hub: WatchHub, limit: int = 1000) -> None:
         super().__init__(limit)
-        self.stream = hub.open(self)
+        self.stream = hub.open(self, self)
         self._hub = hub
         self._came = trio.Event()
 
@@ -283,3 +283,26 @@ async def test_watchers_continue_after_a_snapshot(member, autojump_clock):
         assert await client.lines(1) == ["3 #0 +a=v@2 +a=v@3"]
         member.put(b"a")
         assert await client.lines(1) == ["4 #0 +a=v@4"]
+
+
+async def test_the_watchers_of_one_key_are_served_in_slices(member, autojump_clock):
+    async with member.running() as hub:
+        client = Waiter(hub, limit=10**6)
+        for _ in range(2 * OFFERS_PER_TURN):
+            await hub.create(client.stream, create(b"a"))
+        await client.lines(2 * OFFERS_PER_TURN)
+        await trio.testing.wait_all_tasks_blocked()
+        member.put(b"a")
+        assert len(client.read()) == OFFERS_PER_TURN
+        assert len(await client.lines(OFFERS_PER_TURN)) == OFFERS_PER_TURN
+
+
+async def test_the_time_of_a_step_is_divided_among_the_clients_it_served(member, autojump_clock):
+    async with member.running() as hub:
+        heavy, light, idle = Waiter(hub), Waiter(hub), Waiter(hub)
+        for client, key in (*[(heavy, b"a")] * 3, (light, b"a"), (idle, b"b")):
+            await hub.create(client.stream, create(key))
+        await trio.testing.wait_all_tasks_blocked()
+        light.offer = lambda frame: autojump_clock.jump(4) or True
+        member.put(b"a")
+        assert (heavy.used, light.used, idle.used) == (3, 1, 0)

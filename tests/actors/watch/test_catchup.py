@@ -312,3 +312,35 @@ def test_a_revision_of_many_changes_is_matched_and_read_a_piece_at_a_time(world,
         told = [[event.kv.mod_revision for event in r.events] for r in world.responses(stream)]
         assert [revision for each in told for revision in each] == [4] * 100 + [5]
         assert all(each.count(4) in (0, 100) for each in told)
+
+
+# Clients take turns
+
+
+@pytest.mark.parametrize("end", [b"", b"l"], ids=["found in the index", "read in a round"])
+def test_a_watch_catches_up_before_thousands_of_another_client(world, end):
+    for number in range(12):
+        world.put_together([b"k%02d%03d" % (number, key) for key in range(100)])
+    greedy, modest = world.client(limit=10**9), world.client()
+    for _ in range(5000):
+        world.watch(greedy, b"k", range_end=b"l", start_revision=2, filters=[NO_PUT])
+    world.watch(modest, b"k00000", range_end=end, start_revision=1)
+    steps = 0
+    while modest.watchers[0].state is not State.SYNCED:
+        world.watches.catch_up()
+        steps += 1
+    assert steps <= (40 if end else 1)
+    assert len(world.watches.behind) > 3000
+    assert world.responses(modest)[1].events[0].kv.key == b"k00000"
+
+
+def test_a_full_stream_is_offered_one_response_however_many_watchers_it_has(world):
+    for number in range(12):
+        world.put_together([b"k%02d%03d" % (number, key) for key in range(100)])
+    stream, offers = world.client(limit=0), []
+    stream.sink.offer = offers.append
+    for _ in range(400):
+        world.watch(stream, b"k", range_end=b"l", start_revision=1)
+    world.settle()
+    assert len(stream.blocked) == 400
+    assert len(offers) == 1

@@ -46,7 +46,7 @@ class Reader(Client):
 
     def __init__(self, hub: WatchHub, limit: int, history: list[Change]) -> None:
         super().__init__(limit)
-        self.stream = hub.open(self)
+        self.stream = hub.open(self, self)
         self.watches: list[Watch] = []  # by id
         self._created = 0
         self._hub = hub

@@ -58,6 +58,7 @@ class Client:
         self.frames: list[bytes] = []
         self.stopped = False
         self.was_refused = False
+        self.used = 0.0
 
     def offer(self, frame: bytes) -> bool:
         if len(self.frames) >= self.limit:
@@ -94,7 +95,8 @@ class World:
 
     def client(self, limit: int = 1000) -> Stream:
         self.clients += 1
-        stream = Stream(Client(limit), self.clients)
+        client = Client(limit)
+        stream = Stream(client, self.clients, client)
         self.watches.open(stream)
         return stream
 

@@ -231,7 +231,7 @@ class Components:
             request_seconds=settings.slow_request,
         )
         self.applier.times.slow_seconds = settings.slow_apply
-        self.clients = Clients(self._user_of)
+        self.clients = Clients(self._user_of, self.raft.status)
         self.reads = Reads(
             self.raft,
             self.apply_actor,
@@ -456,7 +456,11 @@ def _register_all(parts: Components) -> FilteredRegistry:
     services = (
         _make_kv(parts),
         WatchService(
-            parts.hub, parts.permissions.require_read, permissions_applied, parts.settings.release
+            parts.hub,
+            parts.clients,
+            parts.permissions.require_read,
+            permissions_applied,
+            parts.settings.release,
         ),
         LeaseService(
             parts.dispatcher,

@@ -6,15 +6,21 @@ from collections.abc import AsyncIterator
 
 import pytest
 import trio
+import trio.lowlevel
 import trio.testing
 
 from tests.server.api.pipeline.test_reads import EVERYTHING, KEYS, RANGE, READING, TXN, fill
 from tests.server.node.caller import Caller
 from trioetcd.actors.mvcc.ranges import RangeCursor
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline import clients as module
-from trioetcd.server.api.pipeline import reads
-from trioetcd.server.api.pipeline.clients import WRITE_WINDOW, Clients, FairLimiter
+from trioetcd.server.api.pipeline import dispatcher, reads, write_queues
+from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
+from trioetcd.server.api.pipeline.local_calls import call_unary
+from trioetcd.server.api.pipeline.permissions import NotYetApplied
+from trioetcd.server.api.pipeline.write_queues import LONE_WINDOW, WRITE_WINDOW
+from trioetcd.server.api.services import lease
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.testing.nodes import open_cluster
@@ -24,9 +30,17 @@ from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb as pb
 
 PUT = "/etcdserverpb.KV/Put"
+GRANT, REVOKE = "/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseRevoke"
 SORTED = pb.RangeRequest(key=b"k", range_end=b"l", limit=1, sort_order=2, sort_target=3)
 WIDE = pb.TxnRequest(
     success=[pb.RequestOp(request_put=pb.PutRequest(key=b"w%d" % n)) for n in range(128)]
+)
+SMALL = pb.PutRequest(key=b"g", value=b"v")
+LARGE = pb.PutRequest(key=b"g", value=bytes(1 << 20))
+PUT_AND_LIST = pb.TxnRequest(success=[WIDE.success[0], pb.RequestOp(request_range=SORTED)])
+NESTED = pb.TxnRequest(success=[pb.RequestOp(request_txn=PUT_AND_LIST)])
+COMPARING = pb.TxnRequest(
+    compare=[pb.Compare(key=b"k", range_end=b"l", result=1, version=0)], success=WIDE.success[:1]
 )
 
 
@@ -45,12 +59,20 @@ def slices(monkeypatch) -> list[None]:
     return done
 
 
+def new_clients() -> Clients:
+    return Clients(lambda _: "", RaftStatus(1))
+
+
 class Greedy(Caller):
     """Sends many calls in one chunk, and keeps only their errors."""
 
     def __init__(self, node: Node, peer: Peer | None = None) -> None:
         super().__init__(node, peer=peer)
         self.errors: list[str] = []
+
+    @property
+    def client(self) -> module.Client:
+        return self.node.parts.clients._known[id(self.peer)]
 
     def answer(self, call, message):
         self.errors.append("")
@@ -120,17 +142,79 @@ async def test_only_the_client_with_a_full_queue_is_refused(node, monkeypatch, a
     assert node.parts.clients.refused == 5
 
 
+async def test_a_client_with_many_lists_is_paused_before_it_is_refused(node, monkeypatch):
+    monkeypatch.setattr(reads, "MANY_LISTS", 4)
+    monkeypatch.setattr(dispatcher, "MANY_LISTS", 4)
+    monkeypatch.setattr(module, "MAX_PAUSE", 99)
+    greedy = Greedy(node)
+    await greedy.flood(RANGE, SORTED, 4)
+    assert not greedy.errors
+    await greedy.flood(RANGE, SORTED, 6)
+    assert greedy.client.lists <= 4
+    assert set(greedy.errors) == {""}
+
+
+async def test_a_long_batch_of_short_calls_takes_turns(node, autojump_clock):
+    await Caller(node).put(b"a")
+    greedy, served = Greedy(node), 0
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(greedy.flood, RANGE, pb.RangeRequest(key=b"a"), 2000)
+        while served < 2000:
+            await trio.lowlevel.checkpoint()
+            assert len(greedy.errors) - served <= dispatcher.SLICE_CALLS
+            served = len(greedy.errors)
+    assert greedy.client.calls == 2000
+
+
+async def test_lists_of_many_leases_take_turns(node, monkeypatch, autojump_clock):
+    monkeypatch.setattr(lease, "SLICE_LEASES", 10)
+    await Greedy(node).flood(GRANT, pb.LeaseGrantRequest(TTL=600), 95)
+    await trio.sleep(0.1)
+    encoded, encode, lists = [], lease.encode_signed, []
+    monkeypatch.setattr(lease, "encode_signed", lambda one: encoded.append(one) or encode(one))
+    path = "/etcdserverpb.Lease/LeaseLeases"
+    method, context = node.registry.methods[path.encode()], Context(path, {}, Peer())
+
+    async def list_leases() -> None:
+        lists.append(pb.LeaseLeasesResponse.FromString(await call_unary(method, context, b"")))
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(8):
+            nursery.start_soon(list_leases)
+        while len(lists) < 8:
+            await trio.lowlevel.checkpoint()
+            assert len(encoded) <= 20
+            encoded.clear()
+    assert [len({one.ID for one in listed.leases}) for listed in lists] == [95] * 8
+
+
+async def test_calls_that_wait_for_their_token_do_not_get_others_refused(
+    node, monkeypatch, autojump_clock
+):
+    def early(call, batch) -> None:
+        raise NotYetApplied(1 << 40)
+
+    monkeypatch.setitem(node.parts.dispatcher._handlers, RANGE, early)
+    greedy, modest = Greedy(node), Greedy(node)
+    await greedy.flood(RANGE, SORTED, dispatcher.MAX_DEFERRED + 5)
+    await modest.flood(RANGE, SORTED, 2)
+    assert (greedy.errors, modest.errors) == ([TooManyRequests.text] * 5, [])
+
+
 # -- Writes
 
 
 @pytest.mark.parametrize(
     ("path", "asked", "count", "ahead"),
     [
-        (PUT, pb.PutRequest(key=b"g", value=b"v"), 4000, 1500),
-        (PUT, pb.PutRequest(key=b"g", value=bytes(1 << 20)), 12, 4),
+        (PUT, SMALL, 4000, 1500),
+        (PUT, LARGE, 12, 4),
         (TXN, WIDE, 50, 12),
+        (TXN, PUT_AND_LIST, 12, 3),
+        (TXN, NESTED, 12, 3),
+        (TXN, COMPARING, 12, 3),
     ],
-    ids=["small puts", "large values", "wide transactions"],
+    ids=["small puts", "large values", "wide", "with a list", "nested", "comparing a range"],
 )
 async def test_a_put_overtakes_a_flood_of_writes(node, path, asked, count, ahead, autojump_clock):
     greedy, modest = Greedy(node), Caller(node)
@@ -155,46 +239,132 @@ async def test_the_writes_of_a_lone_client_are_one_proposal(node, monkeypatch, a
     assert cost > WRITE_WINDOW
 
 
-@pytest.mark.parametrize("floods_leader", [True, False])
-async def test_only_writes_at_another_member_slow_a_flood(floods_leader, autojump_clock):
+async def test_a_lone_client_leaves_most_of_rafts_capacity_to_others(node, autojump_clock):
+    await trio.sleep(module.ACTIVE_SECONDS)
+    greedy = Greedy(node)
+    await greedy.flood(TXN, WIDE, 200)
+    while len(greedy.errors) < 200:
+        assert greedy.client.writing < 2 * LONE_WINDOW
+        await trio.sleep(0.001)
+    assert set(greedy.errors) == {""}
+
+
+async def test_a_clients_revoke_overtakes_its_own_writes(node, autojump_clock):
+    await Caller(node).put(b"a")
+    greedy = Greedy(node)
+    await greedy.flood(GRANT, pb.LeaseGrantRequest(ID=7, TTL=60), 1)
+    await trio.sleep(0.1)
+    await greedy.flood(TXN, WIDE, 100)
+    assert len(greedy.errors) < 10  # its connection is read, and so are its renewals
+    await greedy.flood(REVOKE, pb.LeaseRevokeRequest(ID=7), 1)
+    while node.parts.leases.exists(7):
+        await trio.lowlevel.checkpoint()
+    assert len(greedy.errors) < 20
+
+
+async def test_a_full_queue_of_writes_pauses_and_then_refuses_only_its_client(
+    node, monkeypatch, autojump_clock
+):
+    monkeypatch.setattr(write_queues, "PAUSE_BYTES", 4 << 20)
+    monkeypatch.setattr(write_queues, "FULL_BYTES", 16 << 20)
+    modest, greedy = Caller(node), Greedy(node)
+    await modest.put(b"a")
+    await greedy.flood(PUT, LARGE, 8)
+    assert greedy.client.queued <= 4 << 20
+    await trio.sleep(1)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(greedy.flood, PUT, LARGE, 11)
+        nursery.start_soon(modest.put, b"a")
+    await trio.sleep(1)
+    assert sorted(greedy.errors) == [""] * 16 + [TooManyRequests.text] * 3
+    assert greedy.client.refused == 3
+    assert greedy.client.is_idle
+
+
+async def test_queued_writes_time_out_without_a_quorum(autojump_clock):
     async with open_cluster(3) as cluster:
         leader = await cluster.wait_leader()
-        follower = next(node for node in cluster if node is not leader)
-        flooded, other = (leader, follower) if floods_leader else (follower, leader)
-        greedy, put = Greedy(flooded), pb.PutRequest(key=b"g", value=b"v")
-        client = flooded.parts.clients.named("", greedy.peer, 0)
+        for node in [node for node in cluster if node is not leader]:
+            await cluster.stop(node)
+        greedy = Greedy(leader)
+        await greedy.flood(TXN, WIDE, 100)
+        await trio.sleep(2 * leader.parts.settings.request_timeout + 1)
+        assert len(greedy.errors) == 100
+        assert "" not in greedy.errors
+        assert greedy.client.is_idle
+
+
+@pytest.mark.parametrize(("flooded", "other"), [(0, 1), (1, 0), (1, 2)])
+@pytest.mark.parametrize("call", ["put", "get"])
+async def test_only_calls_at_another_member_slow_a_flood(flooded, other, call, autojump_clock):
+    async with open_cluster(3) as cluster:
+        leader = await cluster.wait_leader()
+        nodes = sorted(cluster, key=lambda node: node is not leader)
+        greedy = Greedy(nodes[flooded])
         await trio.sleep(4 * module.ACTIVE_SECONDS)
         for _ in range(2):
-            await greedy.flood(PUT, put, 1200)
-            assert client.writing > 2 * WRITE_WINDOW
+            await Caller(nodes[flooded], peer=greedy.peer).get(b"a")
             await trio.sleep(0.5)
-        await Caller(other).put(b"a")
+            await greedy.flood(PUT, SMALL, 1200)
+            assert greedy.client.writing > 2 * WRITE_WINDOW
+            await trio.sleep(0.5)
+        await getattr(Caller(nodes[other]), call)(b"a")
         await trio.sleep(0.5)
-        await greedy.flood(PUT, put, 1200)
-        assert client.writing < 2 * WRITE_WINDOW
+        await greedy.flood(PUT, SMALL, 1200)
+        assert greedy.client.writing < 2 * WRITE_WINDOW
         await trio.sleep(0.5)
         assert greedy.errors == [""] * 3600
 
 
-async def test_a_lost_proposal_only_pauses_the_next_writes(autojump_clock):
-    client = Clients(lambda _: "").own
-    client.writing = WRITE_WINDOW
-    await client.wait_for_write_window()
-    assert client.waited == pytest.approx(module.MAX_PAUSE)
+async def test_a_lost_proposal_only_pauses_the_next_writes(node, autojump_clock):
+    await Caller(node).put(b"a")
+    greedy = Greedy(node)
+    await greedy.flood(RANGE, pb.RangeRequest(key=b"a"), 1)
+    greedy.client.proposes(WRITE_WINDOW)
+    await greedy.flood(PUT, SMALL, 1)
+    await trio.sleep(2 * module.MAX_PAUSE)
+    assert greedy.errors == ["", ""]
+    assert greedy.client.waited == pytest.approx(module.MAX_PAUSE)
+
+
+async def test_writes_that_take_long_to_apply_are_proposed_one_at_a_time(
+    node, monkeypatch, autojump_clock
+):
+    backend, greedy, flush = node.parts.backend, Greedy(node), node.parts.backend.flush
+
+    async def slow_flush() -> int:
+        await trio.sleep(1)
+        assert node.parts.raft.status.unapplied == 1
+        return await flush()
+
+    await Caller(node).put(b"a")
+    monkeypatch.setattr(backend, "flush", slow_flush)
+    await greedy.flood(TXN, PUT_AND_LIST, 4)
+    await trio.sleep(4.9)
+    assert greedy.errors == [""] * 4
+
+
+async def test_applying_counts_as_time_used(node, monkeypatch, autojump_clock):
+    applier, greedy = node.parts.applier, Greedy(node)
+    apply = applier.apply
+    monkeypatch.setattr(applier, "apply", lambda *given: autojump_clock.jump(0.01) or apply(*given))
+    await greedy.flood(TXN, WIDE, 2)
+    await trio.sleep(1)
+    assert greedy.client.used == pytest.approx(0.02)
 
 
 # -- Who is a client
 
 
 def test_a_client_is_a_user_or_else_a_connection():
-    clients, one, other = Clients(lambda _: ""), Peer(), Peer()
+    clients, one, other = new_clients(), Peer(), Peer()
     assert clients.named("", one, 0) is clients.named("", one, 0) is not clients.named("", other, 0)
     by_certificate = clients.named("", Peer(common_name="ann"), 0)
     assert clients.named("ann", one, 0) is clients.named("ann", other, 0) is by_certificate
 
 
 def test_idle_clients_are_forgotten_and_busy_ones_kept():
-    clients = Clients(lambda _: "")
+    clients = new_clients()
     busy = clients.named("busy", Peer(), 1)
     busy.lists = 1
     for _ in range(2 * module.MAX_CLIENTS):
@@ -204,7 +374,7 @@ def test_idle_clients_are_forgotten_and_busy_ones_kept():
 
 
 async def test_slots_alternate_between_clients_and_survive_cancellation(autojump_clock):
-    clients, limiter, order = Clients(lambda _: ""), FairLimiter(1), []
+    clients, limiter, order = new_clients(), FairLimiter(1), []
 
     async def work(name: str, patience: float) -> None:
         with trio.move_on_after(patience):

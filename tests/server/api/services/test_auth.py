@@ -31,6 +31,7 @@ from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN
 from trioetcd.actors.auth.tokens import JWTSettings
 from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.services.auth import MAX_WAITING, Passwords
 from trioetcd.server.config.node_settings import NodeSettings
@@ -457,7 +458,7 @@ async def test_the_queue_of_password_checks_is_bounded():
             await trio.sleep_forever()
 
     passwords = Passwords(Stuck(), random.Random(1), CHEAP)
-    clients = Clients(lambda _: "")
+    clients = Clients(lambda _: "", RaftStatus(1))
     greedy, modest = (clients.named(name, Peer(), 0) for name in ("greedy", "modest"))
     async with trio.open_nursery() as nursery:
         for _ in range(MAX_WAITING):

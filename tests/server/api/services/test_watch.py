@@ -12,6 +12,8 @@ import trio.testing
 from tests.actors.watch.test_actor import Member
 from tests.actors.watch.world import shown
 from tests.server.api.streams import FakeStream
+from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.services.watch import UNSENT_BYTES, WatchService, go_error_text
 from trioetcd.wire.errors import (
     AuthOldRevision,
@@ -65,7 +67,9 @@ async def watching(
 
     async def call() -> None:
         try:
-            await WatchService(member.hub, permit, trio.lowlevel.checkpoint).watch(client.stream)
+            clients = Clients(lambda _: "", RaftStatus(1))
+            service = WatchService(member.hub, clients, permit, trio.lowlevel.checkpoint)
+            await service.watch(client.stream)
         except EtcdError as error:
             client.ended = error
 

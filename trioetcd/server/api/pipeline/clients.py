@@ -6,8 +6,7 @@ pass a thousand slices long.  Long work therefore waits for `Client.turn`, which
 a pass, from one client after the other.  Raft's messages, lease renewals, health probes and short
 calls need no turn, so they wait for one slice at most.
 
-Writes wait in raft's log, where nothing can overtake them.  So they are limited before they are
-proposed: while other clients are active, each has WRITE_WINDOW in flight.
+Writes are shared by a window for each client; see `write_queues.py`.
 """
 
 from __future__ import annotations
@@ -21,18 +20,19 @@ from itertools import islice
 
 import trio
 
+from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer
 
 MAX_CLIENTS = 4096  # that are remembered; beyond it, idle ones are forgotten, the oldest first
 ACTIVE_SECONDS = 5.0  # after its last call, for which others leave capacity for a client
-# In the quota's bytes, which count 256 for each row: about 450 small puts, a few ms of work.
-WRITE_WINDOW = 128 << 10
-MAX_PAUSE = 0.1  # seconds that writes wait for their window; a lost proposal must not block them
-# Passes of the loop between two slices while another client waits for a write.  A put may need
+MAX_PAUSE = 0.1  # seconds, of `Client.pause_while`
+# Passes of the loop between two slices while a write or a read index is under way.  A put may need
 # as many, and would otherwise wait for a slice in each.
 SHARED_PASSES = 8
 SHARED_PASSES_SECONDS = 0.0003  # for all of them: busy passes must not starve long work
+# After a slice of twice this length, long work sleeps instead, so that other members can respond.
+ROUND_TRIP_SECONDS = 0.001
 # Of short reads from one chunk; the remaining ones take turns like long lists.
 SHARED_READ_SECONDS, LONE_READ_SECONDS = 0.002, 0.02
 
@@ -42,11 +42,12 @@ class Client:
 
     __slots__ = (
         "_clients",
-        "_written",
+        "_paused",
         "bytes",
         "calls",
         "lists",
         "peer",
+        "queued",
         "refused",
         "seen_at",
         "throttled_at",
@@ -55,6 +56,7 @@ class Client:
         "waited",
         "waiting",
         "waiting_since",
+        "watch_streams",
         "writing",
     )
 
@@ -62,7 +64,7 @@ class Client:
         self.user = user  # empty: the client is a connection
         self.peer = peer  # of its latest call
         self.calls = 0
-        self.bytes = 0  # of requests, and of the responses to lists
+        self.bytes = 0  # of requests, and of lists, snapshots and events that it was sent
         self.used = 0.0  # seconds of work
         self.waited = 0.0  # seconds during which any of its work waited
         self.refused = 0  # calls, because its queue was full
@@ -70,14 +72,16 @@ class Client:
         self.throttled_at = -math.inf  # when it last waited for the sake of other clients
         self.lists = 0  # open ones
         self.writing = 0  # cost of the writes that are proposed and not answered
+        self.queued = 0  # bytes of memory, of the writes that are not proposed yet
+        self.watch_streams = 0  # open ones
         self.waiting = 0  # tasks
         self.waiting_since = 0.0
         self._clients = clients
-        self._written: trio.lowlevel.ParkingLot | None = None
+        self._paused: trio.lowlevel.ParkingLot | None = None
 
     @property
     def is_idle(self) -> bool:
-        return not (self.lists or self.writing or self.waiting)
+        return not (self.lists or self.writing or self.queued or self.watch_streams or self.waiting)
 
     async def turn(self) -> None:
         """Wait until the caller may do one slice of long work, before its next `await`."""
@@ -86,39 +90,41 @@ class Client:
         try:
             if not has_waited:  # the previous slice may have run in this pass
                 await trio.lowlevel.checkpoint()
-            until = trio.current_time() + SHARED_PASSES_SECONDS
-            for _ in range(SHARED_PASSES):
-                if clients.writing <= self.writing or trio.current_time() > until:
-                    break
-                await trio.lowlevel.checkpoint()
+            await clients.let_short_calls_pass(self)
         finally:
             clients.turns.release(self)
 
-    async def wait_for_write_window(self) -> None:
-        """Wait until less than WRITE_WINDOW is in flight, for MAX_PAUSE at most."""
-        if self.writing < WRITE_WINDOW:
+    async def pause_while(self, condition: Callable[[], bool]) -> None:
+        """Wait while `condition` holds, for MAX_PAUSE at most.  `progressed` rechecks it."""
+        if not condition():
             return
-        if self._written is None:
-            self._written = trio.lowlevel.ParkingLot()
+        if self._paused is None:
+            self._paused = trio.lowlevel.ParkingLot()
         self.begin_wait()
         try:
             with trio.move_on_after(MAX_PAUSE):
-                while self.writing >= WRITE_WINDOW:
-                    await self._written.park()
+                while condition():
+                    await self._paused.park()
         finally:
             self.end_wait()
+
+    def progressed(self) -> None:
+        """Some of the client's work is complete."""
+        if self._paused:
+            self._paused.unpark_all()
 
     def proposes(self, cost: int) -> None:
         """Writes of this cost go to raft."""
         self.writing += cost
         self._clients.writing += cost
 
-    def wrote(self, cost: int) -> None:
-        """Writes of this cost are answered."""
+    def wrote(self, cost: int, seconds: float) -> None:
+        """Writes of this cost are answered; applying them took `seconds`."""
         self.writing -= cost
         self._clients.writing -= cost
-        if self._written:
-            self._written.unpark_all()
+        self.used += seconds
+        if self._paused:
+            self.progressed()
 
     def note_refusal(self) -> None:
         self.refused += 1
@@ -141,7 +147,7 @@ class Client:
 class Clients:
     """The clients of one member."""
 
-    def __init__(self, user_of: Callable[[Context], str]) -> None:
+    def __init__(self, user_of: Callable[[Context], str], status: RaftStatus) -> None:
         """`user_of` returns the name of a call's user, or an empty string."""
         self.turns = FairLimiter(1)
         self.own = Client(self, "", Peer())  # the member itself, and other members
@@ -149,6 +155,9 @@ class Clients:
         self.writing = 0
         self.refused = 0
         self._user_of = user_of
+        self._status = status
+        self._forget_at = MAX_CLIENTS
+        self._slice_began = -math.inf  # of the latest turn
         # A connection's key is the identity of its `Peer`: Unix sockets have no distinct addresses.
         self._known: dict[str | int, Client] = {}
         self._latest: Client | None = None
@@ -171,16 +180,38 @@ class Clients:
 
     def _add(self, user: str, peer: Peer) -> Client:
         known = self._known
-        if len(known) >= MAX_CLIENTS:
+        if len(known) >= self._forget_at:
             idle = (key for key, client in known.items() if client.is_idle)
             for key in list(islice(idle, MAX_CLIENTS // 8)):
                 del known[key]
+            self._forget_at = max(MAX_CLIENTS, len(known) + MAX_CLIENTS // 8)
         client = known[user or id(peer)] = Client(self, user, peer)
         return client
 
     def is_contended(self, now: float) -> bool:
-        """Whether more than one client has called lately."""
-        return now - self._other_seen_at < ACTIVE_SECONDS
+        """Whether more than one client has called lately, or any at another member."""
+        return now - max(self._other_seen_at, self._status.others_called_at) < ACTIVE_SECONDS
+
+    async def let_short_calls_pass(self, client: Client) -> None:
+        """Pause between two slices of `client` while calls of others are under way."""
+        now = trio.current_time()
+        if self._has_short_calls(client, now):
+            if 2 * ROUND_TRIP_SECONDS < now - self._slice_began < MAX_PAUSE:
+                await trio.sleep(ROUND_TRIP_SECONDS)
+            else:
+                for _ in range(SHARED_PASSES):
+                    await trio.lowlevel.checkpoint()
+                    is_over = trio.current_time() > now + SHARED_PASSES_SECONDS
+                    if is_over or not self._has_short_calls(client, now):
+                        break
+        self._slice_began = trio.current_time()
+
+    def _has_short_calls(self, client: Client, now: float) -> bool:
+        if self.writing > client.writing:
+            return True
+        status = self._status
+        is_raft_busy = status.awaits_read_index or (status.unapplied > 0 and not client.writing)
+        return is_raft_busy and self.is_contended(now)
 
     def read_seconds(self, now: float) -> float:
         """For how long one chunk's short reads may run without a turn."""

@@ -7,6 +7,7 @@ index, or sends to an actor.  Rare methods, and those that wait several times, a
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
@@ -20,17 +21,20 @@ from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, ReadIndexWait
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.admission import CallFilter, Quota
-from trioetcd.server.api.pipeline.clients import ACTIVE_SECONDS, WRITE_WINDOW, Client
+from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.permissions import RULES, NotYetApplied, Permissions, Rule
 from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, refuse_all
-from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.api.pipeline.reads import MANY_LISTS, Reads
+from trioetcd.server.api.pipeline.write_costs import BYTES_PER_COST
+from trioetcd.server.api.pipeline.write_queues import WRITE_WINDOW, WriteQueues
 from trioetcd.wire.errors import EtcdError, NoSpace, TooManyRequests
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall, finish
 from trioetcd.wire.support.invariant import invariant
 
-LEASE_REVOKE = "/etcdserverpb.Lease/LeaseRevoke"
 MAX_DEFERRED = 1024  # calls with a token that the local log does not have yet
+ASSURED_DEFERRED = 16  # of a connection, even if others have used up MAX_DEFERRED
+SLICE_CALLS = 256  # served in one step while other clients are active: 1 to 3 ms
 
 T = TypeVar("T")
 
@@ -113,10 +117,12 @@ class Dispatcher:
         permissions: Permissions,
         slow: SlowRequestLog,
     ) -> None:
-        self.pending = PendingProposals(proposals, write_header, slow)
+        self.pending = PendingProposals(
+            proposals, write_header, slow, reads.apply_actor.applier.times
+        )
         self._proposals = proposals
         self._reads = reads
-        self._clients = reads.clients
+        self.clients = reads.clients
         self._status = status
         self._quota = quota
         self._filter = call_filter
@@ -127,7 +133,9 @@ class Dispatcher:
         self._handlers: dict[str, Handler] = {}
         self._run_handlers: dict[str, Callable[[list[UnaryCall], Batch], None]] = {}
         self._deferred = 0
+        self._deferred_of: Counter[int] = Counter()  # by the identity of the connection's `Peer`
         self._nursery: trio.Nursery | None = None  # while it runs
+        self._queues = WriteQueues(self.pending, self.clients, status, proposals.timeout)
 
     def register(self, registry: Registry, path: str, handler: Handler) -> None:
         """Serve a unary method."""
@@ -144,8 +152,9 @@ class Dispatcher:
         self._run_handlers[path] = handler
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Answer proposals that time out, and retry calls that wait for their token."""
+        """Propose queued writes, answer those that time out, retry calls that await a token."""
         async with trio.open_nursery() as self._nursery:
+            await self._nursery.start(self._queues.run)
             task_status.started()
             await self.pending.run()
 
@@ -155,8 +164,11 @@ class Dispatcher:
         """`BatchHandler.submit`."""
         batch = Batch(self._permissions, self._now())
         handlers, is_open = self._handlers, self._filter.is_open
-        if len(calls) > 1 and is_open and calls[0].method.path in self._run_handlers:
-            self._run_handlers[calls[0].method.path](calls, batch)
+        if len(calls) > 1:
+            if len(calls) > SLICE_CALLS and self._must_take_turns(calls, batch.began):
+                return partial(self._submit_in_turns, calls)
+            if is_open and calls[0].method.path in self._run_handlers:
+                self._run_handlers[calls[0].method.path](calls, batch)
         for call in calls[len(batch.entries) :]:
             try:
                 if not is_open and call.method.kind == "unary":  # streams are filtered as a whole
@@ -170,7 +182,21 @@ class Dispatcher:
         client.calls += len(calls)
         for call in calls:
             client.bytes += len(call.payload)
-        return self._finish(batch, client)
+        if batch.entries or client.lists <= MANY_LISTS:
+            return self._finish(batch, client)
+        pause = partial(self._reads.slow_down, client, calls[-1].connection)
+        return partial(_in_order, self._finish(batch, client), pause)
+
+    def _must_take_turns(self, calls: list[UnaryCall], now: float) -> bool:
+        are_renewals = calls[-1].method.kind != "unary"
+        return not are_renewals and self.clients.is_contended(now)
+
+    async def _submit_in_turns(self, calls: list[UnaryCall]) -> None:
+        """Serve a long batch like other long work; its connection is not read meanwhile."""
+        client = self.clients.of(calls[-1].context)
+        for start in range(0, len(calls), SLICE_CALLS):
+            await client.turn()
+            await finish(self.submit(calls[start : start + SLICE_CALLS]))
 
     def resume(self, calls: list[tuple[UnaryCall, Handler]], waited: float = 0.0) -> Rest | None:
         """Like `submit`, for calls that have waited, each with its next step."""
@@ -188,7 +214,7 @@ class Dispatcher:
         took = now - batch.began
         if batch.key_reads:
             self._times.note_reads(RANGE, batch.waited, took / calls, True, batch.key_reads)
-        client = self._clients.named(batch.latest_user.username, last.context.peer, now)
+        client = self.clients.named(batch.latest_user.username, last.context.peer, now)
         client.used += took
         client.bytes += batch.sent_bytes
         return client
@@ -197,52 +223,34 @@ class Dispatcher:
         rest: Rest | None
         if not batch.entries:
             rest = None
-        elif client.writing + batch.cost > WRITE_WINDOW and self._must_share(batch, client):
-            rest = partial(self._propose_in_parts, batch, client)
+        elif client.queued or client.writing + batch.cost > WRITE_WINDOW:
+            rest = self._queues.add(batch.entries, batch.writers, client, batch.cost)
         else:
             rest = self.pending.add(batch.entries, batch.writers, client, batch.cost)
-        for consumer, items in batch.gathered.items():
-            if (more := consumer(items)) is not None:
-                rest = partial(_in_order, rest, more)
+        if batch.gathered:
+            for consumer, items in batch.gathered.items():
+                if (more := consumer(items)) is not None:
+                    rest = partial(_in_order, rest, more)
         return rest
-
-    def _must_share(self, batch: Batch, client: Client) -> bool:
-        """Whether a batch's writes are subject to their client's window."""
-        others_write = batch.began - self._status.others_wrote_at < ACTIVE_SECONDS
-        return (
-            (len(batch.entries) > 1 or client.writing >= WRITE_WINDOW)
-            and (others_write or self._clients.is_contended(batch.began))
-            and self._status.leader != 0  # without one, pauses would make no capacity
-            and any(call.method.path != LEASE_REVOKE for call in batch.writers)
-        )
-
-    async def _propose_in_parts(self, batch: Batch, client: Client) -> None:
-        """Propose writes as the client's window admits them; its connection is not read meanwhile.
-
-        A part is half a window, so that one can be appended while the other is applied.
-        """
-        total = len(batch.entries)
-        count = max(1, total * WRITE_WINDOW // (2 * batch.cost))
-        for start in range(0, total, count):
-            await client.wait_for_write_window()
-            entries, calls = batch.entries[start:][:count], batch.writers[start:][:count]
-            cost = batch.cost * len(calls) // total
-            await finish(self.pending.add(entries, calls, client, cost))
-            await trio.lowlevel.checkpoint()  # inline steps may have applied the part already
 
     def _failed(self, call: UnaryCall, error: EtcdError | NotYetApplied) -> None:
         if isinstance(error, NoSpace):
             self._quota.when_alarmed(partial(call.refuse, error))
         elif isinstance(error, EtcdError):
             call.refuse(error)
-        elif self._nursery is None or self._deferred >= MAX_DEFERRED:
+        elif self._nursery is None or not self._may_defer(id(call.context.peer)):
             call.refuse(TooManyRequests())
         else:
             self._deferred += 1
+            self._deferred_of[id(call.context.peer)] += 1
             self._nursery.start_soon(self._resubmit, call, error.index)
+
+    def _may_defer(self, connection: int) -> bool:
+        return self._deferred < MAX_DEFERRED or self._deferred_of[connection] < ASSURED_DEFERRED
 
     async def _resubmit(self, call: UnaryCall, index: int) -> None:
         """Submit a call again once the log has been applied as far as its token needs."""
+        connection = id(call.context.peer)
         try:
             await self._permissions.reached(index)
             await finish(self.submit([call]))
@@ -250,6 +258,9 @@ class Dispatcher:
             call.refuse(refusal)
         finally:
             self._deferred -= 1
+            self._deferred_of[connection] -= 1
+            if not self._deferred_of[connection]:
+                del self._deferred_of[connection]
 
     # -- For handlers
 
@@ -259,7 +270,9 @@ class Dispatcher:
         entry = self._proposals.entry(tag, payload, user)
         if cost:
             self._quota.reserve(cost)
-        batch.cost += cost or KEY_BYTES + len(payload)
+        size = len(payload)
+        of_keys = cost - size  # about KEY_BYTES for each put
+        batch.cost += (of_keys if of_keys > KEY_BYTES else KEY_BYTES) + size // BYTES_PER_COST
         batch.entries.append(entry)
         batch.writers.append(call)
 

@@ -177,6 +177,11 @@ class PrimaryLessor:
         for batch in _batches(queries):
             self._attempt(batch, nursery)
 
+    @property
+    def count(self) -> int:
+        """The number of leases that this member has applied."""
+        return len(self._reads.apply_actor.applier.leases)
+
     async def leases(self) -> list[LeaseID]:
         """All leases: current ones at a leader, and as in etcd the locally known ones elsewhere."""
         if self._status.is_leader:

@@ -14,6 +14,7 @@ from itertools import chain
 
 import trio
 
+from trioetcd.actors.apply.applier import ApplyTimes
 from trioetcd.actors.apply.operation import header_field, header_fields, tag_of, wrap
 from trioetcd.actors.auth.store import ROOT
 from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
@@ -33,7 +34,7 @@ from trioetcd.wire.pb.varint import encode_length
 DEFAULT_MAX_REQUEST_BYTES = 1_572_864
 REQUEST_OVERHEAD_BYTES = 512 * 1024  # that gRPC accepts above the request limit
 
-_Charge = tuple[Client, int]  # the cost of a client's writes in one batch
+_Charge = tuple[Client, int, int]  # the cost and the number of a client's writes in one batch
 
 
 class Proposals:
@@ -149,8 +150,13 @@ class PendingProposals:
     """
 
     def __init__(
-        self, proposals: Proposals, write_header: Callable[[int], bytes], slow: SlowRequestLog
+        self,
+        proposals: Proposals,
+        write_header: Callable[[int], bytes],
+        slow: SlowRequestLog,
+        apply_times: ApplyTimes,
     ) -> None:
+        self._apply_times = apply_times
         self._proposals = proposals
         self._raft = proposals.raft
         self._header = write_header
@@ -171,10 +177,10 @@ class PendingProposals:
         """Add one connection's writes to the next batch; returns the function that proposes it."""
         client.proposes(cost)
         if not self._raft.inbox.has_capacity:  # each connection then waits for its own batch
-            return partial(self._propose, entries, calls, [(client, cost)])
+            return partial(self._propose, entries, calls, [(client, cost, len(calls))])
         self._entries += entries
         self._calls += calls
-        self._charges.append((client, cost))
+        self._charges.append((client, cost, len(calls)))
         return self._propose_next
 
     def _propose_next(self) -> Awaitable[None] | None:
@@ -202,15 +208,17 @@ class PendingProposals:
         except ActorStopped as stopped:
             message.reply.refuse(stopped)
 
-    def _close(self, timing: ProposalTiming) -> list[UnaryCall]:
+    def _close(self, timing: ProposalTiming, entry_seconds: float = 0.0) -> list[UnaryCall]:
         """Remove a batch and reopen its clients' windows; return its calls if it was open."""
-        calls, charges = self._open.pop(timing, ([], []))
-        for client, cost in charges:
-            client.wrote(cost)
+        if timing not in self._open:
+            return []
+        calls, charges = self._open.pop(timing)
+        for client, cost, count in charges:
+            client.wrote(cost, count * entry_seconds)
         return calls
 
     def _applied(self, timing: ProposalTiming, results: Results) -> None:
-        calls = self._close(timing)
+        calls = self._close(timing, self._apply_times.latest_mean)
         if not calls:
             return  # `give_up` has refused them
         connection, header = calls[0].connection, self._header

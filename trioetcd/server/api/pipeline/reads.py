@@ -40,7 +40,7 @@ from trioetcd.wire.errors import (
     TooManyRequests,
 )
 from trioetcd.wire.go import show_duration
-from trioetcd.wire.grpc.server.service import UnaryCall
+from trioetcd.wire.grpc.server.service import Responder, UnaryCall
 from trioetcd.wire.support.log import Log
 
 INBOX_CALLS = 65_536  # thousands a second, for the seconds of an election
@@ -48,6 +48,7 @@ LONG_READS = 256  # lists that are read concurrently; others wait
 LISTS_AT_ONCE = 4  # of LONG_READS, for one client: each holds its response in memory
 OPEN_LISTS = 16_384  # lists that are read or wait; a waiting one takes about 5 KB
 LISTS_PER_CLIENT = 4096  # of OPEN_LISTS
+MANY_LISTS = 1024  # of a client; with more, its connections are read slowly
 ASSURED_LISTS = 16  # that a client may open even if others have used up OPEN_LISTS
 RETRY_SECONDS = 0.5  # after which a read index is requested again; etcd's
 POLL_SECONDS = 0.02  # between attempts while there is no leader, or another actor's inbox is full
@@ -179,6 +180,7 @@ class Reads:
             call.on_close = None
             cursor.close()
             client.lists -= 1
+            client.progressed()
 
         def refuse(error: BaseException) -> None:
             end()
@@ -193,6 +195,14 @@ class Reads:
             reply.refuse(TooManyRequests())
         elif not self.long_inbox.try_send(LongRead(cursor, call, client, finish, reply=reply)):
             reply.refuse(Stopped() if self.long_inbox.closed else TooManyRequests())
+
+    async def slow_down(self, client: Client, connection: Responder) -> None:
+        """Pause a connection whose client has MANY_LISTS open.
+
+        The pause is short, and ends when responses are backlogged: the connection also carries the
+        client's renewals, and the WINDOW_UPDATEs that its responses need.
+        """
+        await client.pause_while(lambda: client.lists > MANY_LISTS and not connection.is_backlogged)
 
 
 async def run_reads(

@@ -47,6 +47,12 @@ from trioetcd.server.api.pipeline.proposals import (
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat
 from trioetcd.server.api.pipeline.sliced_work import in_turns
+from trioetcd.server.api.pipeline.write_costs import (
+    BYTES_PER_COST,
+    cost_of_flat_txn,
+    cost_of_range,
+    cost_of_txn,
+)
 from trioetcd.server.api.services.range_stream import RangeStream
 from trioetcd.wire.errors import EtcdError, NoSpace, RequestTooLarge
 from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall, finish
@@ -125,11 +131,15 @@ class KVService:
             with suppress(RequestTooLarge, NoSpace):
                 entries = self._proposals.anonymous_entries(PUT, payloads[:count])
                 self._quota.reserve(cost)
-                batch.entries, batch.writers, batch.cost = entries, calls[:count], cost
+                batch.entries, batch.writers = entries, calls[:count]
+                batch.cost = KEY_BYTES * count + (cost - KEY_BYTES * count) // BYTES_PER_COST
 
     def _delete_range(self, call: UnaryCall, batch: Batch) -> None:
-        check_delete_range(parse_flat(etcdserverpb.DeleteRangeRequest, call))
+        request = parse_flat(etcdserverpb.DeleteRangeRequest, call)
+        check_delete_range(request)
         self._dispatcher.propose(DELETE, call.payload, 0, call, batch)
+        if request.range_end:
+            batch.cost += cost_of_range(self._store.index, request)
 
     # -- Transactions
 
@@ -143,6 +153,7 @@ class KVService:
                 self._dispatcher.read(answer, is_serializable, call, batch)
             else:
                 self._dispatcher.propose(TXN, call.payload, cost, call, batch)
+                batch.cost += cost_of_flat_txn(self._store.index, flat)
                 if self._status.leading_term:  # a leader will apply this very object
                     self._checked_txns.keep(batch.entries[-1], flat)
             return
@@ -182,6 +193,7 @@ class KVService:
             self._dispatcher.read(answer, is_serializable, call, batch)
         else:
             self._dispatcher.propose(TXN, call.payload, cost, call, batch)
+            batch.cost += cost_of_txn(self._store.index, request)
 
     def _answer_flat_txn(self, txn: FlatTxn, call: UnaryCall, batch: Batch) -> Cursor | None:
         """Answer a flat transaction that only reads."""

@@ -15,11 +15,15 @@ from trioetcd.actors.auth.tokens import Identity
 from trioetcd.actors.lease.actor import KEYS, RENEW, TIME_LEFT, TimeLeft
 from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.lease.table import NO_LEASE, LeaseID
-from trioetcd.actors.mvcc.checks import LEASE_BYTES
+from trioetcd.actors.mvcc.checks import KEY_BYTES, LEASE_BYTES
+from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
+from trioetcd.server.api.pipeline.clients import FairLimiter
 from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
+from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat, parse_streamed
+from trioetcd.server.api.pipeline.sliced_work import in_turns
 from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.grpc.server.message_calls import add_message_method
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
@@ -30,6 +34,7 @@ _SERVICE = "/etcdserverpb.Lease"
 _KEEP_ALIVE = f"{_SERVICE}/LeaseKeepAlive"
 _GRANT, _REVOKE = tag_of("lease_grant"), tag_of("lease_revoke")
 _NO_SUCH_LEASE = TimeLeft(-1, 0, [])
+SLICE_LEASES = 500  # of a list, encoded in one step: about a millisecond
 
 
 class LeaseService:
@@ -50,6 +55,7 @@ class LeaseService:
         self._revision = revision
         self._permissions = permissions
         self._auth = permissions.auth
+        self._lists = FairLimiter(LONG_READS, per_client=1)
 
     def register(self, registry: Registry) -> None:
         self._dispatcher.register(registry, f"{_SERVICE}/LeaseGrant", self.grant)
@@ -65,6 +71,7 @@ class LeaseService:
         if request.ID == NO_LEASE:
             request.ID = self._ids.next_lease()
         self._dispatcher.propose(_GRANT, request.SerializeToString(), LEASE_BYTES, call, batch)
+        batch.cost += KEY_BYTES  # a lease takes as long as two keys
 
     def revoke(self, call: UnaryCall, batch: Batch) -> None:
         batch.known_user(call)
@@ -117,12 +124,28 @@ class LeaseService:
 
     async def leases(self, call: UnaryCall) -> bytes:
         parse(etcdserverpb.LeaseLeasesRequest, call)
+        if self._lessors.count <= SLICE_LEASES:
+            return run_to_end(await self._list(call))
+        client = self._dispatcher.clients.of(call.context)
+        await call.connection.wait_for_backlog()
+        async with self._lists.slot(client):
+            await client.turn()  # the lessor sorts the leases in one step
+            return await in_turns(await self._list(call), client)
+
+    async def _list(self, call: UnaryCall) -> Slices[bytes]:
         leases = await self._lessors.leases()
-        who = await self._permissions.require_known(call.context)
-        self._permissions.checks.lease_read(who, leases)
-        ids = [b"\x08" + encode_signed(lease) for lease in leases]
-        statuses = [b"\x12%b%b" % (encode(len(status)), status) for status in ids]
-        return self._header(self._revision()) + b"".join(statuses)
+        return self._encode(leases, await self._permissions.require_known(call.context))
+
+    def _encode(self, leases: list[LeaseID], user: Identity) -> Slices[bytes]:
+        pieces = [self._header(self._revision())]
+        for start in range(0, len(leases), SLICE_LEASES):
+            if start:
+                yield
+            some = leases[start : start + SLICE_LEASES]
+            self._permissions.checks.lease_read(user, some)
+            ids = [b"\x08" + encode_signed(lease) for lease in some]
+            pieces += [b"\x12%b%b" % (encode(len(status)), status) for status in ids]
+        return b"".join(pieces)
 
     # -- Keep-alives
 

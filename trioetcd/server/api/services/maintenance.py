@@ -6,6 +6,7 @@ Source: etcd server/etcdserver/api/v3rpc/maintenance.go.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 
 import trio
 
@@ -18,17 +19,19 @@ from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import can_downgrade, downgrade_version, is_below
 from trioetcd.actors.mvcc.hash import KVHash, backend_hash
+from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.actors.raft.actor import RaftActor
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.pipeline.admission import Quota
+from trioetcd.server.api.pipeline.clients import Client, FairLimiter
 from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse, parse_flat
-from trioetcd.server.api.pipeline.sliced_work import read_through
+from trioetcd.server.api.pipeline.sliced_work import in_turns, read_through
 from trioetcd.server.peer.links import Links
 from trioetcd.wire.errors import (
     BadLeaderTransferee,
@@ -89,6 +92,7 @@ class MaintenanceService:
         self._permissions = permissions
         self._log = log
         self._timeout = timeout
+        self._hash_slots = FairLimiter(1)  # each hash of the database keeps a snapshot open
         self.hashes = Histogram(doubling(0.01, 15))
         self.revision_hashes = Histogram(doubling(0.01, 15))
 
@@ -164,25 +168,27 @@ class MaintenanceService:
         """Like `hash_kv_of`, but a recent compaction's revision keeps the hash it had before."""
         revision = parse(etcdserverpb.HashKVRequest, call).revision
         await self._reads.leader_applied()
-        store = self._store
+        store, client = self._store, self._reads.clients.of(call.context)
         with self._apply_actor.pins.pinned(0):
             await self._apply_actor.wait_compaction_idle()
             if revision and revision in store.compaction_hashes:
                 return self._hash_response(store.compaction_hashes[revision])
             is_pending = 0 < revision == store.compact_revision > store.finished_compaction
             run = KVHash.before_compaction(store) if is_pending else None
-            return await self._compute(run or KVHash(store, revision))
+            return await self._compute(run or KVHash(store, revision), client)
 
     async def hash_kv_of(self, payload: bytes) -> bytes:
         """The hash of all keys at a revision, computed in slices between other calls."""
         request = etcdserverpb.HashKVRequest.FromString(payload)
         with self._apply_actor.pins.pinned(0):  # no compaction starts while rows are hashed
             await self._apply_actor.wait_compaction_idle()
-            return await self._compute(KVHash(self._store, request.revision))
+            return await self._compute(
+                KVHash(self._store, request.revision), self._reads.clients.own
+            )
 
-    async def _compute(self, run: KVHash) -> bytes:
+    async def _compute(self, run: KVHash, client: Client) -> bytes:
         began = trio.current_time()
-        await read_through(run.step, self._reads.clients.own)
+        await read_through(run.step, client)
         self.revision_hashes.note(trio.current_time() - began)
         return self._hash_response(run.result)
 
@@ -195,15 +201,10 @@ class MaintenanceService:
     async def hash(self, call: UnaryCall) -> bytes:
         """The hash of the whole database; equal only for databases with the same history."""
         parse(etcdserverpb.HashRequest, call)
-        began = trio.current_time()
-        snapshot = await self._backend.open_snapshot()
-        value = 0
-        try:
-            for so_far in backend_hash(_hashed_buckets(snapshot)):
-                value = so_far
-                await trio.lowlevel.checkpoint()
-        finally:
-            snapshot.close()
+        began, client = trio.current_time(), self._reads.clients.of(call.context)
+        async with self._hash_slots.slot(client):
+            with closing(await self._backend.open_snapshot()) as snapshot:
+                value = await in_turns(_hash_of(snapshot), client)
         self.hashes.note(trio.current_time() - began)
         return self._header() + etcdserverpb.HashResponse(hash=value).SerializeToString()
 
@@ -221,6 +222,14 @@ class MaintenanceService:
         if waiting.cancelled_caught:
             raise TimeoutLeaderTransfer
         return b""
+
+
+def _hash_of(snapshot: Snapshot) -> Slices[int]:
+    value = 0
+    for so_far in backend_hash(_hashed_buckets(snapshot)):
+        value = so_far
+        yield
+    return value
 
 
 def _hashed_buckets(

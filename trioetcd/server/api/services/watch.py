@@ -13,6 +13,7 @@ from trioetcd.actors.cluster.versions import is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.watch.actor import WatchHub
 from trioetcd.actors.watch.watcher import Stream
+from trioetcd.server.api.pipeline.clients import Client, Clients
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.wire.errors import Compacted, EtcdError, Status, Stopped
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream
@@ -30,6 +31,7 @@ class WatchService:
     def __init__(
         self,
         hub: WatchHub,
+        clients: Clients,
         permit: Permit,
         catch_up: Callable[[], Awaitable[None]],
         release: str = ETCD_VERSION,
@@ -37,6 +39,7 @@ class WatchService:
         """`catch_up` waits for changes of permissions that are committed and not applied yet."""
         self._catch_up = catch_up
         self._hub = hub
+        self._clients = clients
         self._rejects_negative_revisions = not is_below(release, "3.6.0")
         self._permit = permit
 
@@ -44,28 +47,33 @@ class WatchService:
         registry.stream("/etcdserverpb.Watch/Watch", self.watch, "bidi_stream", long_lived=True)
 
     async def watch(self, stream: ServerStream) -> None:
+        client = self._clients.of(stream.context)
         async with trio.open_nursery() as nursery:
-            sink = StreamSink(stream, nursery, lambda: self._hub.unblock(hub_stream))
-            hub_stream: Stream = self._hub.open(sink)
+            sink = StreamSink(stream, client, nursery, lambda: self._hub.unblock(hub_stream))
+            hub_stream: Stream = self._hub.open(sink, client)
+            client.watch_streams += 1
             try:
-                await self._forward(stream, hub_stream)
+                await self._forward(stream, hub_stream, client)
                 await trio.sleep_forever()
             except EtcdError as error:
                 sink.reason = error
             except ActorStopped:
                 pass
             finally:
+                client.watch_streams -= 1
                 sink.stop()
                 self._hub.close(hub_stream)
         await trio.lowlevel.checkpoint_if_cancelled()
         raise sink.reason
 
-    async def _forward(self, stream: ServerStream, hub_stream: Stream) -> None:
+    async def _forward(self, stream: ServerStream, hub_stream: Stream, client: Client) -> None:
         """Forward requests to the hub, as fast as the client reads the responses.
 
         Watches continue after the client has closed its sending side.
         """
         while (message := await stream.receive()) is not None:
+            client.calls += 1
+            client.bytes += len(message)
             await stream.drained(UNSENT_BYTES)
             request = parse_streamed(etcdserverpb.WatchRequest, message)
             match request.WhichOneof("request_union"):
@@ -100,11 +108,16 @@ class StreamSink:
     """A gRPC stream as the hub sees it; see `trioetcd.actors.watch.watcher.ResponseSink`."""
 
     def __init__(
-        self, stream: ServerStream, nursery: trio.Nursery, unblock: Callable[[], None]
+        self,
+        stream: ServerStream,
+        client: Client,
+        nursery: trio.Nursery,
+        unblock: Callable[[], None],
     ) -> None:
         """`nursery` is the call's; `unblock` tells the hub that a full stream accepts more."""
         self.reason: EtcdError = Stopped()
         self._stream = stream
+        self._client = client
         self._nursery = nursery
         self._unblock = unblock
         self._is_waiting = False  # a task waits until the stream has drained
@@ -112,6 +125,7 @@ class StreamSink:
     def offer(self, frame: bytes) -> bool:
         if self._stream.unsent < UNSENT_BYTES:
             self._stream.send_framed(frame)
+            self._client.bytes += len(frame)
             return True
         if not self._is_waiting and not self._nursery.cancel_scope.cancel_called:
             self._is_waiting = True

@@ -1,0 +1,151 @@
+"""Write queues: the writes of a client that wait for its window.
+
+Nothing can overtake a write in raft's log, so writes are limited before they are proposed.  A
+client has WRITE_WINDOW in flight while others are active, and LONE_WINDOW otherwise, which leaves
+most of raft's capacity to a client that arrives later.  Further writes wait here and not in the
+socket, so that the client's own renewals and reads are served meanwhile.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from functools import partial
+from typing import NamedTuple
+
+import trio
+
+from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.pipeline.clients import MAX_PAUSE, Client, Clients
+from trioetcd.server.api.pipeline.proposals import PendingProposals, refuse_all
+from trioetcd.wire.errors import RequestTimeout, Stopped, TooManyRequests
+from trioetcd.wire.grpc.server.service import Rest, UnaryCall, finish
+
+LEASE_REVOKE = "/etcdserverpb.Lease/LeaseRevoke"
+# In the unit of `write_costs.py`: 250 small puts or 500 KB of values, a few ms of work.
+WRITE_WINDOW = 64 << 10
+LONE_WINDOW = 2 << 20
+LARGE_WRITE_PAUSE = 2.0  # after a write that fills the window, as a multiple of the time it took
+# Memory of one client's queue at which its connections are not read, and at which it is refused.
+PAUSE_BYTES, FULL_BYTES = 32 << 20, 256 << 20
+CALL_BYTES = 512  # memory of a queued call, in addition to its request and its entry
+
+
+class _Write(NamedTuple):
+    entry: bytes
+    call: UnaryCall
+    cost: int
+    deadline: float
+
+
+class _Queue:
+    """The waiting writes of one client, in order, except that revokes of leases go first."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._revokes: deque[_Write] = deque()
+        self._others: deque[_Write] = deque()
+
+    def add(self, write: _Write) -> None:
+        is_revoke = write.call.method.path == LEASE_REVOKE
+        (self._revokes if is_revoke else self._others).append(write)
+        self._client.queued += 2 * len(write.entry) + CALL_BYTES
+
+    def take(self, cost: int) -> list[_Write]:
+        """Remove the first writes until they have this cost; cancelled ones are dropped."""
+        taken = []
+        while cost > 0 and (writes := self._revokes or self._others):
+            write = self._pop(writes)
+            if not write.call.closed:
+                taken.append(write)
+                cost -= write.cost
+        return taken
+
+    def refuse_late(self, now: float) -> None:
+        for writes in (self._revokes, self._others):
+            while writes and writes[0].deadline <= now:
+                self._pop(writes).call.refuse(RequestTimeout())
+
+    def _pop(self, writes: deque[_Write]) -> _Write:
+        write = writes.popleft()
+        self._client.queued -= 2 * len(write.entry) + CALL_BYTES
+        return write
+
+
+class WriteQueues:
+    """Invariant: a client with queued writes has one task that proposes them."""
+
+    _nursery: trio.Nursery  # of `run`, which starts before any client calls
+
+    def __init__(
+        self, pending: PendingProposals, clients: Clients, status: RaftStatus, timeout: float
+    ) -> None:
+        """A write that has waited for `timeout` seconds is refused."""
+        self._pending = pending
+        self._clients = clients
+        self._status = status
+        self._timeout = timeout
+        self._queues: dict[Client, _Queue] = {}
+        self._is_stopped = False
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Hold the clients' tasks."""
+        async with trio.open_nursery() as self._nursery:
+            task_status.started()
+            try:
+                await trio.sleep_forever()
+            finally:
+                self._is_stopped = True
+
+    def add(
+        self, entries: list[bytes], calls: list[UnaryCall], client: Client, cost: int
+    ) -> Rest | None:
+        """Like `PendingProposals.add`, but writes beyond the client's window are queued."""
+        needed = cost if len(entries) > 1 else 1  # a single write may be larger than the window
+        if self._is_stopped or (not client.queued and client.writing + needed <= self._window()):
+            return self._pending.add(entries, calls, client, cost)
+        queue = self._queues.get(client)
+        if queue is None:
+            queue = self._queues[client] = _Queue(client)
+            self._nursery.start_soon(self._propose_queued, client, queue)
+        deadline = trio.current_time() + self._timeout
+        for entry, call in zip(entries, calls, strict=True):
+            if client.queued < FULL_BYTES:
+                queue.add(_Write(entry, call, cost // len(entries), deadline))
+            else:
+                client.note_refusal()
+                call.refuse(TooManyRequests())
+        return partial(self._wait_for_capacity, client) if client.queued > PAUSE_BYTES else None
+
+    def _window(self) -> int:
+        return WRITE_WINDOW if self._clients.is_contended(trio.current_time()) else LONE_WINDOW
+
+    async def _wait_for_capacity(self, client: Client) -> None:
+        while client.queued > PAUSE_BYTES:
+            await client.pause_while(lambda: client.queued > PAUSE_BYTES)
+
+    async def _propose_queued(self, client: Client, queue: _Queue) -> None:
+        """Propose half a window at a time, so that one is appended while the other is applied."""
+        try:
+            while client.queued:
+                await client.pause_while(lambda: client.writing >= self._window())
+                queue.refuse_late(trio.current_time())
+                if self._has_capacity(client) and (writes := queue.take(self._window() // 2)):
+                    await self._propose(writes, client)
+                await trio.lowlevel.checkpoint()  # inline steps may have applied them already
+        finally:
+            del self._queues[client]
+            while writes := queue.take(LONE_WINDOW):
+                refuse_all([write.call for write in writes], Stopped())
+
+    def _has_capacity(self, client: Client) -> bool:
+        """If the log has nothing to apply after a pause, the writes in flight may be lost."""
+        return client.writing < (self._window() if self._status.unapplied else LONE_WINDOW)
+
+    async def _propose(self, writes: list[_Write], client: Client) -> None:
+        """Propose writes.  Others wait for all of a large one, so they get more time after it."""
+        entries, calls, costs, _ = map(list, zip(*writes, strict=True))
+        began = trio.current_time()
+        await finish(self._pending.add(entries, calls, client, sum(costs)))
+        if costs[-1] >= WRITE_WINDOW and self._clients.is_contended(began):
+            await client.pause_while(lambda: client.writing >= WRITE_WINDOW)
+            await trio.sleep(min(LARGE_WRITE_PAUSE * (trio.current_time() - began), MAX_PAUSE))
