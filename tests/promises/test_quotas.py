@@ -45,6 +45,19 @@ async def test_quotas_need_this_release_on_every_member(release: str, tmp_path: 
         await said(last, "DecodeError")
 
 
+async def test_an_earlier_release_refuses_a_member_killed_right_after_a_quota_was_set(tmp_path):
+    (tmp_path / RELEASES[0]).mkdir()
+    earlier = f"trioetcd:{unpack(RELEASES[0], tmp_path / RELEASES[0])}"
+    async with cluster_of("trioetcd", tmp_path, 1, ["--backend-batch-interval=1h"]) as cluster:
+        [member] = cluster.members.values()
+        async with client_of(member) as client:
+            await client.maintenance.set_quota("a", max_keys=1)
+            await member.end(signal.SIGKILL)
+        cluster.kind = earlier
+        member.start()
+        await said(member, "DecodeError")
+
+
 async def test_a_snapshot_keeps_its_quotas_and_is_restorable_by_etcd(tmp_path: Path):
     with running("trioetcd", tmp_path / "member", [], peer_url=PEER_URL) as server:
         async with open_client(f"http://{server.address}") as client:

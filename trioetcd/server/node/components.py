@@ -485,6 +485,7 @@ def _register_all(parts: Components) -> FilteredRegistry:
             parts.membership,
             parts.links,
             parts.formats,
+            parts.backend,
         ),
         HealthService(),
         ReflectionService(lambda: registry.services),

@@ -8,14 +8,16 @@ from __future__ import annotations
 import trio
 
 from trioetcd.actors.apply.quotas import Quotas, check_quota
+from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import QUOTAS, Formats
+from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
 from trioetcd.server.api.services.auth import FORMATS_POLL_SECONDS
 from trioetcd.server.peer.links import Links
-from trioetcd.wire.errors import Refused, Status
+from trioetcd.wire.errors import Refused, Status, Stopped
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import quotapb
 
@@ -32,6 +34,7 @@ class QuotaService:
         membership: Membership,
         links: Links,
         formats: Formats,
+        backend: BackendActor,
     ) -> None:
         self._own = own
         self._quotas = quotas
@@ -40,6 +43,7 @@ class QuotaService:
         self._membership = membership
         self._links = links
         self._formats = formats
+        self._backend = backend
 
     def register(self, registry: Registry) -> None:
         registry.unary(f"{_SERVICE}/Set", self.set)
@@ -54,6 +58,11 @@ class QuotaService:
         await self._require_format()
         payload = request.SerializeToString()
         _, body = await self._proposals.propose("quota_set", payload, call.context)
+        # An older release fails on the quota's row, but would skip its entry in the log.
+        try:
+            await self._backend.flush()
+        except ActorStopped:
+            raise Stopped from None
         return body
 
     async def remove(self, call: UnaryCall) -> bytes:
