@@ -265,7 +265,7 @@ async def test_a_clients_revoke_overtakes_its_own_writes(node, autojump_clock):
 async def test_a_full_queue_of_writes_pauses_and_then_refuses_only_its_client(
     node, monkeypatch, autojump_clock
 ):
-    monkeypatch.setattr(write_queues, "PAUSE_BYTES", 4 << 20)
+    monkeypatch.setattr(write_queues, "SLOW_BYTES", 4 << 20)
     monkeypatch.setattr(write_queues, "FULL_BYTES", 16 << 20)
     modest, greedy = Caller(node), Greedy(node)
     await modest.put(b"a")

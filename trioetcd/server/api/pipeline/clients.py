@@ -108,6 +108,11 @@ class Client:
         finally:
             self.end_wait()
 
+    async def pause(self, seconds: float) -> None:
+        """Wait for the sake of other clients, for MAX_PAUSE at most."""
+        with trio.move_on_after(seconds):
+            await self.pause_while(lambda: True)
+
     def progressed(self) -> None:
         """Some of the client's work is complete."""
         if self._paused:

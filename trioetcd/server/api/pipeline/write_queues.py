@@ -15,18 +15,21 @@ from typing import NamedTuple
 import trio
 
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.server.api.pipeline.clients import MAX_PAUSE, Client, Clients
+from trioetcd.server.api.pipeline.clients import Client, Clients
 from trioetcd.server.api.pipeline.proposals import PendingProposals, refuse_all
 from trioetcd.wire.errors import RequestTimeout, Stopped, TooManyRequests
 from trioetcd.wire.grpc.server.service import Rest, UnaryCall, finish
 
 LEASE_REVOKE = "/etcdserverpb.Lease/LeaseRevoke"
-# In the unit of `write_costs.py`: 250 small puts or 500 KB of values, a few ms of work.
-WRITE_WINDOW = 64 << 10
+# In the unit of `write_costs.py`: 190 small puts or 380 KB of values, a few ms of work.
+WRITE_WINDOW = 48 << 10
 LONE_WINDOW = 2 << 20
-LARGE_WRITE_PAUSE = 2.0  # after a write that fills the window, as a multiple of the time it took
+# After a window of queued writes, as multiples of the time that they took.  Without a pause all
+# members are always busy, and each message of another client's call waits.  A write that is larger
+# than the window also keeps the disks busy after its response.
+PAUSE, PAUSE_AFTER_LARGE_WRITE = 0.5, 2.0
 # Memory of one client's queue at which its connections are not read, and at which it is refused.
-PAUSE_BYTES, FULL_BYTES = 32 << 20, 256 << 20
+SLOW_BYTES, FULL_BYTES = 32 << 20, 256 << 20
 CALL_BYTES = 512  # memory of a queued call, in addition to its request and its entry
 
 
@@ -114,23 +117,22 @@ class WriteQueues:
             else:
                 client.note_refusal()
                 call.refuse(TooManyRequests())
-        return partial(self._wait_for_capacity, client) if client.queued > PAUSE_BYTES else None
+        return partial(self._wait_for_capacity, client) if client.queued > SLOW_BYTES else None
 
     def _window(self) -> int:
         return WRITE_WINDOW if self._clients.is_contended(trio.current_time()) else LONE_WINDOW
 
     async def _wait_for_capacity(self, client: Client) -> None:
-        while client.queued > PAUSE_BYTES:
-            await client.pause_while(lambda: client.queued > PAUSE_BYTES)
+        while client.queued > SLOW_BYTES:
+            await client.pause_while(lambda: client.queued > SLOW_BYTES)
 
     async def _propose_queued(self, client: Client, queue: _Queue) -> None:
-        """Propose half a window at a time, so that one is appended while the other is applied."""
         try:
             while client.queued:
                 await client.pause_while(lambda: client.writing >= self._window())
                 queue.refuse_late(trio.current_time())
-                if self._has_capacity(client) and (writes := queue.take(self._window() // 2)):
-                    await self._propose(writes, client)
+                if self._has_capacity(client):
+                    await self._propose_part(client, queue)
                 await trio.lowlevel.checkpoint()  # inline steps may have applied them already
         finally:
             del self._queues[client]
@@ -141,11 +143,16 @@ class WriteQueues:
         """If the log has nothing to apply after a pause, the writes in flight may be lost."""
         return client.writing < (self._window() if self._status.unapplied else LONE_WINDOW)
 
-    async def _propose(self, writes: list[_Write], client: Client) -> None:
-        """Propose writes.  Others wait for all of a large one, so they get more time after it."""
-        entries, calls, costs, _ = map(list, zip(*writes, strict=True))
+    async def _propose_part(self, client: Client, queue: _Queue) -> None:
         began = trio.current_time()
+        is_contended = self._clients.is_contended(began)
+        # One half of a lone client's window is appended while the other is applied.
+        writes = queue.take(WRITE_WINDOW if is_contended else LONE_WINDOW // 2)
+        if not writes:
+            return
+        entries, calls, costs, _ = map(list, zip(*writes, strict=True))
         await finish(self._pending.add(entries, calls, client, sum(costs)))
-        if costs[-1] >= WRITE_WINDOW and self._clients.is_contended(began):
-            await client.pause_while(lambda: client.writing >= WRITE_WINDOW)
-            await trio.sleep(min(LARGE_WRITE_PAUSE * (trio.current_time() - began), MAX_PAUSE))
+        if is_contended:
+            await client.pause_while(lambda: client.writing > 0)
+            factor = PAUSE if costs[-1] < WRITE_WINDOW else PAUSE_AFTER_LARGE_WRITE
+            await client.pause(factor * (trio.current_time() - began))
