@@ -63,7 +63,7 @@ def loads() -> dict[str, Load | None]:
         "2,000 gets": Load("KV/Range", [pb.RangeRequest(key=b"k/00000001")], 2000),
         "64 reading transactions": Load("KV/Txn", [pb.TxnRequest(success=pages)], 64),
         "256 unread responses": Load("KV/Range", [keys()], 256, ["--window-bits=0"]),
-        "16 lists as JSON": Load("/v3/kv/range", [keys(limit=2000)], 1, ["--h1", "--clients=16"]),
+        "16 lists as JSON": Load("/v3/kv/range", [keys()], 1, ["--h1", "--clients=16"]),
         "64 hashes": Load("Maintenance/HashKV", [pb.HashKVRequest()], 64),
         "16 snapshots": Load("Maintenance/Snapshot", [pb.SnapshotRequest()], 16),
         "64 lists of leases": Load("Lease/LeaseLeases", [pb.LeaseLeasesRequest()], 64),

@@ -132,7 +132,7 @@ async def accepting(
     limits = Limits(message_bytes=node.parts.settings.max_request_bytes + REQUEST_OVERHEAD_BYTES)
     access = OriginPolicy(
         node.web.handle,
-        LateGateway(node.parts.registry, limits.message_bytes),
+        LateGateway(node.parts.registry, limits.message_bytes, node.parts.clients),
         names_count=lambda: node.parts.settings.client_cert_auth and node.parts.auth.enabled,
     )
     answers = Answers(

@@ -137,9 +137,10 @@ def _client_ports(
 ) -> list[Port]:
     """The ports for clients; with `client_http_urls`, HTTP endpoints are served only there."""
     listen = config.listen
+    gateway = LateGateway(node.registry, listen.limits.message_bytes, node.parts.clients)
     access = OriginPolicy(
         node.web.handle,
-        LateGateway(node.registry, listen.limits.message_bytes) if config.http.gateway else None,
+        gateway if config.http.gateway else None,
         origins=config.http.cors,
         hosts=config.http.host_whitelist,
         names_count=lambda: config.node.client_cert_auth and node.parts.auth.enabled,

@@ -14,6 +14,8 @@ from tests.server.node.caller import Caller
 from trioetcd.actors.mvcc.ranges import RangeCursor
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.gateway import responses
+from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.server.api.pipeline import clients as module
 from trioetcd.server.api.pipeline import dispatcher, reads, write_queues
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
@@ -26,6 +28,7 @@ from trioetcd.server.node.node import Node, open_node
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import TooManyRequests
 from trioetcd.wire.grpc.server.service import Context, UnaryCall, finish
+from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -186,6 +189,28 @@ async def test_lists_of_many_leases_take_turns(node, monkeypatch, autojump_clock
             assert len(encoded) <= 20
             encoded.clear()
     assert [len({one.ID for one in listed.leases}) for listed in lists] == [95] * 8
+
+
+async def test_a_pass_of_the_loop_encodes_one_slice_of_json(node, monkeypatch, autojump_clock):
+    monkeypatch.setattr(responses, "PIECE_BYTES", 1000)
+    encoded, bodies = [], []
+    monkeypatch.setattr(
+        responses, "in_pieces", lambda _: (encoded.append(n) or bytes(500) for n in range(20))
+    )
+    gateway = Gateway(node.registry, clients=node.parts.clients)
+    asked = b'{"key": "aw==", "range_end": "bA==", "limit": 200}'
+
+    async def list_as_json() -> None:
+        bodies.append((await gateway.handle(HTTPRequest("POST", "/v3/kv/range", (), asked))).body)
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(16):
+            nursery.start_soon(list_as_json)
+        while len(bodies) < 16:
+            await trio.lowlevel.checkpoint()
+            assert len(encoded) <= 4
+            encoded.clear()
+    assert bodies == [bytes(10_000)] * 16
 
 
 async def test_calls_that_wait_for_their_token_do_not_get_others_refused(

@@ -9,7 +9,10 @@ Source: grpc-gateway runtime (handler.go, errors.go, context.go); grpc-websocket
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
+from trioetcd.actors.mvcc.step_limits import Slices
+from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.gateway.json_messages import from_json
 from trioetcd.server.api.gateway.json_text import BadJSON, read_first, read_values
 from trioetcd.server.api.gateway.responses import (
@@ -22,7 +25,9 @@ from trioetcd.server.api.gateway.responses import (
     refusal,
 )
 from trioetcd.server.api.gateway.routes import ROUTES, Route
+from trioetcd.server.api.pipeline import sliced_work
 from trioetcd.server.api.pipeline.admission import wants_leader
+from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.pipeline.local_calls import SharedBatch, call_unary
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import too_large
@@ -41,8 +46,14 @@ _UNITS = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 class Gateway:
     """Serves requests whose path begins with `/v3/` or `/v3beta/`."""
 
-    def __init__(self, registry: Registry, message_bytes: int = DEFAULT_MESSAGE_BYTES) -> None:
-        """`message_bytes` is the largest request, as protobuf."""
+    def __init__(
+        self,
+        registry: Registry,
+        message_bytes: int = DEFAULT_MESSAGE_BYTES,
+        clients: Clients | None = None,
+    ) -> None:
+        """`message_bytes` is the largest request, as protobuf; `clients` are the member's."""
+        self._clients = clients or Clients(lambda _: "", RaftStatus(0))
         self._registry = registry
         self._message_bytes = message_bytes
         self._batch = SharedBatch()
@@ -60,32 +71,37 @@ class Gateway:
         if method is None:
             return refusal(self._registry.unknown(route.method))
         try:
-            if request.asks_for_websocket:
+            is_websocket = request.asks_for_websocket
+            context = context_of(_without_websocket(request) if is_websocket else request, route)
+            in_turns = partial(self._in_turns, context)
+            if is_websocket:
                 # Imported on demand: slow to load and rarely used.
                 from trioetcd.server.api.gateway.websocket_calls import WebSocketCall
 
-                context = context_of(_without_websocket(request), route)
-                talk = WebSocketCall(method, route, context, self._encoded)
+                talk = WebSocketCall(method, route, context, in_turns, self._encoded)
                 return HTTPResponse(websocket=talk.run, long_lived=True, stop=talk.stop)
-            context = context_of(request, route)
             if route.is_client_streaming:
                 requests = self._requests_in(route, request.body)
                 if len(requests) == 1 and self._needs_no_stream(method, context):
-                    return await answer_one_message(method, route, context, requests[0])
-                return _streamed_response(method, StreamedCall(method, route, context, requests))
+                    return await answer_one_message(method, route, context, in_turns, requests[0])
+                player = StreamedCall(method, route, context, in_turns, requests)
+                return _streamed_response(method, player)
             payload = self._encoded(route, read_first(request.body))
             if route.streams:
-                player = StreamedCall(method, route, context, [payload])
+                player = StreamedCall(method, route, context, in_turns, [payload])
                 return _streamed_response(method, player)
             if route.waits:
-                waiting = WaitingCall(method, route, context, payload)
+                waiting = WaitingCall(method, route, context, in_turns, payload)
                 return HTTPResponse(stream_body=waiting.respond, long_lived=True, stop=waiting.stop)
             answer = await call_unary(method, context, payload, self._batch.submit)
         except BadJSON as error:
             return refusal(Refused(Status.INVALID_ARGUMENT, str(error)))
         except EtcdError as error:
             return refusal(error)
-        return HTTPResponse(200, await encode_response(route, answer), [JSON, GRPC])
+        return HTTPResponse(200, await encode_response(route, answer, in_turns), [JSON, GRPC])
+
+    async def _in_turns(self, context: Context, work: Slices[None]) -> None:
+        await sliced_work.in_turns(work, self._clients.of(context))
 
     def refuse_body(self, limit: int) -> HTTPResponse:
         """The response to a request whose body is longer than `limit` bytes."""

@@ -5,11 +5,12 @@ Source: grpc-gateway runtime (handler.go, errors.go).
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
 
 import trio
 
+from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.server.api.gateway.json_messages import PIECE_BYTES, in_pieces, to_json, to_line
 from trioetcd.server.api.gateway.routes import Route
 from trioetcd.server.api.pipeline.local_calls import LocalStream, call_unary
@@ -42,6 +43,9 @@ GRPC = (b"grpc-metadata-content-type", b"application/grpc")
 # server stops.
 STOPPING = Refused(Status.UNAVAILABLE, "error reading from server: EOF")
 
+InTurns = Callable[[Slices[None]], Awaitable[None]]
+"""Runs long work in the turns of a call's client."""
+
 
 class GatewayStream(LocalStream):
     """A call's stream that the server can close from outside the handler."""
@@ -53,15 +57,22 @@ class GatewayStream(LocalStream):
         self._changed.unpark_all()
 
 
-async def encode_response(route: Route, data: bytes) -> bytes:
-    """A response as JSON, encoded in pieces so that long ones do not delay other calls."""
+async def encode_response(route: Route, data: bytes, in_turns: InTurns) -> bytes:
+    """A response as JSON; a long one is encoded in its client's turns."""
     if len(data) <= PIECE_BYTES:
         return to_json(route.response.FromString(data))
     pieces: list[bytes] = []
-    for piece in in_pieces(route.response.FromString(data)):
-        pieces.append(piece)
-        if len(piece) > 1:
-            await trio.lowlevel.checkpoint()
+
+    def encode() -> Slices[None]:
+        size = 0
+        for piece in in_pieces(route.response.FromString(data)):
+            pieces.append(piece)
+            size += len(piece)
+            if size >= PIECE_BYTES:
+                size = 0
+                yield
+
+    await in_turns(encode())
     return b"".join(pieces)
 
 
@@ -83,12 +94,14 @@ class StreamedCall:
         method: Method,
         route: Route,
         context: Context,
+        in_turns: InTurns,
         requests: Sequence[bytes] = (),
         stream: GatewayStream | None = None,
     ) -> None:
         """`requests` are all that the client sends, unless it has a `stream` of its own."""
         self._method = method
         self._route = route
+        self._in_turns = in_turns
         self._stream = stream or GatewayStream(context, requests)
 
     def stop(self) -> None:
@@ -118,23 +131,23 @@ class StreamedCall:
             if not begun:
                 await sender.begin(200, [JSON, GRPC])
                 begun = True
-            await sender.send(await _result_line(self._route, message))
+            await sender.send(await _result_line(self._route, message, self._in_turns))
         return begun
 
 
 async def answer_one_message(
-    method: Method, route: Route, context: Context, request: bytes
+    method: Method, route: Route, context: Context, in_turns: InTurns, request: bytes
 ) -> HTTPResponse:
     """Like `StreamedCall`, for a stream that `each_message` answers and that has one request."""
     try:
         answer = await call_unary(method, context, request)
     except EtcdError as error:
         return HTTPResponse(HTTP_STATUS[error.status], _first_error(error), [JSON])
-    return HTTPResponse(200, await _result_line(route, answer), [JSON, GRPC])
+    return HTTPResponse(200, await _result_line(route, answer, in_turns), [JSON, GRPC])
 
 
-async def _result_line(route: Route, message: bytes) -> bytes:
-    return b'{"result":%b}\n' % await encode_response(route, message)
+async def _result_line(route: Route, message: bytes, in_turns: InTurns) -> bytes:
+    return b'{"result":%b}\n' % await encode_response(route, message, in_turns)
 
 
 def _first_error(error: EtcdError) -> bytes:
@@ -145,7 +158,10 @@ def _first_error(error: EtcdError) -> bytes:
 class WaitingCall:
     """A unary call that may wait for other clients, as Lock does.  It fails at shutdown."""
 
-    def __init__(self, method: Method, route: Route, context: Context, request: bytes) -> None:
+    def __init__(
+        self, method: Method, route: Route, context: Context, in_turns: InTurns, request: bytes
+    ) -> None:
+        self._in_turns = in_turns
         self._method = method
         self._route = route
         self._context = context
@@ -161,7 +177,7 @@ class WaitingCall:
             try:
                 answer = await call_unary(self._method, self._context, self._request)
                 response = HTTPResponse(
-                    200, await encode_response(self._route, answer), [JSON, GRPC]
+                    200, await encode_response(self._route, answer, self._in_turns), [JSON, GRPC]
                 )
             except EtcdError as error:
                 response = refusal(error)

@@ -16,6 +16,7 @@ import trio
 from trioetcd.server.api.gateway.json_text import BadJSON, Document, read_document
 from trioetcd.server.api.gateway.responses import (
     GatewayStream,
+    InTurns,
     StreamedCall,
     encode_response,
     error_json,
@@ -36,13 +37,16 @@ Encode = Callable[[Route, Any], bytes]
 class WebSocketCall:
     """The call of one WebSocket."""
 
-    def __init__(self, method: Method, route: Route, context: Context, encode: Encode) -> None:
+    def __init__(
+        self, method: Method, route: Route, context: Context, in_turns: InTurns, encode: Encode
+    ) -> None:
         self._method = method
         self._route = route
         self._context = context
+        self._in_turns = in_turns
         self._encode = encode
         self._stream = LiveStream(context)
-        self._player = StreamedCall(method, route, context, stream=self._stream)
+        self._player = StreamedCall(method, route, context, in_turns, stream=self._stream)
 
     def stop(self) -> None:
         """Close the connection at shutdown; a call in progress gets an error first."""
@@ -72,7 +76,7 @@ class WebSocketCall:
         except EtcdError as error:
             await socket.send(error_json(error).decode())
         else:
-            await socket.send((await encode_response(self._route, answer)).decode())
+            await socket.send((await encode_response(self._route, answer, self._in_turns)).decode())
 
     async def _read_requests(self, socket: WebSocket, everything: trio.CancelScope) -> None:
         """Read requests until the client disconnects, or sends a malformed document."""

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 
@@ -110,7 +111,8 @@ PREFIXES = ("/v3/", "/v3beta/")  # of the gateway's paths
 class LateGateway:
     """A proxy of `Gateway` that imports it with the first request, which speeds up startup."""
 
-    def __init__(self, registry: Registry, message_bytes: int) -> None:
+    def __init__(self, registry: Registry, message_bytes: int, clients: Clients) -> None:
+        self._clients = clients
         self._registry = registry
         self._message_bytes = message_bytes
 
@@ -124,4 +126,4 @@ class LateGateway:
     def _gateway(self) -> Gateway:
         from trioetcd.server.api.gateway.handler import Gateway
 
-        return Gateway(self._registry, self._message_bytes)
+        return Gateway(self._registry, self._message_bytes, self._clients)
