@@ -1,12 +1,12 @@
 """Plays the operators' pages as they stand, on machines made of namespaces.
 
-    python -m tests.docs.machines docs/operate/install.md docs/operate/members.md
+    python -m tests.docs.machines docs/operate/install.md 'docs/operate/members.md#Add a member'
 
 Each machine has an address, a host name, and /etc, /run and /var of its own; `commands` has what
 stands in for systemctl and scp.  A block of `sh` runs on infra1, or where its first line says:
-`# on infra2`, `# on each machine`.  The block of `text` behind it is all that it prints, where `…`
-stands for anything.  Blocks with more words than `sh` need another machine, and are left out.
-Needs root and Linux.
+`# on infra2`, `# on infra2 and infra3`, `# on each machine`.  The block of `text` behind it is all
+that it prints, where `…` stands for anything.  Blocks with more words than `sh` need another
+machine, and are left out.  `#` and a heading name one section of a page.  Needs root and Linux.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ BLOCK_SECONDS = 120.0
 OUTER = ("unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 COMMANDS = Path(__file__).parent / "commands"
 _FENCE = re.compile(r"^( *)```([^\n]*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
-_PLACE = re.compile(r"# on (infra[1-4]|each machine)\b")
+_PLACE = re.compile(r"# on (infra[1-4](?: and infra[1-4])*|each machine)\b")
+_HEADING = re.compile(r"^## (.*)$", re.MULTILINE)
 # Refusals that the pages say to wait for.
 _NOT_YET = re.compile("unhealthy cluster|in sync with leader|has never started")
 # What a shell begins with, and what is kept for the next one.
@@ -48,13 +49,14 @@ class Block:
     commands: str
     output: str | None  # None: the page does not say
     where: str  # page and line
+    section: str  # the heading above it; empty before the first
 
     @property
     def machines(self) -> Sequence[str]:
         place = _PLACE.match(self.commands)
         if place is None:
             return NAMES[:1]
-        return NAMES[:3] if place[1] == "each machine" else (place[1],)
+        return NAMES[:3] if place[1] == "each machine" else place[1].split(" and ")
 
 
 def blocks(page: Path) -> Iterator[Block]:
@@ -66,7 +68,8 @@ def blocks(page: Path) -> Iterator[Block]:
             continue
         follows = after and after[2] == "text" and not text[fence.end() : after.start()].strip()
         where = f"{page.name}, line {text.count(chr(10), 0, fence.start()) + 1}"
-        yield Block(_body(fence), _body(after) if follows and after else None, where)
+        section = ["", *_HEADING.findall(text, 0, fence.start())][-1]
+        yield Block(_body(fence), _body(after) if follows and after else None, where, section)
 
 
 def _body(fence: re.Match[str]) -> str:
@@ -152,12 +155,17 @@ def make_machines(home: Path) -> dict[str, Machine]:
     return machines
 
 
-def play(pages: Sequence[Path], machines: Mapping[str, Machine], *, shows: bool = False) -> None:
+def play(pages: Sequence[str], machines: Mapping[str, Machine], *, shows: bool = False) -> None:
     """Raises Unlike."""
     for page in pages:
         for machine in machines.values():
             machine.run(f"cd {ROOT}")
-        for block in blocks(page):
+        path, _, section = page.partition("#")
+        chosen = [block for block in blocks(Path(path)) if section in ("", block.section)]
+        if not chosen:
+            raise Unlike(f"{page} has no commands")
+        print(f"=== {page}", flush=True)
+        for block in chosen:
             for name in block.machines:
                 _play(block, machines[name], shows=shows)
 
@@ -183,7 +191,7 @@ def main(arguments: Sequence[str]) -> int | str:
         with tempfile.TemporaryDirectory(prefix="machines-") as home:
             inside = [sys.executable, "-m", "tests.docs.machines", "--inside", home, *arguments]
             return subprocess.run([*OUTER, *inside], cwd=ROOT).returncode
-    pages = [Path(name) for name in arguments[2:] if name != "--show"]
+    pages = [name for name in arguments[2:] if name != "--show"]
     try:
         play(pages, make_machines(Path(arguments[1])), shows="--show" in arguments)
     except Unlike as error:

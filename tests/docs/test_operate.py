@@ -15,13 +15,14 @@ import pytest
 
 from tests.architecture.source import ROOT, sources
 from tests.docs.machines import OUTER, blocks
+from tests.docs.year import PROCEDURES, year
 from trioetcd.wire import errors
 
 OPERATE = ROOT / "docs" / "operate"
 # Played one after the other on the same machines, which `install.md` has set up.
 SESSIONS = (
-    ("install.md", "../ctl.md", "../util.md", "users.md", "backup.md", "upgrade.md"),
-    ("install.md", "clients.md", "members.md", "../certificates.md"),
+    ("install.md", "../ctl.md", "../util.md", "clients.md", "users.md", "backup.md"),
+    year(seed=1),
     ("install.md", "../../tests/docs/pages/full_database.md", "space.md"),
     (
         "install.md",
@@ -44,8 +45,16 @@ def has_machines() -> bool:
 
 
 def test_every_page_with_commands_is_played():
-    played = {(OPERATE / page).resolve() for session in SESSIONS for page in session}
-    assert {path for path in OPERATE.glob("*.md") if list(blocks(path))} <= played
+    played = {page for session in SESSIONS for page in session}
+    for page in ("../certificates.md", *(path.name for path in OPERATE.glob("*.md"))):
+        for block in blocks(OPERATE / page):
+            assert page in played or f"{page}#{block.section}" in played, block.where
+
+
+def test_every_seed_plays_every_procedure():
+    orders = {year(seed) for seed in range(20)}
+    assert len(orders) == 20
+    assert all(set(PROCEDURES) <= set(order) for order in orders)
 
 
 @pytest.mark.timeout(SECONDS + 10)
@@ -87,7 +96,10 @@ def messages() -> list[str]:
     return [message for cell in cells for message in re.findall(r"`([^`]+)`", cell)]
 
 
-FATAL = "StartError|CannotJoin|Inconsistent|UnusableDatabase|SegmentsBroken|BadInitialCluster"
+FATAL = (
+    "StartError|CannotJoin|JoinRefused|Inconsistent|UnusableDatabase|SegmentsBroken"
+    "|BadInitialCluster"
+)
 
 
 def test_every_fatal_message_is_explained():

@@ -1,0 +1,50 @@
+"""A year of a cluster: the manual's procedures in a random order, with users switched on.
+
+    python -m tests.docs.year 7        # the order of this seed
+    python -m tests.docs.year 7 3      # with each procedure three times
+
+Needs what `machines.py` needs.
+"""
+
+from __future__ import annotations
+
+import random
+import sys
+
+from tests.architecture.source import ROOT
+from tests.docs import machines
+
+ADD, REMOVE = "members.md#Add a member", "members.md#Remove a member"
+# These name the machines of a cluster of three.
+FOR_THREE = (ADD, "members.md#The majority is lost", "backup.md#Restore a cluster")
+PROCEDURES = (
+    *FOR_THREE,
+    "members.md#Replace a member",
+    "members.md#Change the leader",
+    "../certificates.md#Renew",
+    "../certificates.md#Replace the CA",
+    "backup.md#Save",
+    "space.md#Keep it from filling",
+    "upgrade.md",
+)
+FIRST = ("install.md", "backup.md#Save", "backup.md#Every hour", "users.md", "backup.md#Save")
+LAST = "../../tests/docs/pages/end_of_the_year.md"
+
+
+def year(seed: int, rounds: int = 1) -> tuple[str, ...]:
+    """Pages and sections, relative to docs/operate.  An added member stays as long as it can."""
+    shuffled = list(PROCEDURES * rounds)
+    random.Random(seed).shuffle(shuffled)
+    order, has_fourth = list(FIRST), False
+    for procedure in (*shuffled, LAST):
+        if has_fourth and procedure in (*FOR_THREE, LAST):
+            order.append(REMOVE)
+            has_fourth = False
+        order.append(procedure)
+        has_fourth = has_fourth or procedure == ADD
+    return tuple(order)
+
+
+if __name__ == "__main__":
+    pages = year(*map(int, sys.argv[1:]))
+    sys.exit(machines.main([str(ROOT / "docs" / "operate" / page) for page in pages]))
