@@ -6,6 +6,7 @@ Source: etcd etcdutl/snapshot/v3_snapshot.go (hasChecksum, copyAndVerifyDB, Stat
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from hashlib import sha256
 from itertools import chain
@@ -13,14 +14,18 @@ from itertools import chain
 import google_crc32c
 
 from trioetcd.actors.backend.buckets import KEY, META, STORAGE_VERSION
+from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.actors.bolt.pages import Row
 from trioetcd.actors.bolt.reader import BoltReader, ByteSource
-from trioetcd.actors.bolt.snapshot_contents import check_keys
+from trioetcd.actors.bolt.snapshot_contents import buckets_of, check_keys
+from trioetcd.actors.bolt.writer import BoltWriter
 from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
+from trioetcd.wire import version as versions
 
 DIGEST_BYTES = 32
 SECTOR_BYTES = 512  # every page size is a multiple of it; otherwise the file has a digest
 READ_BYTES = 1 << 20
+PIECE_BYTES = 128 << 10  # of a file, made in one step: less than a millisecond
 MAX_DEFECTS = 100  # listed in a message; a file may have one for each of its pages
 
 
@@ -38,6 +43,22 @@ class Status:
     size: int  # bytes of the database
     version: str  # storage version; empty before 3.6
     rows: int  # of all buckets, which etcdctl and etcdutl 3.5 call keys
+
+
+def file_pieces(snapshot: Snapshot) -> Iterator[bytes]:
+    """Yield a snapshot's file with its digest.  Each piece takes one step, and may be empty."""
+    writer = BoltWriter(lambda: buckets_of(snapshot, versions.STORAGE_VERSION))
+    for _ in writer.layout():
+        yield b""
+    digest, piece = sha256(), bytearray()
+    for page in writer.pages():
+        piece += page
+        if len(piece) >= PIECE_BYTES:
+            digest.update(piece)
+            yield bytes(piece)
+            piece.clear()
+    digest.update(piece)
+    yield bytes(piece) + digest.digest()
 
 
 def database_size(source: ByteSource) -> int:

@@ -49,6 +49,22 @@ class ThreadWorker:
         return await trio.to_thread.run_sync(function, *args, limiter=self._limiter)
 
 
+class AbandoningWorker:
+    """Like `ThreadWorker`, for calls that may never return, such as those to a dead file server.
+
+    Unlike with other workers, a cancelled caller does not wait.  Its thread continues, counts
+    against `threads` until it has finished, and does not keep the process from exiting.
+    """
+
+    def __init__(self, threads: int) -> None:
+        self._limiter = trio.CapacityLimiter(threads)
+
+    async def run(self, function: Callable[..., T], *args: object) -> T:
+        return await trio.to_thread.run_sync(
+            function, *args, limiter=self._limiter, abandon_on_cancel=True
+        )
+
+
 LEAVE_SECONDS = 5.0
 
 

@@ -22,7 +22,7 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 NEEDS = [need for need in PROJECT["dependencies"] if ";" not in need]
 LIMITS = [Requirement(need) for need in PROJECT["dependencies"] if ";" in need]
 EXTRAS = PROJECT["optional-dependencies"]
-DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["tracing"]]
+DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["tracing"], *EXTRAS["s3"]]
 
 
 def test_dependencies_are_few_and_pinned():
@@ -82,7 +82,11 @@ def test_every_package_that_the_source_imports_is_a_dependency():
                     missing.add((module, path.relative_to(ROOT).as_posix()))
     # the fixtures are a plugin of pytest, which alone loads them
     missing.discard(("pytest", "trioetcd/testing/fixtures.py"))
-    assert missing == {("opentelemetry", "trioetcd/server/api/observe/tracing.py")}  # the extra
+    assert missing == {  # the extras
+        ("opentelemetry", "trioetcd/server/api/observe/tracing.py"),
+        ("boto3", "actors/backup/s3.py"),
+        ("botocore", "actors/backup/s3.py"),
+    }
 
 
 def _imported(path):

@@ -43,6 +43,7 @@ CATALOG = Catalog[Run](
     "trioetcd.cli.util.commands",
     {
         "snapshot": "snapshot",
+        "backup": "backup",
         "defrag": "database",
         "hashkv": "database",
         "migrate": "migrate",
@@ -53,6 +54,6 @@ CATALOG = Catalog[Run](
         "link": "program",
         "version": "program",
     },
-    additions=frozenset({"certs", "link", "verify", "wal"}),
+    additions=frozenset({"backup", "certs", "link", "verify", "wal"}),
 )
 all_commands, find = CATALOG.all_commands, CATALOG.find

@@ -8,7 +8,8 @@ from __future__ import annotations
 import json
 import shutil
 import sys
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
 from dataclasses import replace
 
 from trioetcd.actors.backend.lmdb_engine import NewDatabase
@@ -24,7 +25,7 @@ from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.node.storage.restore import RestoreTask, restore
+from trioetcd.server.node.storage.restore import RestoreTask, check_task, restore
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 
@@ -86,29 +87,46 @@ def restore_snapshot(invocation: Invocation) -> None:
     bump = parsed.number("bump-revision")
     if bool(bump) != parsed.is_on("mark-compacted"):
         raise CommandFailed("--mark-compacted required if --revision-bump > 0", Exit.BAD_ARGUMENTS)
+    task = replace(checked_task(invocation, bump), skip_hash_check=parsed.is_on("skip-hash-check"))
+    with _restore_errors(path), as_snapshot(path) as file:
+        restore_file(invocation, replace(task, snapshot=file))
+
+
+def checked_task(invocation: Invocation, bump: int) -> RestoreTask:
+    """The settings in the flags, without a snapshot file.  Raises CommandFailed."""
+    parsed = invocation.parsed
     name = parsed.text("name")
     data_dir = parsed.text("data-dir") or f"{name}.etcd"
     task = RestoreTask(
-        snapshot=path,
+        snapshot="",
         data_dir=data_dir,
         wal_dir=parsed.text("wal-dir") or f"{data_dir}/member/wal",
         name=name,
         initial_cluster=parsed.text("initial-cluster"),
         cluster_token=parsed.text("initial-cluster-token"),
         peer_urls=tuple(parsed.text("initial-advertise-peer-urls").split(",")),
-        skip_hash_check=parsed.is_on("skip-hash-check"),
         bump_revision=bump,
     )
+    with _restore_errors(data_dir):
+        check_task(task, invocation.disk)
+    return task
+
+
+def restore_file(invocation: Invocation, task: RestoreTask) -> None:
+    """Raises CommandFailed."""
+    disk, log = with_read_progress(invocation.disk), LineLog([sys.stderr], as_json=False)
+    with _restore_errors(task.snapshot):
+        restore(task, disk, NewDatabase, shutil.rmtree, log, begun)
+
+
+@contextmanager
+def _restore_errors(path: str) -> Iterator[None]:
     try:
-        disk = with_read_progress(invocation.disk)
-        log = LineLog([sys.stderr], as_json=False)
-        with as_snapshot(path) as file:
-            restore(replace(task, snapshot=file), disk, NewDatabase, shutil.rmtree, log, begun)
+        yield
     except (BadURL, BadInitialCluster, BoltCorrupt, SnapshotRefused) as error:
         raise CommandFailed(str(error)) from error
     except OSError as error:
-        where = error.filename or path
-        raise CommandFailed(f"open {where}: {reason(error)}") from error
+        raise CommandFailed(f"open {error.filename or path}: {reason(error)}") from error
 
 
 COMMANDS = [

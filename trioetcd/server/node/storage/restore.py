@@ -93,8 +93,7 @@ def restore(
         BoltCorrupt: the file is broken.
         OSError: it cannot be read, or the directory cannot be written.
     """
-    members = _members(task)
-    _check_directories(task, disk)
+    members = check_task(task, disk)
     snap = f"{task.data_dir}/member/snap"
     fields = {
         "path": task.snapshot,
@@ -109,6 +108,13 @@ def restore(
     for member in members:
         log.info("added member", **member_fields("added", member, cluster))
     log.info("restored snapshot", **fields)
+
+
+def check_task(task: RestoreTask, disk: Disk) -> list[Member]:
+    """Check everything but the file, and return the members.  Raises like `restore`."""
+    members = _members(task)
+    _check_directories(task, disk)
+    return members
 
 
 def _check(task: RestoreTask, disk: Disk) -> None:

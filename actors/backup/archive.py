@@ -1,0 +1,204 @@
+"""An archive: a destination and its key.  Reads the files of a history and checks them.
+
+Everything blocks, and raises BackupError.  A cluster may be writing to the archive meanwhile.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import pairwise
+from typing import NamedTuple
+
+from trioetcd.actors.backup.chain import Chain, histories_in, read_chain
+from trioetcd.actors.backup.destination import (
+    BackupError,
+    Destination,
+    Directory,
+    FileMissing,
+    parse_location,
+)
+from trioetcd.actors.backup.encryption import Key, read_key
+from trioetcd.actors.backup.layout import (
+    LAYOUT,
+    LOG,
+    File,
+    History,
+    Position,
+    is_newer_layout,
+    parse_history,
+)
+from trioetcd.actors.backup.records import Damaged, Header, read_records, read_snapshot
+from trioetcd.actors.backup.s3 import Bucket
+from trioetcd.actors.mvcc.revision_times import ArchivedTimes, Excerpt
+from trioetcd.actors.raft.types import Entry
+
+NEIGHBOURS = 2  # files on each side of an important one whose times are read, too
+
+
+class BadFile(BackupError):
+    """A file of the archive is damaged or missing."""
+
+    def __init__(self, archive: Archive, history: History, file: File, damage: object = "") -> None:
+        state = f"damaged: {damage}" if damage else "missing"
+        super().__init__(f"{archive.destination.url}/{history.path(file)} is {state}")
+        self.file = file
+        self.is_missing = not damage
+
+
+class Unread(NamedTuple):
+    """The rest of a file, after the last position whose times could be read."""
+
+    error: BadFile
+    after: Position
+
+
+def open_archive(url: str, key_file: str | os.PathLike[str] | None) -> Archive:
+    """Check the URL and read the key; the destination is not contacted."""
+    bucket, path = parse_location(url)
+    key = read_key(key_file) if key_file else None
+    return Archive(Bucket(bucket, path) if bucket else Directory(path), key)
+
+
+class Archive:
+    def __init__(self, destination: Destination, key: Key | None) -> None:
+        self.destination = destination
+        self.key = key
+
+    def chains(self) -> list[Chain]:
+        """All histories that have files, the oldest first; at least one."""
+        url, folders = self.destination.url, self.destination.folders()
+        if newer := next(filter(is_newer_layout, folders), None):
+            raise BackupError(
+                f"{url}/{newer} has a newer layout than this release reads (v{LAYOUT}): use a "
+                "newer trioetcd"
+            )
+        chains = [read_chain(self.destination, history) for history in histories_in(folders)]
+        chains = [chain for chain in chains if chain.stretches]
+        if not chains:
+            is_inside = parse_history(url.rpartition("/")[2]) is not None
+            hint = ", but is a history: give the folder above it" if is_inside else ""
+            raise BackupError(f"{url} has no backup{hint}")
+        return sorted(chains, key=lambda chain: chain.stretches[0].start.time)
+
+    def key_of(self, history: History) -> Key | None:
+        """The key that reads a history."""
+        if not history.key_id:
+            return None
+        if self.key is None:
+            raise BackupError(f"history {history.id} is encrypted: give --backup-key-file")
+        if self.key.id != history.key_id:
+            raise BackupError(
+                f"wrong key: history {history.id} is encrypted with key {history.key_id}, and the "
+                f"key file has key {self.key.id}"
+            )
+        return self.key
+
+    # -- Files
+
+    @contextmanager
+    def naming(self, history: History, file: File) -> Iterator[None]:
+        """Raise BadFile for what is wrong with a file."""
+        try:
+            yield
+        except FileMissing as error:
+            raise BadFile(self, history, file) from error
+        except Damaged as error:
+            raise BadFile(self, history, file, error) from error
+
+    def snapshot(self, history: History, file: File) -> Iterator[bytes]:
+        """Yield etcd's file in pieces; the caller checks its digest."""
+        key = self.key_of(history)
+        with self.naming(history, file):
+            yield from read_snapshot(self.destination.read(history.path(file)), key)
+
+    def headers(self, history: History, file: File) -> Iterator[Header]:
+        """Yield the headers of a log or gap file, and check all its checksums."""
+        key = self.key_of(history)
+        with self.naming(history, file):
+            pieces = self.destination.read(history.path(file))
+            yield from (header for header, _ in read_records(file, pieces, key))
+
+    def read_checked(self, history: History, file: File) -> bytes:
+        """The bytes of a small log file."""
+        with self.naming(history, file):
+            data = b"".join(self.destination.read(history.path(file)))
+            for _ in read_records(file, [data], self.key_of(history)):
+                pass
+        return data
+
+    def entries(
+        self, chain: Chain, position: Position, last: int
+    ) -> Iterator[tuple[File, Header, list[Entry]]]:
+        """Yield the entries after `position` in batches, until one reaches index `last`.
+
+        If a file has been merged since the chain was listed, the merged file is read instead.
+        """
+        history, key = chain.history, self.key_of(chain.history)
+        while position.index < last:
+            file = None
+            try:
+                for file in self._logs_after(chain, position):
+                    with self.naming(history, file):
+                        pieces = self.destination.read(history.path(file))
+                        for header, batches in read_records(file, pieces, key):
+                            if header.start == position:
+                                yield from ((file, header, batch) for batch in batches)
+                                position = header.end
+                            if position.index >= last:
+                                return
+                    if position != file.end:
+                        break
+            except BadFile as error:
+                chain = read_chain(self.destination, history)
+                if error.is_missing and any(
+                    log != error.file for log in self._logs_after(chain, position)[:1]
+                ):
+                    continue
+                raise
+            raise BadFile(self, history, File(LOG, position, file.end if file else chain.head))
+
+    def _logs_after(self, chain: Chain, position: Position) -> list[File]:
+        for stretch in chain.stretches:
+            if stretch.start.index <= position.index < stretch.end.index:
+                return [log for log in stretch.logs if log.end.index > position.index]
+        return []
+
+    # -- Times
+
+    def times(self, chain: Chain, near: float | None, unread: list[Unread]) -> ArchivedTimes:
+        """The times of a history; with `near`, only those around that Unix time.
+
+        What cannot be read counts as a gap, and is added to `unread`.
+
+        Raises:
+            ValueError: no time is known.
+        """
+        links = chain.links
+        stored_at = chain.stored[links[-1].name].modified if links else None
+        files = links if near is None else _near(links, near)
+        return ArchivedTimes(self._excerpts(chain.history, files, unread), stored_at)
+
+    def _excerpts(
+        self, history: History, files: list[File], unread: list[Unread]
+    ) -> Iterator[Excerpt]:
+        for file in files:
+            read = file.start
+            try:
+                for header in self.headers(history, file):
+                    yield header.times
+                    read = header.end
+            except BadFile as error:
+                unread.append(Unread(error, read))
+
+
+def _near(links: list[File], time: float) -> list[File]:
+    """The files around a time, and those that relate the leaders' clocks to each other."""
+    important = {0, len(links) - 1}
+    for at, (before, link) in enumerate(pairwise(links), 1):
+        times = before.end.time, link.end.time
+        if link.end.term != before.end.term or min(times) - 1 <= time <= max(times):
+            important.add(at)
+    around = {at + step for at in important for step in range(-NEIGHBOURS, NEIGHBOURS + 1)}
+    return [link for at, link in enumerate(links) if at in around]

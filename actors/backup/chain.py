@@ -1,0 +1,119 @@
+"""The chain of a history: the files that lead to its latest position, found from their names.
+
+Every log file starts at the position at which another one ends.  Files off the chain are harmless:
+the late upload of a deposed leader, or the parts of a merge that was interrupted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+
+from trioetcd.actors.backup.destination import Destination, Stored
+from trioetcd.actors.backup.layout import (
+    GAP,
+    LOG,
+    ORIGIN,
+    SNAPSHOT,
+    File,
+    History,
+    Position,
+    parse_file,
+    parse_history,
+)
+
+
+@dataclass(eq=False)
+class Stretch:
+    """Consecutive entries without a gap.  It can be restored from its first snapshot on."""
+
+    start: Position
+    gap: File | None = None  # the recorded gap that ends at `start`
+    missing: File | None = None  # the log file that should end at `start`
+    logs: list[File] = field(default_factory=list)
+    snapshots: list[File] = field(default_factory=list)
+
+    @property
+    def end(self) -> Position:
+        return self.logs[-1].end if self.logs else self.start
+
+
+class Chain:
+    """One listing of a history.  Without files it has no stretches, and `head` is ORIGIN."""
+
+    def __init__(self, history: History, stored: Mapping[str, Stored]) -> None:
+        self.history = history
+        self.stored = stored  # by name, foreign files included
+        self.files = sorted(filter(None, map(parse_file, stored)), key=lambda file: file.end)
+        ends = (file.end for file in self.files)
+        self.head = max(ends, key=lambda end: end.order, default=ORIGIN)
+        self.stretches = self._walk_back()[::-1]
+        snapshots = {file.end: file for file in self.files if file.kind == SNAPSHOT}
+        for stretch in self.stretches:
+            stretch.logs.reverse()
+            positions = (stretch.start, *(log.end for log in stretch.logs))
+            stretch.snapshots = [snapshots[one] for one in positions if one in snapshots]
+
+    @property
+    def links(self) -> list[File]:
+        """The gaps and logs of the chain, in order."""
+        return [file for one in self.stretches for file in (one.gap, *one.logs) if file]
+
+    @property
+    def last_snapshot(self) -> Position | None:
+        """The snapshot from which `head` can be restored."""
+        snapshots = self.stretches[-1].snapshots if self.stretches else []
+        return snapshots[-1].end if snapshots else None
+
+    def last_point_before(self, stretch: Stretch) -> Position | None:
+        """The latest position before a stretch that can be restored."""
+        earlier = self.stretches[: self.stretches.index(stretch)]
+        return next((one.end for one in reversed(earlier) if one.snapshots), None)
+
+    def _walk_back(self) -> list[Stretch]:
+        """Follow the files from the head to the start; everything is in reverse order."""
+        links = [file for file in self.files if file.kind != SNAPSHOT]
+        links.sort(key=lambda file: -file.start.index)  # so that merged files replace their parts
+        by_end = {file.end: file for file in links}
+        stretches = [Stretch(self.head)] if self.files else []
+        while stretches:
+            stretch = stretches[-1]
+            link = by_end.get(stretch.start) or _covering(links, stretch.start)
+            if link is not None and link.kind == LOG:
+                stretch.logs.append(link)
+                stretch.start = link.start
+                continue
+            earlier = self._latest_before(stretch.start)
+            if link is not None and link.kind == GAP:
+                stretch.gap = link
+            elif earlier is not None:
+                stretch.missing = link = File(LOG, earlier, stretch.start)
+            if link is None or earlier is None or link.start == ORIGIN:
+                break
+            stretches.append(Stretch(link.start))
+        return stretches
+
+    def _latest_before(self, position: Position) -> Position | None:
+        ends = (file.end for file in self.files if file.end.index < position.index)
+        return max(ends, key=lambda end: end.order, default=None)
+
+
+def _covering(links: Iterable[File], position: Position) -> File | None:
+    """A log file that spans a position: two leaders may have merged overlapping runs of files."""
+    for file in links:
+        if file.kind == LOG and file.start.index < position.index < file.end.index:
+            return file
+    return None
+
+
+def read_chain(destination: Destination, history: History) -> Chain:
+    """List a history.  Blocks.  Raises DestinationError."""
+    chain = Chain(history, destination.files(history.name))
+    if any(stretch.missing for stretch in chain.stretches):
+        # A listing is not atomic: during a merge it can miss both the parts and the merged file.
+        return Chain(history, destination.files(history.name))
+    return chain
+
+
+def histories_in(folders: Iterable[str]) -> list[History]:
+    return sorted(filter(None, map(parse_history, folders)))

@@ -1,0 +1,203 @@
+"""Destination of a backup: the interface to a directory or a bucket, and the directory.
+
+This is the archive's seam.  Every method blocks, possibly for ever, and raises DestinationError.
+Paths are `folder/name`.  A file appears completely or not at all, and is durable by then.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple, Protocol
+from urllib.parse import unquote
+
+from trioetcd.actors.backup.layout import UNFINISHED
+from trioetcd.actors.wal.disk import RealDisk, write_file
+
+READ_BYTES = 1 << 20
+_URL = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):/(/?)(.*)", re.DOTALL)
+_FORMS = "give a directory, or s3://BUCKET/PREFIX"
+
+
+class BackupError(Exception):
+    """A backup cannot be written or read; the message is for the operator."""
+
+
+class DestinationError(BackupError):
+    """The destination cannot be reached, or refuses."""
+
+
+class FileMissing(DestinationError):
+    """A file or its folder does not exist."""
+
+
+class Stored(NamedTuple):
+    size: int
+    modified: float  # Unix seconds, by the destination's clock
+
+
+class Upload(Protocol):
+    """A large file that is written in parts."""
+
+    def write(self, data: bytes) -> None: ...
+
+    def finish(self) -> None: ...
+
+    def abort(self) -> None:
+        """Remove the parts.  Another thread may still hang in `write` or `finish`."""
+        ...
+
+
+class Destination(Protocol):
+    url: str  # contains no secret
+
+    def prepare(self) -> None:
+        """Create the top directory.  Nothing else does, so a lost mount is noticed."""
+        ...
+
+    def folders(self) -> list[str]: ...
+
+    def make_folder(self, folder: str) -> None: ...
+
+    def files(self, folder: str) -> dict[str, Stored]:
+        """The files in a folder, by name; none if the folder does not exist."""
+        ...
+
+    def put(self, path: str, data: bytes) -> None: ...
+
+    def begin(self, path: str) -> Upload: ...
+
+    def read(self, path: str) -> Iterator[bytes]:
+        """Yield a file in pieces.  Raises FileMissing."""
+        ...
+
+    def delete(self, path: str) -> None:
+        """Remove a file, if it exists."""
+        ...
+
+
+class Location(NamedTuple):
+    """A parsed URL."""
+
+    bucket: str  # empty for a directory
+    path: str  # the directory, or the prefix in the bucket
+
+
+def parse_location(url: str) -> Location:
+    """Raises BackupError, whose message never repeats the URL: it may contain a secret."""
+    found = _URL.fullmatch(url)
+    if found is None:
+        if not url.strip() or "\0" in url:
+            raise BackupError(_FORMS)
+        return Location("", os.path.abspath(os.path.expanduser(url)))
+    scheme, slash, rest = found[1].lower(), found[2], found[3]
+    if scheme == "file":
+        path = rest.removeprefix("localhost") if slash else f"/{rest}"
+        if not path.startswith("/"):
+            raise BackupError("a file URL has three slashes, as in file:///var/backups/etcd")
+        return parse_location(unquote(path))
+    if scheme != "s3" or not slash:
+        raise BackupError(f"{_FORMS}; AWS_ENDPOINT_URL names a server other than Amazon's")
+    if "@" in rest or "?" in rest:
+        raise BackupError(
+            "an s3 URL takes no credentials or options: set AWS_ACCESS_KEY_ID, "
+            "AWS_SECRET_ACCESS_KEY, AWS_DEFAULT_REGION and AWS_ENDPOINT_URL, or AWS_PROFILE"
+        )
+    bucket, _, prefix = rest.partition("/")
+    if not re.fullmatch(r"[\w.-]{1,255}", bucket, re.ASCII):
+        raise BackupError("s3:// is followed by a bucket's name; AWS_ENDPOINT_URL names the server")
+    return Location(bucket, prefix.strip("/"))
+
+
+class Directory:
+    """A directory, usually on a network file system.  Only the owner can read the files."""
+
+    def __init__(self, path: str) -> None:
+        self.url = path
+        self._disk = RealDisk()
+
+    def prepare(self) -> None:
+        with _errors(self.url):
+            self._disk.mkdir(self.url)
+
+    def folders(self) -> list[str]:
+        with _errors(self.url), os.scandir(self.url) as entries:
+            return sorted(entry.name for entry in entries if entry.is_dir())
+
+    def make_folder(self, folder: str) -> None:
+        with _errors(self.url):
+            Path(self.url, folder).mkdir(mode=0o700, exist_ok=True)
+            self._disk.sync_directory(self.url)
+
+    def files(self, folder: str) -> dict[str, Stored]:
+        found, path = {}, f"{self.url}/{folder}"
+        with _errors(path):
+            for name in self._disk.list(path):
+                with suppress(FileNotFoundError):  # it was removed meanwhile
+                    status = os.stat(f"{path}/{name}")
+                    found[name] = Stored(status.st_size, status.st_mtime)
+        return found
+
+    def put(self, path: str, data: bytes) -> None:
+        path = f"{self.url}/{path}"
+        with _errors(os.path.dirname(path)):
+            write_file(self._disk, path, _temporary(path), [data])
+
+    def begin(self, path: str) -> Upload:
+        return _FileUpload(self._disk, f"{self.url}/{path}")
+
+    def read(self, path: str) -> Iterator[bytes]:
+        path = f"{self.url}/{path}"
+        with _errors(path), closing(self._disk.open(path)) as file:
+            for offset in range(0, file.size, READ_BYTES):
+                yield file.read(offset, READ_BYTES)
+
+    def delete(self, path: str) -> None:
+        path = f"{self.url}/{path}"
+        with _errors(os.path.dirname(path)), suppress(FileNotFoundError):
+            self._disk.unlink(path)
+
+
+class _FileUpload:
+    """Keeps no descriptor between calls, so that `abort` shares none with a thread that hangs."""
+
+    def __init__(self, disk: RealDisk, path: str) -> None:
+        self._disk = disk
+        self._path = path
+        self._folder = os.path.dirname(path)
+        self._temporary = _temporary(path)
+        self._size = 0
+        with _errors(self._folder):
+            disk.create(self._temporary, 0).close()
+
+    def write(self, data: bytes) -> None:
+        with _errors(self._folder), closing(self._disk.append(self._temporary, self._size)) as file:
+            file.write(data)
+            file.datasync()  # each part: one sync of a gigabyte would delay the WAL's
+        self._size += len(data)
+
+    def finish(self) -> None:
+        with _errors(self._folder):
+            self._disk.rename(self._temporary, self._path)
+            self._disk.sync_directory(self._folder)
+
+    def abort(self) -> None:
+        with _errors(self._folder), suppress(FileNotFoundError):
+            self._disk.unlink(self._temporary)
+
+
+def _temporary(path: str) -> str:
+    """A name of its own for each attempt, since an earlier one may still be writing."""
+    return f"{path}.{os.urandom(4).hex()}{UNFINISHED}"
+
+
+@contextmanager
+def _errors(path: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        kind = FileMissing if isinstance(error, FileNotFoundError) else DestinationError
+        raise kind(f"{path}: {(error.strerror or str(error)).lower()}") from error

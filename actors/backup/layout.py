@@ -1,0 +1,132 @@
+"""Names in an archive, layout 1; docs/operate/backup-format.md describes it for users.
+
+    HISTORY/START_END.log   the entries after position START, through position END
+    HISTORY/START_END.gap   the entries between the two positions were not archived
+    HISTORY/END.db          a snapshot
+
+Names alone tell how the files join, so a listing is all that a new leader or `backup list` reads.
+Two writers use one name only for the same entries, so no writer can replace another's data.
+"""
+
+from __future__ import annotations
+
+import re
+from hashlib import sha256
+from typing import NamedTuple
+
+from trioetcd.actors.raft.types import Entry
+
+LAYOUT = 1
+LOG, GAP, SNAPSHOT = "log", "gap", "db"  # kinds of files, and their suffixes
+UNKNOWN_REQUEST = "0" * 12
+UNFINISHED = ".part"  # ends the temporary name of a file, which begins with its final name
+
+_POSITION = r"(\d{12,20})-t(\d{1,20})-r(\d{1,20})-(\d{1,11})-([0-9a-f]{12})"
+_FILE = re.compile(rf"(?:{_POSITION}_)?{_POSITION}\.(log|gap|db)", re.ASCII)
+_HISTORY = re.compile(rf"v{LAYOUT}-([0-9a-f]{{1,16}})-([0-9a-f]{{8}})-(?:plain|key([0-9a-f]{{8}}))")
+_ANY_HISTORY = re.compile(r"v([0-9]{1,4})-[0-9a-f]+-[0-9a-f]+.*")
+
+
+class Position(NamedTuple):
+    """The state after one log entry."""
+
+    index: int  # type: ignore[assignment]  # hides tuple.index
+    term: int
+    revision: int
+    time: int  # Unix seconds at which it was archived, rounded up
+    request: str  # see `request_digest`
+
+    def __str__(self) -> str:
+        return f"{self.index:012}-t{self.term}-r{self.revision}-{self.time}-{self.request}"
+
+    @property
+    def order(self) -> tuple[int, int]:
+        """Later positions are greater, as when raft compares logs."""
+        return self.term, self.index
+
+
+ORIGIN = Position(0, 0, 0, 0, UNKNOWN_REQUEST)  # a history begins with a gap from here
+
+
+def is_request(entry: Entry) -> bool:
+    return bool(entry.data) and not entry.type
+
+
+def request_digest(entry: Entry | None) -> str:
+    """Identify a log by its last request, or by nothing if that is not known.
+
+    Cluster id, terms and indexes can be the same in a second cluster, a restored one, or a copy of
+    a data directory.  A request contains a unique id and is appended once, so two logs that have
+    the same request at the same index have the same entries before it (Raft thesis §3.5).
+    """
+    if entry is None:
+        return UNKNOWN_REQUEST
+    digest = sha256(b"%d %d " % (entry.index, entry.term))
+    digest.update(entry.data)
+    return digest.hexdigest()[: len(UNKNOWN_REQUEST)]
+
+
+class File(NamedTuple):
+    """A file of a history.  A snapshot starts where it ends."""
+
+    kind: str
+    start: Position
+    end: Position
+
+    @property
+    def name(self) -> str:
+        start = "" if self.kind == SNAPSHOT else f"{self.start}_"
+        return f"{start}{self.end}.{self.kind}"
+
+
+def snapshot_at(position: Position) -> File:
+    return File(SNAPSHOT, position, position)
+
+
+def parse_file(name: str) -> File | None:
+    """Return None for a foreign or unfinished file."""
+    found = _FILE.fullmatch(name)
+    if found is None or (found[1] is None) != (found[11] == SNAPSHOT):
+        return None
+    end = _position(found.groups()[5:10])
+    file = File(found[11], _position(found.groups()[:5]) if found[1] else end, end)
+    is_valid = file.kind == SNAPSHOT or file.start.index < end.index
+    return file if is_valid and file.name == name else None
+
+
+def parse_unfinished(name: str) -> File | None:
+    """Return the file that was being written under a temporary name, `NAME.RANDOM.part`."""
+    return parse_file(name.rsplit(".", 2)[0]) if name.endswith(UNFINISHED) else None
+
+
+def _position(fields: tuple[str, ...]) -> Position:
+    index, term, revision, time = map(int, fields[:4])
+    return Position(index, term, revision, time, fields[4])
+
+
+class History(NamedTuple):
+    """A folder with the files of one cluster's log, which successive leaders continue."""
+
+    cluster_id: int
+    id: str  # random
+    key_id: str  # of the key that encrypts its files; empty without encryption
+
+    @property
+    def name(self) -> str:
+        key = f"key{self.key_id}" if self.key_id else "plain"
+        return f"v{LAYOUT}-{self.cluster_id:x}-{self.id}-{key}"
+
+    def path(self, file: File) -> str:
+        return f"{self.name}/{file.name}"
+
+
+def parse_history(name: str) -> History | None:
+    """Return None for a foreign folder, or one of another layout."""
+    found = _HISTORY.fullmatch(name)
+    return None if found is None else History(int(found[1], 16), found[2], found[3] or "")
+
+
+def is_newer_layout(name: str) -> bool:
+    """Whether a folder is a history that a later release has written."""
+    found = _ANY_HISTORY.fullmatch(name)
+    return found is not None and int(found[1]) > LAYOUT

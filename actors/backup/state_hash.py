@@ -1,0 +1,40 @@
+"""A hash of the replicated state that is cheap enough to record with every log file.
+
+HashKV reads every row.  This hash covers the latest rows and counters of everything else, so a
+replay that goes astray differs within a file or two.  `backup verify` compares all rows wherever
+the archive has a snapshot.
+"""
+
+from __future__ import annotations
+
+from itertools import chain
+
+import google_crc32c
+
+from trioetcd.actors.apply.applier import Applier
+from trioetcd.actors.backend.backend import limit_bytes
+from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.mvcc.rows import row_key
+
+HASHED_ROWS = 256
+HASHED_BYTES = 256 << 10
+
+
+def state_hash(applier: Applier) -> int | None:
+    """Return None while a long entry is half applied."""
+    store = applier.store
+    if not store.backend.is_whole:
+        return None
+    # Compaction removes earlier rows at its own pace.
+    start = row_key(max(store.revision - HASHED_ROWS, store.compact_revision, 0) + 1, 0)
+    rows = store.backend.scan(KEY, start, None, HASHED_ROWS, 2 * HASHED_BYTES)
+    counters = b"%d %d %d %d %d" % (
+        store.revision,
+        store.compact_revision,
+        len(store.index),
+        len(applier.leases),
+        applier.auth.revision,
+    )
+    parts = (counters, *applier.alarms.get(), *chain(*limit_bytes(rows, HASHED_BYTES)))
+    value: int = google_crc32c.value(b"".join(parts))
+    return value

@@ -1,0 +1,292 @@
+"""Replays a backup archive: builds the state that the cluster had at one point, or checks it all.
+
+A snapshot is loaded into a temporary database, and the entries after it are streamed through the
+real applier.  Memory holds the key index, as in a member, and a few megabytes of entries.
+Everything blocks, and raises BackupError.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from trioetcd.actors.apply.v2_request import UnknownEntry
+from trioetcd.actors.backend.buckets import (
+    ALARM,
+    AUTH,
+    AUTH_ROLES,
+    AUTH_USERS,
+    CLUSTER,
+    CONF_STATE,
+    CONSISTENT_INDEX,
+    MEMBERS,
+    MEMBERS_REMOVED,
+    META,
+    TERM,
+)
+from trioetcd.actors.backend.engine import Row
+from trioetcd.actors.backend.lmdb_engine import LMDBEngine
+from trioetcd.actors.backup.archive import Archive, BadFile
+from trioetcd.actors.backup.chain import Chain, Stretch
+from trioetcd.actors.backup.destination import BackupError
+from trioetcd.actors.backup.layout import SNAPSHOT, File, Position, snapshot_at
+from trioetcd.actors.backup.records import Header
+from trioetcd.actors.backup.state_hash import state_hash
+from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
+from trioetcd.actors.bolt.snapshot_contents import rows_for_new_cluster
+from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, check_digest, open_database
+from trioetcd.actors.cluster.member import conf_state_from_json
+from trioetcd.actors.mvcc.hash import KVHash
+from trioetcd.actors.raft.types import Entry
+from trioetcd.actors.snapshot.transfer import store_all
+from trioetcd.actors.wal.disk import RealDisk, write_file
+from trioetcd.server.node.storage.replica import Replica
+
+Progress = Callable[[str, int, int], None]
+"""Receives what is being done, how much of it is done, and the total."""
+
+SHORTEST_TIMEOUT = 0.001  # seconds; each record sets the shortest TTL of leases itself
+_LOG_POSITION = (CONSISTENT_INDEX, TERM, CONF_STATE)
+
+
+class Target(NamedTuple):
+    """Where a replay stops: after the entry at `index`, or after the one that makes `revision`."""
+
+    index: int  # type: ignore[assignment]  # hides tuple.index
+    revision: int | None = None
+
+    def allows(self, snapshot: Position) -> bool:
+        """Whether a snapshot certainly has nothing from after the target."""
+        is_earlier = self.revision is None or snapshot.revision < self.revision
+        return is_earlier and snapshot.index <= self.index
+
+
+class Broken(BackupError):
+    """A file is damaged or missing, and `last` is the last restorable point before it."""
+
+    def __init__(self, cause: BadFile, last: Position | None) -> None:
+        super().__init__(str(cause))
+        self.last = last
+
+
+class Replay:
+    """Replays one history in a temporary directory; see `open_replay`."""
+
+    replica: Replica  # after `restore`
+
+    def __init__(self, archive: Archive, chain: Chain, directory: Path, progress: Progress) -> None:
+        self._archive = archive
+        self._chain = chain
+        self._history = chain.history
+        self._directory = directory
+        self._progress = progress
+        self._engine: LMDBEngine | None = None
+        self._reached: Position | None = None  # the last position whose hash was right
+        self.bypassed: list[BadFile] = []  # snapshots instead of which an earlier one was used
+        self.hashes = 0  # that were compared
+
+    def close(self) -> None:
+        engine, self._engine = self._engine, None
+        if engine is not None:
+            del self.replica
+            engine.close()
+
+    # -- Restoring
+
+    def restore(self, stretch: Stretch, target: Target) -> None:
+        """Bring `replica` to a target within a stretch, and commit it.  Raises Broken."""
+        usable = [file for file in stretch.snapshots if target.allows(file.end)]
+        try:
+            start = self._load_latest(usable or stretch.snapshots[:1])
+            self._apply(start, target)
+        except BadFile as error:
+            raise Broken(error, self._reached or self._chain.last_point_before(stretch)) from error
+        self.replica.commit()
+
+    def _load_latest(self, snapshots: list[File]) -> Position:
+        for file in reversed(snapshots[1:]):
+            try:
+                return self._load(file)
+            except BadFile as error:
+                self.bypassed.append(error)
+        return self._load(snapshots[0])
+
+    def _load(self, file: File) -> Position:
+        """Replace the replica by a snapshot."""
+        self.close()
+        database, copy = self._directory / "database", str(self._directory / "base.db")
+        shutil.rmtree(database, ignore_errors=True)
+        database.mkdir()
+        disk = RealDisk(fsync=False)
+        write_file(disk, copy, f"{copy}.part", self._download(file))
+        engine = LMDBEngine(database, fsync=False)
+        try:
+            with closing(disk.open(copy)) as source:
+                check_digest(source)
+                store_all(engine, self._rows(open_database(source)))
+            disk.unlink(copy)
+            if engine.get(META, CONSISTENT_INDEX) != file.end.index.to_bytes(8, "big"):
+                raise BoltCorrupt("it is a snapshot of another moment")
+            conf_state = conf_state_from_json(engine.get(META, CONF_STATE) or b"{}")
+            cluster_id = self._history.cluster_id
+            self.replica = Replica(engine, cluster_id, conf_state, *[SHORTEST_TIMEOUT] * 2)
+        except BaseException as error:
+            engine.close()
+            if isinstance(error, SnapshotRefused | BoltCorrupt):
+                damage = "its SHA-256 is wrong" if isinstance(error, SnapshotRefused) else error
+                raise BadFile(self._archive, self._history, file, damage) from error
+            raise
+        self._engine, self._reached = engine, file.end
+        return file.end
+
+    def _download(self, file: File) -> Iterator[bytes]:
+        self._progress(f"reading the snapshot of revision {file.end.revision}", 0, 0)
+        yield from self._archive.snapshot(self._history, file)
+
+    def _rows(self, reader: BoltReader) -> Iterator[tuple[str, list[Row]]]:
+        """All rows, with those that a new cluster would drop: entries depend on them, too."""
+        done = 0
+        for bucket, rows in rows_for_new_cluster(reader, are_keys_checked=True):
+            done += sum([len(key) + len(value) for key, value in rows])
+            self._progress("loading the snapshot", done, reader.size)
+            yield bucket, rows
+        for bucket in (CLUSTER, MEMBERS, MEMBERS_REMOVED):
+            yield bucket, list(reader.rows(bucket.encode()))
+        yield META, [row for row in reader.rows(META.encode()) if row[0] in _LOG_POSITION]
+        self._progress("loading the snapshot", reader.size, reader.size)
+
+    def _apply(self, start: Position, target: Target) -> None:
+        replica, store = self.replica, self.replica.state.store
+        total = target.index - start.index
+        if not self._room(target):
+            return
+        for file, header, entries in self._archive.entries(self._chain, start, target.index):
+            replica.state.leases.min_ttl = header.min_ttl
+            while entries and (count := self._room(target)):
+                self._apply_some(file, entries[:count])
+                entries = entries[count:]
+            if replica.rows.applied_index == header.end.index:
+                self._check(file, header)
+            if not self._room(target):
+                break
+            if store.is_compaction_due:
+                replica.compact()
+            self._progress("replaying entries", replica.rows.applied_index - start.index, total)
+        self._progress("replaying entries", total, total)
+
+    def _room(self, target: Target) -> int:
+        """The number of entries that cannot pass the target: each makes one revision at most."""
+        room = target.index - self.replica.rows.applied_index
+        if target.revision is None:
+            return room
+        return min(room, target.revision - self.replica.state.store.revision)
+
+    def _apply_some(self, file: File, entries: list[Entry]) -> None:
+        try:
+            self.replica.apply(entries)
+        except UnknownEntry as error:
+            raise BackupError(f"{self._history.path(file)}: {error}") from error
+
+    def _check(self, file: File, header: Header) -> None:
+        applier = self.replica.state.applier
+        is_same = header.hash is None or header.hash == state_hash(applier)
+        if not is_same or applier.store.revision != header.end.revision:
+            why = f"the replay differs from the hash recorded at revision {header.end.revision}"
+            raise BadFile(self._archive, self._history, file, why)
+        self.hashes += header.hash is not None
+        self._reached = header.end
+
+    # -- Verifying
+
+    def verify(self) -> Verdict:
+        """Replay every stretch, and read every other file."""
+        verdict, chain = Verdict(), self._chain
+        for stretch in chain.stretches:
+            is_last = stretch is chain.stretches[-1]
+            lacks_snapshot = not stretch.snapshots and is_last
+            lost = stretch.missing or (snapshot_at(stretch.start) if lacks_snapshot else None)
+            if lost is not None:
+                cause = BadFile(self._archive, self._history, lost)
+                verdict.faults.append(Broken(cause, chain.last_point_before(stretch)))
+            self._verify_stretch(stretch, verdict)
+        replayed = {
+            file
+            for stretch in chain.stretches
+            for file in (*stretch.snapshots, *stretch.logs)
+            if stretch.snapshots and file.start.index >= stretch.snapshots[0].end.index
+        }
+        for file in chain.files:
+            if file not in replayed and file.kind != SNAPSHOT:
+                self._verify_checksums(file, verdict)
+        verdict.hashes = self.hashes
+        return verdict
+
+    def _verify_stretch(self, stretch: Stretch, verdict: Verdict) -> None:
+        """Replay from each snapshot to the next, and compare the result with that snapshot."""
+        expected = None
+        self._reached = self._chain.last_point_before(stretch)
+        ends = [*(file.end for file in stretch.snapshots[1:]), stretch.end]
+        for file, end in zip(stretch.snapshots, ends, strict=False):
+            try:
+                self._load(file)
+                verdict.snapshots += 1
+                if expected is not None and (different := _differences(expected, self._summary())):
+                    why = f"the entries before it lead to other {different}"
+                    verdict.faults.append(BadFile(self._archive, self._history, file, why))
+                expected = None
+                self._apply(file.end, Target(end.index))
+                verdict.entries += end.index - file.end.index
+                expected = None if file == stretch.snapshots[-1] else self._summary()
+            except BadFile as error:
+                expected = None
+                verdict.faults.append(Broken(error, self._reached))
+
+    def _summary(self) -> dict[str, object]:
+        state = self.replica.state
+        keys = KVHash(state.store)
+        while keys.step():
+            pass
+        return {
+            "keys": keys.result,
+            "leases": sorted(lease for lease, _, _ in state.leases.leases()),
+            "users and roles": [state.rows.scan(name) for name in (AUTH, AUTH_USERS, AUTH_ROLES)],
+            "alarms and quotas": state.rows.scan(ALARM),
+        }
+
+    def _verify_checksums(self, file: File, verdict: Verdict) -> None:
+        try:
+            for _ in self._archive.headers(self._history, file):
+                pass
+        except BadFile as error:
+            if not error.is_missing:  # otherwise retention has removed it meanwhile
+                verdict.faults.append(error)
+
+
+@dataclass
+class Verdict:
+    """What `Replay.verify` has checked, and the faults."""
+
+    snapshots: int = 0
+    entries: int = 0
+    hashes: int = 0
+    faults: list[BadFile | Broken] = field(default_factory=list)
+
+
+def _differences(expected: dict[str, object], found: dict[str, object]) -> str:
+    return ", ".join(name for name in expected if expected[name] != found[name])
+
+
+@contextmanager
+def open_replay(archive: Archive, chain: Chain, progress: Progress) -> Iterator[Replay]:
+    """A replay with a directory in TMPDIR, which needs space for twice the database."""
+    archive.key_of(chain.history)
+    with (
+        TemporaryDirectory(prefix="trioetcd-") as directory,
+        closing(Replay(archive, chain, Path(directory), progress)) as replay,
+    ):
+        yield replay
