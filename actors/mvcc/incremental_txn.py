@@ -15,8 +15,13 @@ from typing import TypeVar
 from trioetcd.actors.mvcc.checks import SLICE_OPERATIONS
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.actors.mvcc.pins import Pins
-from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, ReadableStore, RowReader
-from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices, StepLimitExceeded
+from trioetcd.actors.mvcc.ranges import NO_LIMIT, SLICE_KEYS, RangeCursor, ReadableStore, RowReader
+from trioetcd.actors.mvcc.step_limits import (
+    SLICE_BYTES,
+    NeedsIncrementalRun,
+    Slices,
+    StepLimitExceeded,
+)
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.actors.mvcc.txn import (
     SUCCEEDED,
@@ -61,7 +66,7 @@ def run_txn_incrementally(store: Store, request: etcdserverpb.TxnRequest) -> Sli
     before = store.counts.operations
     pieces: list[bytes] = []
     store.begin_unpublished()
-    yield from _execute(store, path, store.revision, pieces, counted(1))
+    yield from _execute(store, path, store.revision, pieces, counted(1), _RangeReader())
     is_read = not store.changes and only_reads(request)
     count_operations(store.counts, lookups, store.counts.operations - before, is_read)
     store.publish()
@@ -126,6 +131,8 @@ def _path(
         encoded = compare.SerializeToString()
         if encoded not in results:
             results[encoded] = yield from holds_incrementally(source, compare)
+            if compare.range_end:
+                yield
         if not results[encoded]:
             succeeded = False
             break
@@ -147,7 +154,12 @@ def _path(
 
 
 def _execute(
-    store: Store, path: Path, base_revision: int, pieces: list[bytes], done: Iterator[int]
+    store: Store,
+    path: Path,
+    base_revision: int,
+    pieces: list[bytes],
+    done: Iterator[int],
+    reader: _RangeReader,
 ) -> Slices[None]:
     """Like `execute`, in slices: ranges may be long, and puts may be many."""
     succeeded, steps = path
@@ -168,15 +180,12 @@ def _execute(
             yield
         if kind == "request_txn":
             nested: list[bytes] = []
-            yield from _execute(store, subrequest, base_revision, nested, done)
+            yield from _execute(store, subrequest, base_revision, nested, done, reader)
             add_nested(pieces, nested)
         elif kind != "request_put":
             body = b""
             if kind == "request_range":
-                cursor = cursor_in_txn(store, subrequest)
-                while cursor.step():
-                    yield
-                body = cursor.body
+                body = yield from reader.read(cursor_in_txn(store, subrequest))
             elif kind == "request_delete_range":
                 body = yield from store.delete_range_incrementally(subrequest)
             execute(
@@ -188,6 +197,25 @@ def _execute(
             )
     if puts:
         execute(store, (False, puts), base_revision, pieces, _CompletedOperation.read)
+
+
+class _RangeReader:
+    """Reads the ranges of a transaction, and pauses when short ones add up to a slice."""
+
+    def __init__(self) -> None:
+        self._keys = self._bytes = 0  # read since the last pause between two ranges
+
+    def read(self, cursor: RangeCursor) -> Slices[bytes]:
+        """Return the cursor's body."""
+        self._keys += 1 + cursor.size
+        while cursor.step():
+            yield
+        body = cursor.body
+        self._bytes += len(body)
+        if self._keys >= SLICE_KEYS or self._bytes >= SLICE_BYTES:
+            self._keys = self._bytes = 0
+            yield
+        return body
 
 
 class _CompletedOperation:
@@ -300,12 +328,9 @@ class TxnCursor:
         path, lookups = yield from _choose(store, snapshot, request)
         cursors = [RangeCursor(subrequest, snapshot) for _, subrequest in path[1]]
         self.size = sum(cursor.size for cursor in cursors)
-        for cursor in cursors:
-            while cursor.step():
-                yield
-        pieces = [SUCCEEDED] if path[0] else []
+        pieces, reader = [SUCCEEDED] if path[0] else [], _RangeReader()
         for step, cursor in zip(path[1], cursors, strict=True):
-            done = _CompletedOperation(store, 0, cursor.body)
+            done = _CompletedOperation(store, 0, (yield from reader.read(cursor)))
             execute(done, (False, [step]), self.current, pieces, _CompletedOperation.read)
         count_operations(store.counts, lookups, len(cursors), is_read=True)
         self.body = b"".join(pieces)

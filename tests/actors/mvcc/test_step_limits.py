@@ -15,7 +15,7 @@ from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.change_feed import Event
 from trioetcd.actors.mvcc.incremental_txn import TxnCursor, apply_txn
-from trioetcd.actors.mvcc.ranges import RangeCursor
+from trioetcd.actors.mvcc.ranges import SLICE_KEYS, RangeCursor
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun
 from trioetcd.actors.mvcc.store import Answer, Store
 from trioetcd.wire.errors import EtcdError
@@ -167,3 +167,24 @@ def test_incremental_work_has_the_same_result_and_is_unpublished_until_its_end(
     told[True] += sliced.feed.drain(sliced.revision)[1]
     told[False] += whole.feed.drain(whole.revision)[1]
     assert told[True] == told[False]
+
+
+@pytest.mark.parametrize("kind", ["reads", "writes", "compares"])
+def test_short_ranges_of_a_transaction_are_not_all_read_in_one_step(kind: str):
+    store = new_store()
+    store.step_keys = SLICE_KEYS
+    for number in range(SLICE_KEYS // 2):
+        store.apply_put(pb.PutRequest(key=b"k%04d" % number))
+    request = pb.TxnRequest()
+    for number in range(20):
+        if kind == "compares":
+            request.compare.add(key=b"k", range_end=b"l%d" % number, result=1, version=0)
+        else:
+            request.success.add(request_range=pb.RangeRequest(key=b"k", range_end=b"l"))
+    if kind == "reads":
+        pauses = list(iter(TxnCursor(store, request).step, False))
+    else:
+        request.success.add(request_put=pb.PutRequest(key=b"a"))
+        pauses = []
+        outcome(partial(apply_txn, store), request, lambda: pauses.append(None))
+    assert len(pauses) >= 10
