@@ -90,9 +90,12 @@ class Client:
         try:
             if not has_waited:  # the previous slice may have run in this pass
                 await trio.lowlevel.checkpoint()
-            await clients.let_short_calls_pass(self)
+            await self.give_way()
         finally:
             clients.turns.release(self)
+
+    async def give_way(self) -> None:
+        await self._clients.let_short_calls_pass(self)
 
     async def pause_while(self, condition: Callable[[], bool]) -> None:
         """Wait while `condition` holds, for MAX_PAUSE at most.  `progressed` rechecks it."""
