@@ -459,6 +459,7 @@ class _Committer:
         finally:
             handle.is_defragmenting = False
         await self._worker.run(engine.sync_swap)
+        await self.commit()  # closes the old file, so that the caller finds its space free
         seconds = trio.current_time() - began
         handle.defragmentations.note(seconds)
         log_defragmented(engine, self._directory, before, seconds, self._log)

@@ -64,6 +64,7 @@ class Snapshotter:
         self.retention = retention
         # The next snapshot is made as soon as possible, and drops the log before it.
         self.drops_log = False
+        self.frees_log = False  # disk space is short: no obsolete segment is kept
         self.saves = Histogram()  # durations of saving a file, fsync included
 
     def drop_log(self) -> None:
@@ -85,6 +86,8 @@ class Snapshotter:
         The limit in bytes is one segment: a snapshot makes all segments before its own obsolete.
         """
         last = self.last_index
+        if self.frees_log and any(one.first_index <= applied for one in self._segments[1:2]):
+            return applied > last
         return applied - last >= self.retention.snapshot_count or (
             self._segments[-1].first_index > last
             and any(last < segment.first_index <= applied for segment in self._segments)
@@ -152,7 +155,8 @@ class _Saver:
         began = trio.current_time()
         await self.worker.run(files.save, self.disk, self.directory, Snapshot(metadata))
         handle.saves.note(trio.current_time() - began)
-        await self.wal.record_snapshot(SnapshotRecord(*metadata), retention.max_wals)
+        segments = 1 if handle.frees_log else retention.max_wals
+        await self.wal.record_snapshot(SnapshotRecord(*metadata), segments)
         handle.snapshot_saved(index)
         self.log.info("saved snapshot to disk", snapshot_index=index)
         compacted = max(0, index - kept_entries)

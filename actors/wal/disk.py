@@ -12,7 +12,7 @@ import os
 import os.path
 from collections.abc import Iterable
 from contextlib import closing, suppress
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from trioetcd.wire.support import durable_files, portability
 
@@ -39,6 +39,14 @@ class DiskFull(OSError):
 
     def __init__(self, path: str) -> None:
         super().__init__(errno.ENOSPC, "no space left on device", path)
+
+
+class Space(NamedTuple):
+    """The space of a file system, in bytes."""
+
+    free: int
+    size: int
+    device: int  # the same for all of its directories
 
 
 class WritableFile(Protocol):
@@ -123,6 +131,10 @@ class Disk(Protocol):
         """Make creations, renames and removals in a directory durable."""
         ...
 
+    def space(self, path: str) -> Space | None:
+        """The space of a directory's file system; None if it has no limit, or does not tell."""
+        ...
+
     def lock(self, path: str) -> Lock:
         """Lock a file until the lock is released or the process ends.
 
@@ -185,6 +197,13 @@ class RealDisk:
     def sync_directory(self, path: str) -> None:
         if self._fsync:
             durable_files.sync_directory(path)
+
+    def space(self, path: str) -> Space | None:
+        try:
+            free, size = portability.disk_usage(path)
+            return Space(free, size, os.stat(path).st_dev) if size else None
+        except OSError:  # a disk that is broken fails the next write
+            return None
 
     def lock(self, path: str) -> RealLock:
         portability.check_data_directory_support()

@@ -9,7 +9,7 @@ import errno
 import os.path
 from typing import Generic, TypeVar
 
-from trioetcd.actors.wal.disk import DataDirLocked
+from trioetcd.actors.wal.disk import DataDirLocked, Space
 
 
 class FileContent:
@@ -68,6 +68,10 @@ class FileTree(Generic[C]):
 
     def copy_access(self, source: str, target: str) -> None:
         """Files in memory have neither modes nor owners."""
+
+    def space(self, path: str) -> Space | None:
+        """Memory has no known limit."""
+        return None
 
     def unlink(self, path: str) -> None:
         self._content(path)

@@ -40,7 +40,7 @@ class LogWriter:
     ) -> None:
         """Use `create` or `resume` instead."""
         self._disk = disk
-        self._directory = directory
+        self.directory = directory
         self._segments = segments
         self._file = file
         self._offset = offset
@@ -132,7 +132,7 @@ class LogWriter:
     @property
     def path(self) -> str:
         """Path of the segment that is written to."""
-        return f"{self._directory}/{self._segments[-1].name}"
+        return f"{self.directory}/{self._segments[-1].name}"
 
     def append(
         self,
@@ -188,6 +188,11 @@ class LogWriter:
         """Whether a new segment should begin once this one is synced."""
         return self._offset >= self._segment_bytes
 
+    @property
+    def segment_left(self) -> int:
+        """The bytes that can be written before a new segment is needed."""
+        return max(self._segment_bytes - self._offset, 0)
+
     def cut(self) -> None:
         """Begin a new segment; durable when this returns."""
         self._start_next_segment(self._last_index + 1)
@@ -221,7 +226,7 @@ class LogWriter:
         if not self.is_full:  # else it ends where the last write did
             self._file.truncate(self._offset)
         segment = Segment(self._segments[-1].sequence + 1, first_index)
-        scratch = f"{self._directory}/{segment.sequence % 2}.tmp"
+        scratch = f"{self.directory}/{segment.sequence % 2}.tmp"
         full, self._file = self._file, self._disk.create(scratch, self._segment_bytes)
         # Closed only after the new one is open, so that `close` always has an open file.
         full.close()
@@ -230,8 +235,8 @@ class LogWriter:
         fill()
         self.write()
         self._file.datasync()
-        self._disk.rename(scratch, f"{self._directory}/{segment.name}")
-        self._disk.sync_directory(self._directory)
+        self._disk.rename(scratch, f"{self.directory}/{segment.name}")
+        self._disk.sync_directory(self.directory)
         self._segments.append(segment)
         self._reopen()
 
@@ -254,10 +259,10 @@ class LogWriter:
         removed: list[str] = []
         while keep and len(self._segments) > keep and self._segments[1].first_index <= index:
             segment = self._segments.pop(0)
-            self._disk.unlink(f"{self._directory}/{segment.name}")
+            self._disk.unlink(f"{self.directory}/{segment.name}")
             removed.append(segment.name)
         if removed:
-            self._disk.sync_directory(self._directory)
+            self._disk.sync_directory(self.directory)
         return removed
 
     def close(self) -> None:

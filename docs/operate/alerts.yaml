@@ -89,6 +89,24 @@ groups:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota"
           remedy: "trioetcd ctl reclaim"
 
+      - alert: EtcdDiskNearlyFull
+        expr: |
+          trioetcd_disk_room_bytes{job="etcd"}
+            < clamp_max(trioetcd_disk_size_bytes{job="etcd"} / 10, 2 ^ 30)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "the {{ $labels.directory }} disk of {{ $labels.instance }} has room for {{ $value | humanize1024 }}B of writes"
+          remedy: "free space on that disk or enlarge it, or trioetcd ctl reclaim"
+
+      - alert: EtcdDiskFillingUp
+        expr: predict_linear(trioetcd_disk_room_bytes{job="etcd"}[1h], 4 * 3600) < 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "at this rate the {{ $labels.directory }} disk of {{ $labels.instance }} stops writes within four hours"
+          remedy: "find what fills it; trioetcd ctl doctor"
+
       - alert: EtcdDatabaseMostlyFree
         expr: |
           etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}

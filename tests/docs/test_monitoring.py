@@ -16,7 +16,9 @@ from tests.architecture.source import ROOT
 from tests.server.metrics.test_page import scrape
 from tests.server.peer.cluster import three_members
 from trioetcd.actors.apply.alarms import NOSPACE
+from trioetcd.actors.wal.disk import Space
 from trioetcd.server.node.ports import Transport
+from trioetcd.server.node.storage.disk_space import DiskSpace, Usage
 from trioetcd.wire.support.timing import long_steps
 
 ALERTS = ROOT / "docs" / "operate" / "alerts.yaml"
@@ -36,6 +38,8 @@ def expressions(path: Path) -> list[str]:
 
 async def test_every_metric_is_there(autojump_clock, monkeypatch):
     monkeypatch.setattr(Transport, "reload_failures", lambda _: {"ca.pem"})
+    space = Space(1 << 40, 1 << 40, 0)
+    monkeypatch.setattr(DiskSpace, "usage", lambda _: Usage(space, space, 0, 0, 0, 0))
     async with three_members() as cluster:
         leader = await cluster.leader()
         assert leader.node is not None
@@ -84,6 +88,13 @@ def database(size: float, in_use: float) -> dict[str, str]:
     )
 
 
+def disk(size: float, room: float, each_minute: int = 0) -> dict[str, str]:
+    wal = 'directory="wal"'
+    return series("trioetcd_disk_size_bytes", f"{size:.0f}+0", wal) | series(
+        "trioetcd_disk_room_bytes", f"{room:.0f}{each_minute:+}", wal
+    )
+
+
 def alarm(kind: str) -> dict[str, str]:
     return series("etcd_debugging_server_alarms", "1+0", f'alarm_type="{kind}"')
 
@@ -93,6 +104,7 @@ ROUND_TRIP = "etcd_network_peer_round_trip_time"
 HEALTHY = (
     up(1, 1, 1)
     | database(7e8, 6e8)
+    | disk(1e12, 2e9, -1000)
     | durations(FSYNC, 0.4)
     | durations(COMMIT, 0.2)
     | durations(ROUND_TRIP, 0.1)
@@ -127,6 +139,10 @@ FAULTS = [
     (durations(COMMIT, 0.3), 20, {"EtcdSlowDatabase": "warning"}),
     (durations(ROUND_TRIP, 0.2), 20, {"EtcdSlowNetwork": "warning"}),
     (database(9e8, 9e8), 11, {"EtcdDatabaseNearlyFull": "critical"}),
+    (disk(1e12, 1e9), 3, {"EtcdDiskNearlyFull": "critical"}),
+    (disk(256e6, 20e6), 3, {"EtcdDiskNearlyFull": "critical"}),
+    (disk(256e6, 80e6), 3, {}),
+    (disk(1e11, 2e10, -(10**8)), 40, {"EtcdDiskFillingUp": "warning"}),
     (database(7e8, 2e8), 61, {"EtcdDatabaseMostlyFree": "info"}),
     (series("etcd_server_proposals_failed_total", "0+1"), 30, {"EtcdFailedProposals": "warning"}),
     (series("trioetcd_long_steps_total", "0+120"), 25, {"EtcdLongSteps": "info"}),

@@ -12,7 +12,7 @@ import os.path
 import random
 from typing import NamedTuple
 
-from trioetcd.actors.wal.disk import DiskFull
+from trioetcd.actors.wal.disk import DiskFull, Space
 from trioetcd.actors.wal.memory_disk import FileContent, FileTree, move, put
 from trioetcd.actors.wal.segments import SECTOR_BYTES
 
@@ -70,6 +70,12 @@ class SimulatedDisk(FileTree["_Inode"]):
         self._renamings = [one for one in self._renamings if one not in mine]
         for renaming in mine:
             renaming.apply(self._durable)
+
+    def space(self, path: str) -> Space | None:
+        if self.room_bytes is None:
+            return None
+        used = sum(file.size for file in self._files.values())
+        return Space(self.room_bytes, self.room_bytes + used, 0)
 
     # Faults
 

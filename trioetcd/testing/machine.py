@@ -20,7 +20,7 @@ import trio
 
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.errors import DatabaseDamaged
-from trioetcd.actors.wal.disk import Lock, ReadableFile, WritableFile
+from trioetcd.actors.wal.disk import Lock, ReadableFile, Space, WritableFile
 from trioetcd.testing.disk import SimulatedDisk
 
 T = TypeVar("T")
@@ -120,6 +120,9 @@ class Mount:
     def sync_directory(self, path: str) -> None:
         self.sync()
         self._disk.sync_directory(path)
+
+    def space(self, path: str) -> Space | None:
+        return self._disk.space(path)
 
     def lock(self, path: str) -> Lock:
         self.touch()

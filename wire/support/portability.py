@@ -195,13 +195,19 @@ def change_owner(path: StrPath, user: int, group: int) -> None:
 
 def free_bytes(path: StrPath) -> int:
     """The disk space that this user has left in the file system of `path`."""
+    return disk_usage(path)[0]
+
+
+def disk_usage(path: StrPath) -> tuple[int, int]:
+    """The bytes that this user has left in the file system of `path`, and its size."""
     if sys.platform == "win32":
         import shutil
 
-        return shutil.disk_usage(path).free
+        usage = shutil.disk_usage(path)
+        return usage.free, usage.total
     else:
         status = os.statvfs(path)
-        return status.f_bavail * status.f_frsize
+        return status.f_bavail * status.f_frsize, status.f_blocks * status.f_frsize
 
 
 def open_device_statistics(path: StrPath) -> int:

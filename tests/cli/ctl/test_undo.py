@@ -11,6 +11,7 @@ import trio
 
 from tests.cli.ctl.terminal import open_terminal
 from tests.cli.ctl.ui.pages import open_pages
+from trioetcd.actors.lease.ended import MAX_LEASES, EndedLeases
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.ctl.undo import plan
 from trioetcd.client.errors import MaybeApplied
@@ -165,6 +166,7 @@ async def test_only_leases_that_still_live_get_their_keys_back(monkeypatch):
         async def end(ended, reused):
             await client.revoke_lease(ended)
             await client.revoke_lease(reused)
+            await client.grant_lease(600, reused)
 
         await end(2, 3)
         before_writing(monkeypatch, lambda: end(4, 5))
@@ -175,6 +177,14 @@ async def test_only_leases_that_still_live_get_their_keys_back(monkeypatch):
             assert f"! {names[lease_id]}\n  left out: its lease {lease_id} has ended\n" in done.out
         assert list(await contents(client)) == [b"live"]
         assert (await client.get("live")).lease_id == 1
+
+
+def test_the_latest_ended_leases_are_remembered():
+    ended = EndedLeases()
+    for revision in range(MAX_LEASES):
+        ended.note({-revision, revision + 1}, revision)
+    assert sorted(ended.after(MAX_LEASES - 2)) == [1 - MAX_LEASES, MAX_LEASES]
+    assert MAX_LEASES // 2 <= len(ended.after(0)) <= MAX_LEASES
 
 
 async def test_deletions_make_room_under_a_quota_and_the_rest_is_reported(monkeypatch):

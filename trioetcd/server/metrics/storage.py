@@ -21,12 +21,25 @@ OLD_MVCC = "etcd_debugging_mvcc"  # names of etcd 3.4, which older dashboards qu
 
 
 def families(parts: Components) -> Iterator[Family]:
+    yield from _disks(parts)
     yield from _log(parts)
     yield from _backend(parts)
     yield from _keys(parts)
     yield from _compaction(parts)
     yield from _watches(parts)
     yield from _leases(parts)
+
+
+def _disks(parts: Components) -> Iterator[Family]:
+    free = gauge("trioetcd_disk_free_bytes", "Free space in the file system of a directory.")
+    size = gauge("trioetcd_disk_size_bytes", "Size of the file system of a directory.")
+    room = gauge("trioetcd_disk_room_bytes", "What clients can write before NOSPACE is raised.")
+    usage = parts.disk_space.usage()
+    for directory, space, left in usage.disks() if usage else ():
+        free.add(space.free, directory=directory)
+        size.add(space.size, directory=directory)
+        room.add(max(left, 0), directory=directory)
+    yield from (free, size, room)
 
 
 def _log(parts: Components) -> Iterator[Family]:

@@ -20,6 +20,7 @@ from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.cluster.versions import Formats, is_below
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.lease.actor import Lessor
+from trioetcd.actors.lease.ended import EndedLeases
 from trioetcd.actors.lease.ids import START_BITS, IDGenerator
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.actor import Duty, RaftActor
@@ -62,6 +63,7 @@ from trioetcd.server.node.duties.monitor import Monitor
 from trioetcd.server.node.duties.promotion import promote_learners
 from trioetcd.server.node.log_messages import ClusterLog
 from trioetcd.server.node.memory import without_collections
+from trioetcd.server.node.storage.disk_space import DiskSpace
 from trioetcd.server.node.storage.recovery import Storage, log_quota, log_recovered
 from trioetcd.server.node.storage.snapshots import BackendSource, BackendTarget
 from trioetcd.server.node.storage.state import ReplicatedState
@@ -210,6 +212,14 @@ class Components:
             settings.retention if settings.data_dir else replace(settings.retention, max_wals=1)
         )
         self.snapshotter = Snapshotter(storage.snapshot.index, retention, storage.log.segments)
+        self.disk_space = DiskSpace(
+            self.disk,
+            storage,
+            self.backend,
+            self.snapshotter,
+            lambda: self.dispatcher.unapplied_bytes(),
+        )
+        self.ended_leases = EndedLeases()
         self.hub = WatchHub(inline_steps=inline)
         self.checkpoint_interval = CHECKPOINT_SECONDS if settings.lease_checkpoints else None
 
@@ -221,6 +231,8 @@ class Components:
             settings.quota_bytes,
             self.rows.engine.size,
             self._count_puts,
+            self.disk_space.room,
+            self.alarms,
             self.monitor.raise_no_space,
         )
         self.commit_times = CommitTimes(self.quota)

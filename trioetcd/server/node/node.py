@@ -341,6 +341,11 @@ def _add_lazy_endpoints(pages: ClientPages, parts: Components, transport: Transp
 
         return RevisionsPage(parts.revision_times, parts.unix_seconds)
 
+    def reused_leases() -> Page:
+        from trioetcd.server.api.pages.debug import ReusedLeasesPage
+
+        return ReusedLeasesPage(parts.ended_leases, parts.leases.exists)
+
     def clients() -> Page:
         from trioetcd.server.api.pages.debug import ClientsPage
 
@@ -359,6 +364,7 @@ def _add_lazy_endpoints(pages: ClientPages, parts: Components, transport: Transp
 
     pages.add("/metrics", made_late(metrics))
     pages.add("/debug/clients", made_late(clients))
+    pages.add("/debug/reused-leases", made_late(reused_leases))
     pages.add("/debug/revisions", made_late(revisions))
     pages.add("/debug/vars", made_late(variables))
     if parts.settings.profiles:

@@ -28,6 +28,7 @@ from trioetcd.actors.apply.operation import request_id
 from trioetcd.actors.backend.actor import CommitSchedule, run_backend
 from trioetcd.actors.kernel import Child, Strategy, Supervisor, TreeNode
 from trioetcd.actors.lease.actor import Lessor, run_lessor
+from trioetcd.actors.lease.ended import EndedLeases
 from trioetcd.actors.lease.table import LeaseChanges
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.mvcc.store import Store
@@ -122,6 +123,7 @@ def durable(parts: Components) -> list[Child]:
         parts.hub,
         parts.store,
         parts.revision_times,
+        parts.ended_leases,
         parts.slow,
         parts.log_to,
     )
@@ -168,7 +170,15 @@ def derived(parts: Components) -> list[Child]:
         election_timeout=settings.election_timeout,
         checkpoint_interval=parts.checkpoint_interval,
     )
-    monitor = partial(run_monitor, parts.monitor, parts.alarms, parts.proposals, parts.log_to)
+    monitor = partial(
+        run_monitor,
+        parts.monitor,
+        parts.alarms,
+        parts.proposals,
+        parts.disk_space,
+        parts.revision_times,
+        parts.log_to,
+    )
 
     def compactor(*, task_status: trio.TaskStatus[None]) -> Awaitable[object]:
         return run_compactor(
@@ -233,6 +243,7 @@ class AppliedListeners:
     hub: WatchHub
     store: Store
     revision_times: RevisionTimes
+    ended_leases: EndedLeases
     slow: SlowRequestLog
     log: Log
     _revision: int = 0
@@ -252,6 +263,7 @@ class AppliedListeners:
         self.slow.applied(entries, results, seconds)
 
     def leases_changed(self, changes: LeaseChanges) -> None:
+        self.ended_leases.note(changes.revoked, self.store.revision)
         self.lessor.changed(changes)
 
     def installing(self, snapshot: SnapshotMetadata) -> None:
@@ -259,6 +271,8 @@ class AppliedListeners:
 
     def installed(self, snapshot: SnapshotMetadata) -> None:
         self.snapshotter.snapshot_saved(snapshot.index)
+        self.revision_times.begin(snapshot.index, self.store.revision)  # it has missed times
+        self.ended_leases.clear()  # all leases were reported as revoked and granted again
         self.hub.store_replaced(self.store)
         self.log.info("applied snapshot", **self._fields(snapshot))
 

@@ -1,4 +1,4 @@
-"""Findings about databases that are full, nearly full, or mostly free pages.
+"""Findings about databases and disks that are full or nearly full, and about free pages.
 
 Compaction frees old revisions, and defragmentation returns free pages to the disk;
 `trioetcd ctl reclaim` does both.  Where that would free nothing, present keys fill the database,
@@ -8,6 +8,7 @@ and the finding says so.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from trioetcd.cli.ctl.doctor.findings import (
     Finding,
@@ -28,6 +29,51 @@ FULL_OF_KEYS = (
     "# its keys fill it: delete some (trioetcd ctl del PREFIX --prefix), or start members with a "
     "larger --quota-backend-bytes"
 )
+# A disk is nearly full with less room than this share of it, unless that many bytes are left.
+DISK_SHARE, DISK_BYTES = 0.10, 1 << 30
+FULL_DISK_BYTES = 2 << 20  # with less room, writes soon raise the alarm again
+FULL_DISK = (
+    "# free space on that disk or enlarge it, or delete keys (trioetcd ctl del PREFIX --prefix); "
+    "never delete files of the data directory"
+)
+
+
+class DiskFacts(NamedTuple):
+    """The file system of a member's data directory, or of its separate WAL directory."""
+
+    member: str
+    directory: str  # "data" or "wal"
+    free: int
+    size: int
+    room: int  # bytes that clients can write before NOSPACE
+
+    def __str__(self) -> str:
+        return (
+            f"{self.member}: {format_mib(self.free)} free of {format_mib(self.size)} for the "
+            f"{self.directory} directory, room for {format_mib(self.room)} of writes"
+        )
+
+    @property
+    def is_nearly_full(self) -> bool:
+        return self.room < min(DISK_SHARE * self.size, DISK_BYTES)
+
+
+def disks_of(one: MemberFacts) -> list[DiskFacts]:
+    """A member's disks; none for etcd and earlier releases."""
+    if one.metrics is None:
+        return []
+    found = []
+    for directory in ("data", "wal"):
+        free, size, room = (
+            int(one.metrics.number(f"trioetcd_disk_{what}_bytes", directory=directory))
+            for what in ("free", "size", "room")
+        )
+        found += [DiskFacts(name_of(one), directory, free, size, room)] if size else []
+    return found
+
+
+def _tight_disks(facts: ClusterFacts) -> list[DiskFacts]:
+    return [disk for one in facts.members for disk in disks_of(one) if disk.is_nearly_full]
 
 
 def full(facts: ClusterFacts) -> Iterator[Finding]:
@@ -40,12 +86,16 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
             is_nearly_full(one) for one, _ in answering_members(facts)
         ) and not _can_reclaim(facts)
         fix: tuple[str, ...] = (FULL_OF_KEYS, f"# then: {RECLAIM}") if is_lasting else (RECLAIM,)
+        what, tight = "the database is full", _tight_disks(facts)
+        if tight:
+            what, shown = "a disk is nearly full", "".join(f"; {disk}" for disk in tight)
+            fix = (FULL_DISK, RECLAIM)
         # Members with this alarm do not compact.
         if any(kind == "CORRUPT" for _, kind in facts.alarms):
             fix = (f"# once all data are right: {RECLAIM}",)
         yield Finding(
             Severity.CRITICAL,
-            "the database is full: writes are refused",
+            f"{what}: writes are refused",
             f"alarm NOSPACE of {', '.join(f'{member:x}' for member in sick)}{shown}",
             fix,
         )
@@ -54,6 +104,14 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
 def nearly_full(facts: ClusterFacts) -> Iterator[Finding]:
     if any(kind == "NOSPACE" for _, kind in facts.alarms):
         return  # further findings would repeat this one
+    if disks := _tight_disks(facts):
+        names = ", ".join(dict.fromkeys(disk.member for disk in disks))
+        yield Finding(
+            Severity.WARNING,
+            f"the disk of {names} is nearly full",
+            "; ".join(map(str, disks)),
+            (FULL_DISK, RECLAIM) if _can_reclaim(facts) else (FULL_DISK,),
+        )
     tight = [one for one, _ in answering_members(facts) if is_nearly_full(one)]
     if tight:
         yield Finding(

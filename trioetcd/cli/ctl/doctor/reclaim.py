@@ -13,7 +13,11 @@ from dataclasses import dataclass, field
 
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.doctor.disk_space import (
+    FULL_DISK,
+    FULL_DISK_BYTES,
     FULL_SHARE,
+    DiskFacts,
+    disks_of,
     is_fragmented,
     is_nearly_full,
     quota_of,
@@ -99,6 +103,12 @@ async def reclaim(invocation: Invocation) -> None:
     if full:
         report.show()
         raise CommandFailed(await _what_fills(session, full))
+    if disks := _full_disks(facts):
+        report.show()
+        lines = [*map(str, disks), *await _largest(session), FULL_DISK.removeprefix("# ")]
+        raise CommandFailed(
+            "\n".join(["a disk is still nearly full, so writes stay refused", *lines])
+        )
     unseen = await _disarm(session, facts.members, after[-1].endpoint, report)
     report.show()
     if unseen:
@@ -164,7 +174,8 @@ async def _compact(session: Session, voters: Sequence[MemberFacts], report: Repo
 
 async def _defragment(session: Session, one: MemberFacts, report: Report) -> None:
     """Defragment the members.  Raises CommandFailed if one fails, as the next steps need it."""
-    if not is_fragmented(one) and not is_nearly_full(one):
+    is_disk_short = any(disk.is_nearly_full for disk in disks_of(one))
+    if not (is_fragmented(one) or is_nearly_full(one) or is_disk_short):
         return
     try:
         await session.call_at(
@@ -178,6 +189,10 @@ async def _defragment(session: Session, one: MemberFacts, report: Report) -> Non
         text = f"{name_of(one)} could not be defragmented: {reason_of(error)}"
         raise CommandFailed(text) from error
     report.say(f"defragmented {name_of(one)}, which had {format_mib(size_of(one))}")
+
+
+def _full_disks(facts: ClusterFacts) -> list[DiskFacts]:
+    return [disk for one in facts.members for disk in disks_of(one) if disk.room < FULL_DISK_BYTES]
 
 
 def _is_full(one: MemberFacts, before: dict[int, int]) -> bool:
@@ -231,14 +246,19 @@ async def _what_fills(session: Session, full: Sequence[MemberFacts]) -> str:
         + (format_mib(quota_of(one)) if quota_of(one) else "an unknown quota")
         for one in full
     )
-    lines = [f"the keys of today fill the database: {sizes}"]
-    with suppress(EtcdError, CommandFailed):
-        found = await largest_prefixes(session, SHOWN_PREFIXES)
-        lines += [
-            f"  {go_quote(one.text)}: {one.keys} keys, about {format_mib(one.size)}"
-            for one in found
-        ]
+    lines = [f"the keys of today fill the database: {sizes}", *await _largest(session)]
     return "\n".join([*lines, *FULL_ADVICE])
+
+
+async def _largest(session: Session) -> list[str]:
+    """A line for each of the largest prefixes; none if they cannot be read."""
+    try:
+        found = await largest_prefixes(session, SHOWN_PREFIXES)
+    except (EtcdError, CommandFailed):
+        return []
+    return [
+        f"  {go_quote(one.text)}: {one.keys} keys, about {format_mib(one.size)}" for one in found
+    ]
 
 
 COMMANDS = [

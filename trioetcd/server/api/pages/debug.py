@@ -1,9 +1,10 @@
 """HTTP endpoints for debugging, imported with their first request.
 
-    /debug/vars       command line, file descriptor limit and raft's status, as Go's expvar has them
-    /debug/clients    the heaviest clients, for `ctl top --clients`; root only
-    /debug/revisions  the store's revision at a given time, for `ctl get --at`
-    /debug/profile    stack samples for flame graphs; replaces /debug/pprof (`--enable-pprof`)
+    /debug/vars           command line, descriptor limit and raft's status, as Go's expvar has them
+    /debug/clients        the heaviest clients, for `ctl top --clients`; root only
+    /debug/revisions      the store's revision at a given time, for `ctl get --at`
+    /debug/reused-leases  ids of leases that ended after a revision and exist again, for `ctl undo`
+    /debug/profile        stack samples for flame graphs, as /debug/pprof (`--enable-pprof`)
 
 Source: etcd server/etcdserver/api/etcdhttp/debug.go; raft status.go (MarshalJSON).
 """
@@ -20,6 +21,7 @@ from urllib.parse import parse_qs
 import trio
 
 from trioetcd.actors.kernel import Worker
+from trioetcd.actors.lease.ended import EndedLeases
 from trioetcd.actors.mvcc.revision_times import AmbiguousTime, RevisionTimes, UnknownTime
 from trioetcd.actors.raft.core.ready import Status
 from trioetcd.server.api.pipeline.clients import Client, Clients
@@ -108,6 +110,21 @@ class RevisionsPage:
             status, found = 409, {"revisions": error.revisions, "clocks_differ": error.seconds}
         visible = {"known_since": int(times.known_since), "at": at, "now": now, **found}
         return HTTPResponse(status, json.dumps(visible).encode() + b"\n", list(_JSON))
+
+
+class ReusedLeasesPage:
+    def __init__(self, ended: EndedLeases, exists: Callable[[int], bool]) -> None:
+        self._ended = ended
+        self._exists = exists
+
+    async def __call__(self, request: HTTPRequest) -> HTTPResponse:
+        await trio.lowlevel.checkpoint()
+        try:
+            ended = self._ended.after(int(parse_qs(request.query)["after"][0]))
+        except (KeyError, ValueError):
+            return HTTPResponse(400, b"give ?after=REVISION\n")
+        reused = [f"{lease_id:x}" for lease_id in filter(self._exists, ended)]
+        return HTTPResponse(200, json.dumps(reused).encode() + b"\n", list(_JSON))
 
 
 LISTED_CLIENTS = 20

@@ -1,8 +1,8 @@
 """Admission: rejects calls that a member must not serve, before they are proposed.
 
 `CallFilter` rejects calls that require a leader while there is none, most calls on a learner, and
-all calls on a removed member.  `Quota` rejects writes that would exceed the backend's quota, and
-raises the NOSPACE alarm.
+all calls on a removed member.  `Quota` rejects writes that would exceed the backend's quota or
+fill the disk, and raises the NOSPACE alarm.
 Source: etcd server/etcdserver/api/v3rpc/{interceptor,util,quota}.go, server/storage/quota.go.
 """
 
@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
@@ -33,6 +34,7 @@ from trioetcd.wire.support.timing import Histogram
 REQUIRES_LEADER = "hasleader"  # metadata; its value must be `true`
 TIMEOUTS_WITHOUT_LEADER = 3  # election timeouts; streams that require a leader then close; etcd's
 ENGINE_BYTES = 9 * 4096  # size of an empty LMDB file beyond that of an empty bbolt file
+ALARMED_BYTES = 1 << 20  # of writes that are proposed during one NOSPACE alarm
 _STATUS = "/etcdserverpb.Maintenance/Status"
 _SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 _RANGE = "/etcdserverpb.KV/Range"
@@ -185,9 +187,13 @@ def _is_served_by_learners(call: UnaryCall) -> bool:
 
 
 class Quota:
-    """Counts down from the free space at the last check of the backend's size.
+    """Counts down from the free space at the last check of the backend's size and the disk.
 
     ENGINE_BYTES are not counted, so that a quota of a few pages works as in etcd.
+
+    During an alarm writes are refused where they are applied, as in etcd, since this member may not
+    have heard yet that it is over.  But they take space in every member's log, so after
+    ALARMED_BYTES they are refused here.
     """
 
     def __init__(
@@ -195,11 +201,14 @@ class Quota:
         limit_bytes: int,
         size: Callable[[], int],
         puts: Callable[[], int],
+        disk_room: Callable[[], int],
+        alarms: Alarms,
         raise_alarm: Callable[[Reply[None]], None],
     ) -> None:
         """`limit_bytes` 0: etcd's default; negative: none.
 
         `size` returns the backend's current size, and `puts` the number of applied puts.
+        `disk_room` returns the bytes that the disks can still take.
         `raise_alarm` returns at once, and replies when the alarm is raised or could not be.
         """
         self.limit_bytes = DEFAULT_BYTES if limit_bytes == 0 else limit_bytes
@@ -207,13 +216,19 @@ class Quota:
         self._puts = puts
         self._puts_seen = 0
         self._raise_alarm = raise_alarm
+        self._disk_room = disk_room
+        self._alarms = alarms
         self._left = 0
-        self.refresh()
+        self._alarmed_bytes = 0
+        self._is_full = False  # the last refusal was for this member's own space
 
     def refresh(self) -> None:
-        """Check the backend's size again."""
+        """Check the backend's size and the disk again."""
         taken = max(self._size() - ENGINE_BYTES, 0)
-        self._left = (1 << 62) if self.limit_bytes < 0 else self.limit_bytes - taken
+        room = self._disk_room()
+        self._left = room if self.limit_bytes < 0 else min(self.limit_bytes - taken, room)
+        if not self._alarms.no_space:
+            self._alarmed_bytes = 0
 
     def committed(self) -> None:
         """After a commit: writes through members with a higher quota may exceed this one's."""
@@ -232,12 +247,21 @@ class Quota:
         if cost >= self._left:
             self.refresh()
             if cost >= self._left:
+                self._is_full = True
                 raise NoSpace
+        if self._alarms.no_space:
+            if self._alarmed_bytes >= ALARMED_BYTES:
+                self._is_full = False
+                raise NoSpace
+            self._alarmed_bytes += cost
         self._left -= cost
 
     def when_alarmed(self, refuse: Callable[[], None]) -> None:
         """Raise the alarm, then call `refuse`: a client that is refused must find the alarm."""
-        self._raise_alarm(Reply(lambda _: refuse(), lambda _: refuse()))
+        if self._is_full:
+            self._raise_alarm(Reply(lambda _: refuse(), lambda _: refuse()))
+        else:
+            refuse()
 
 
 class CommitTimes(Histogram):

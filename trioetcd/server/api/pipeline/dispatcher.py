@@ -262,6 +262,10 @@ class Dispatcher:
             if not self._deferred_of[connection]:
                 del self._deferred_of[connection]
 
+    def unapplied_bytes(self) -> int:
+        """At least the size of the writes that were admitted and have no result yet."""
+        return self.pending.cost() * BYTES_PER_COST + self._queues.queued_bytes()
+
     # -- For handlers
 
     def propose(self, tag: bytes, payload: bytes, cost: int, call: UnaryCall, batch: Batch) -> None:

@@ -173,6 +173,11 @@ class PendingProposals:
         """The number of calls that wait for their results."""
         return sum(len(calls) for calls, _ in self._open.values())
 
+    def cost(self) -> int:
+        """The cost of the writes that wait for their results."""
+        batches = (self._charges, *(charges for _, charges in self._open.values()))
+        return sum(cost for charges in batches for _, cost, _ in charges)
+
     def add(self, entries: list[bytes], calls: list[UnaryCall], client: Client, cost: int) -> Rest:
         """Add one connection's writes to the next batch; returns the function that proposes it."""
         client.proposes(cost)

@@ -119,6 +119,10 @@ class WriteQueues:
                 call.refuse(TooManyRequests())
         return partial(self._wait_for_capacity, client) if client.queued > SLOW_BYTES else None
 
+    def queued_bytes(self) -> int:
+        """About the size of the entries in all queues."""
+        return sum(client.queued for client in self._queues) // 2
+
     def _window(self) -> int:
         return WRITE_WINDOW if self._clients.is_contended(trio.current_time()) else LONE_WINDOW
 
