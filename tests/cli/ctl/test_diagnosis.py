@@ -405,9 +405,9 @@ trioetcd_long_steps_total{kind="calls"} 3
 trioetcd_longest_step_seconds{kind="calls"} 0.05
 """
     said = said_of(cluster(member(3, GOOD + steps)))
-    assert "ADVICE all clients of m3 had to wait for long lists" in said
-    assert "(12 times since it started, up to 250 ms) # ask for pages of them" in said
-    assert "requests" not in said
+    assert "ADVICE m3 stalled while reading long ranges" in said
+    assert "(12 pauses since its start, up to 250 ms each) # ask for pages of them" in said
+    assert "decoding" not in said
 
 
 def test_every_kind_of_long_step_has_its_advice():

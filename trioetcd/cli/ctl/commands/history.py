@@ -57,7 +57,7 @@ def _version_json(one: Version) -> dict[str, Any]:
 
 
 def _short(value: bytes) -> str:
-    text = printable(value)
+    text = printable(value[: 4 * SHOWN_VALUE + 4])  # a character has up to four bytes
     return text if len(text) <= SHOWN_VALUE else f"{text[:SHOWN_VALUE]}… ({len(value)} bytes)"
 
 

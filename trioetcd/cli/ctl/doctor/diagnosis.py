@@ -386,26 +386,29 @@ MANY = 10  # steps since the member started; a busy machine may cause a few
 
 KINDS = {
     "calls": (
-        "clients' requests",
+        "decoding large or many requests",
         "# send less at once: fewer operations in a transaction, smaller values",
     ),
-    "reads": ("long lists", "# ask for pages of them, with a limit"),
+    "reads": ("reading long ranges", "# ask for pages of them, with a limit"),
     "entries": (
-        "applying changes",
+        "applying large writes",
         "# change less at once: fewer operations in a transaction, smaller values",
     ),
-    "log": ("its disk", "# give the log a disk of its own with --wal-dir, or a faster one"),
+    "log": (
+        "syncing the log to disk",
+        "# give the log a disk of its own with --wal-dir, or a faster one",
+    ),
     "commits": ("writing to the database", "# write smaller values, or fewer of them a second"),
     "watches": (
-        "telling watches",
+        "sending events to watchers",
         "# watch less: one watch for many readers, or prefixes that change less",
     ),
     "compaction": (
-        "removing old revisions",
+        "compacting",
         "# compact more often: --auto-compaction-mode and --auto-compaction-retention",
     ),
     "collector": (
-        "Python's garbage collector",
+        "collecting garbage",
         "# keep fewer connections, watches and leases at one member",
     ),
 }
@@ -421,9 +424,9 @@ def long_steps(facts: ClusterFacts) -> Iterator[Finding]:
                 longest = one.metrics.number(LONGEST, kind=kind)
                 yield Finding(
                     Severity.ADVICE,
-                    f"all clients of {name_of(one)} had to wait for {doing}",
-                    f"{count:.0f} times since it started, up to {longest * 1000:.0f} ms",
-                    (fix, "# if nothing long was asked for: give the member a CPU of its own"),
+                    f"{name_of(one)} stalled while {doing}",
+                    f"{count:.0f} pauses since its start, up to {longest * 1000:.0f} ms each",
+                    (fix, "# all requests wait meanwhile; if the load is light, it needs more CPU"),
                 )
 
 
