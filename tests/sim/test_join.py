@@ -23,6 +23,7 @@ from trioetcd.server.node import node as node_module
 from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.pb import etcdserverpb
 
 SECONDS = 60.0  # for a join to succeed or fail
 ROOT = {"user": "root", "password": "secret"}
@@ -269,9 +270,7 @@ def test_a_member_that_cannot_reach_the_peer_ports_is_not_added():
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
-def test_a_join_with_a_wrong_peer_url_can_be_repeated_with_the_right_one(
-    monkeypatch, is_interrupted
-):
+def test_a_join_with_a_wrong_peer_url_can_be_repeated_with_the_right_one(is_interrupted):
     async def play(cluster: Cluster) -> None:
         member = cluster.add(joining("new", peer_urls=("http://typo:2380",)))
         member.boot()
@@ -295,8 +294,13 @@ def test_a_learner_that_stays_one_is_named_as_the_obstacle():
         async with library(cluster, *cluster.members) as client:
             other = await client.cluster.add("http://other:2380", learner=True)
         assert f"wait for {other.id:x} at" in await outcome(cluster.add(joining("new")))
+        lost = cluster.members[2]
+        await kill(lost)
+        lost.replace_disk(joining("m3", replace=True))
+        assert f"wait for {other.id:x} at" in await outcome(lost)
+        assert await roles(cluster) == ["?*", "m1", "m2", "m3"]
 
-    run_scenario(7, play, members=1)
+    run_scenario(7, play, strict_reconfig_check=False)
 
 
 def test_a_member_that_was_removed_while_it_was_down_exits_at_startup():
@@ -350,6 +354,24 @@ def test_a_voter_that_was_added_by_hand_and_never_started_can_join(size):
         assert (await roles(cluster))[size:] == ["new"]
 
     run_scenario(11, play, members=size)
+
+
+@pytest.mark.parametrize("alarm", [etcdserverpb.NOSPACE, etcdserverpb.CORRUPT])
+def test_a_member_can_be_replaced_while_an_alarm_is_on(alarm):
+    async def play(cluster: Cluster) -> None:
+        lost = cluster.members[2]
+        request = etcdserverpb.AlarmRequest(
+            action=etcdserverpb.AlarmRequest.ACTIVATE, memberID=lost.node.member_id, alarm=alarm
+        )
+        async with library(cluster, *cluster.members) as client:
+            path = "/etcdserverpb.Maintenance/Alarm"
+            await client.cluster.call(path, request, etcdserverpb.AlarmResponse)
+        lost.lose_power()
+        await lost.ended()
+        lost.replace_disk(joining("m3", replace=True))
+        assert await outcome(lost) == ""
+
+    run_scenario(14, play)
 
 
 def test_with_authentication_a_join_needs_root_and_a_restart_does_not():

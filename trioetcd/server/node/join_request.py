@@ -150,10 +150,13 @@ class _JoinRequest:
         for member in leaving:
             await self._require_down(member, reports, cluster_id)
         self._require_majority(members, reports)
+        is_full = sum(member.is_learner for member in staying) >= self._settings.max_learners
+        if is_full and not all(member.is_learner for member in leaving):
+            raise self._other_learners(reports)  # before a voter is removed in vain
         for member in leaving:
             await self._client.cluster.remove(member.id)
             self._log.info("removed the member that this one replaces", id=f"{member.id:x}")
-        added = await self._add_learner(staying, reports)
+        added = await self._add_learner(reports)
         self._log.info("added this member as a learner", id=f"{added:x}")
         return Joining(cluster_id, added)
 
@@ -204,23 +207,25 @@ class _JoinRequest:
                 self._timeouts.silence,
             )
 
-    async def _add_learner(
-        self, members: Sequence[Member], reports: dict[Member, PeerReport]
-    ) -> int:
+    async def _add_learner(self, reports: dict[Member, PeerReport]) -> int:
         try:
             return await self._add()
         except errors.UnhealthyCluster as error:
             failures = _failures(reports) or "members have been connected for under five seconds"
             raise _Obstacle(f"{error} ({failures})", self._timeouts.join) from error
         except errors.TooManyLearners as error:
-            learners = [member for member in members if member.is_learner]
-            if any(not one.is_started and not reports[one].error for one in learners):
-                self._last_progress = trio.current_time()  # it is still receiving the data
-            raise _Obstacle(
-                f"{error}: wait for {', '.join(map(_show, learners)) or 'the other one'}, or "
-                "promote or remove it",
-                self._timeouts.join,
-            ) from error
+            raise self._other_learners(reports) from error
+
+    def _other_learners(self, reports: dict[Member, PeerReport]) -> _Obstacle:
+        """The obstacle of --max-learners.  A learner that still receives the data is progress."""
+        learners = [member for member in reports if member.is_learner]
+        if any(not learner.is_started and not reports[learner].error for learner in learners):
+            self._last_progress = trio.current_time()
+        return _Obstacle(
+            f"too many learners: wait for {', '.join(map(_show, learners)) or 'the other one'}, "
+            "promote or remove it, or raise --max-learners on all members",
+            self._timeouts.join,
+        )
 
     async def _add(self) -> int:
         cluster, urls = self._client.cluster, self._own.peer_urls
