@@ -195,7 +195,9 @@ async def test_a_pass_of_the_loop_encodes_one_slice_of_json(node, monkeypatch, a
     monkeypatch.setattr(responses, "PIECE_BYTES", 1000)
     encoded, bodies = [], []
     monkeypatch.setattr(
-        responses, "in_pieces", lambda _: (encoded.append(n) or bytes(500) for n in range(20))
+        responses,
+        "fields_in_pieces",
+        lambda _: (encoded.append(n) or bytes(500) for n in range(20)),
     )
     gateway = Gateway(node.registry, clients=node.parts.clients)
     asked = b'{"key": "aw==", "range_end": "bA==", "limit": 200}'

@@ -66,7 +66,12 @@ def in_pieces(message: Message) -> Iterator[bytes]:
     """`to_json`, some PIECE_BYTES of the message at a time."""
     if message.ByteSize() <= PIECE_BYTES:
         yield to_json(message)
-        return
+    else:
+        yield from fields_in_pieces(message)
+
+
+def fields_in_pieces(message: Message) -> Iterator[bytes]:
+    """`in_pieces` of a message that is known to be long; its size would take a copy of it."""
     before = "{"
     for field, value in message.ListFields():
         if field.type != FieldDescriptor.TYPE_MESSAGE:
@@ -75,7 +80,7 @@ def in_pieces(message: Message) -> Iterator[bytes]:
             yield f'{before}"{field.name}":'.encode()
             yield from _list_in_pieces(value) if field.is_repeated else in_pieces(value)
         before = ","
-    yield b"}"
+    yield b"{}" if before == "{" else b"}"
 
 
 def _list_in_pieces(messages: Sequence[Message]) -> Iterator[bytes]:

@@ -11,7 +11,12 @@ from http import HTTPStatus
 import trio
 
 from trioetcd.actors.mvcc.step_limits import Slices
-from trioetcd.server.api.gateway.json_messages import PIECE_BYTES, in_pieces, to_json, to_line
+from trioetcd.server.api.gateway.json_messages import (
+    PIECE_BYTES,
+    fields_in_pieces,
+    to_json,
+    to_line,
+)
 from trioetcd.server.api.gateway.routes import Route
 from trioetcd.server.api.pipeline.local_calls import LocalStream, call_unary
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
@@ -64,8 +69,9 @@ async def encode_response(route: Route, data: bytes, in_turns: InTurns) -> bytes
     pieces: list[bytes] = []
 
     def encode() -> Slices[None]:
-        size = 0
-        for piece in in_pieces(route.response.FromString(data)):
+        message, size = route.response.FromString(data), 0
+        yield
+        for piece in fields_in_pieces(message):
             pieces.append(piece)
             size += len(piece)
             if size >= PIECE_BYTES:
