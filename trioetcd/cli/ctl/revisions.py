@@ -28,16 +28,23 @@ FIRST_PAGE_KEYS, PAGE_KEYS = 16, 500
 PAGE_BYTES = 8 << 20  # that a page has if its values are as large as the largest of the one before
 
 
+def parse_moment(text: str) -> int | At | Ago:
+    """A revision or a time.  Raises Misused."""
+    with suppress(BadNumber):
+        if (revision := parse_signed(text)) >= 0:
+            return revision
+    return parse_time(text)
+
+
 async def revision_at(session: Session, moment: str) -> int:
     """Parse a revision or a time; the revision of a time is printed on standard error.
 
     Raises:
         CommandFailed: it is neither a revision nor a time, or no member knows the time.
     """
-    with suppress(BadNumber):
-        if (revision := parse_signed(moment)) >= 0:
-            return revision
-    when = parse_time(moment)
+    when = parse_moment(moment)
+    if isinstance(when, int):
+        return when
     try:
         answer = await _look_up(session, when)
         if isinstance(when, At) and "now" in answer:

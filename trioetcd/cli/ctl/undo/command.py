@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections import Counter
+from collections.abc import AsyncIterator
 from contextlib import closing
 from typing import Any
 
@@ -12,14 +13,16 @@ from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.history import difference_text
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output.answer import own_answer
-from trioetcd.cli.ctl.revisions import revision_at
+from trioetcd.cli.ctl.revisions import parse_moment, revision_at
 from trioetcd.cli.ctl.session import Session
-from trioetcd.cli.ctl.undo.plan import Action, Change, Plan, Result
+from trioetcd.cli.ctl.undo.plan import Action, Change, Past, Plan, Result
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import one_line
 from trioetcd.cli.pflag import Flag
 from trioetcd.client import KeyValue
+from trioetcd.client.values import key_value, prefix_range
 from trioetcd.wire.go import go_quote
+from trioetcd.wire.pb import etcdserverpb
 
 LONG = """
 Keys get their old values and leases back, and keys that were created since are deleted.  A key that
@@ -46,17 +49,48 @@ async def undo(invocation: Invocation) -> None:
         elif asks:
             session.console.complain(text.removesuffix("\n"))
 
-    revision = await revision_at(session, parsed.text("to"))
-    if not revision:
-        raise Misused("--to 0 is the present; the first revision is 1")
+    revision, past = await _find(invocation, prefix)
     with closing(Plan(session, prefix, revision)) as plan:
-        await plan.compare(show)
+        await plan.compare(show, past=past)
         if is_dry or not plan.count(Result.PLANNED):
             _report(session, plan, [])
             return
         if asks:
             _ask(session, plan)
         await _write(session, plan)
+
+
+async def _find(invocation: Invocation, prefix: bytes) -> tuple[int, Past | None]:
+    """The revision to go back to, and the prefix at that revision if it comes from an archive."""
+    session, parsed = invocation.session, invocation.parsed
+    moment = parse_moment(parsed.text("to"))
+    if moment == 0:
+        raise Misused("--to 0 is the present; the first revision is 1")
+    if "from" not in parsed.given:
+        if parsed.given & {"backup-key-file", "history"}:
+            raise Misused("--backup-key-file and --history need --from")
+        return await revision_at(session, parsed.text("to")), None
+    if not parsed.text("from"):
+        raise Misused("--from needs the URL of a backup archive")
+    from trioetcd.cli.util.archive_points import PointRequest, keys_at  # imports the server
+
+    key_file, history = parsed.text("backup-key-file"), parsed.text("history")
+    request = PointRequest(parsed.text("from"), moment, key_file, history)
+    archived = keys_at(request, *prefix_range(prefix), session.console.complain)
+    session.console.complain(f"read revision {archived.revision} from the archive")
+    probe = etcdserverpb.RangeRequest(key=prefix_range(prefix)[0], count_only=True)
+    here = await session.call("/etcdserverpb.KV/Range", probe, etcdserverpb.RangeResponse)
+    if here.header.cluster_id != archived.cluster_id:
+        session.console.complain(
+            f"the archive is of cluster {archived.cluster_id:x}, and this is cluster "
+            f"{here.header.cluster_id:x}"
+        )
+
+    async def keys() -> AsyncIterator[KeyValue]:
+        for kv in archived.keys:
+            yield key_value(kv)
+
+    return archived.revision, Past(keys(), archived.lease_ttls)
 
 
 def _ask(session: Session, plan: Plan) -> None:
@@ -132,6 +166,9 @@ COMMANDS = [
         LONG,
         flags={
             "to": Flag("", "a revision, 10m-ago, or a time such as 2026-01-02T03:04:05Z"),
+            "from": Flag("", "read the old keys from the backup archive at this URL"),
+            "backup-key-file": Flag("", "the file with the key of an encrypted archive"),
+            "history": Flag("", "the archive's history to use, as `util backup list` shows it"),
             "dry-run": Flag(False, "only show what would change"),
             "yes": Flag(False, "do not ask", "y"),
         },

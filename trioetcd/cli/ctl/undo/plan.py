@@ -7,18 +7,19 @@ have their old value and lease are not in it, so an interrupted undo can be repe
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
 from tempfile import SpooledTemporaryFile
+from typing import NamedTuple
 
 from trioetcd.cli.ctl.batches import batches, describe_key, exceeds_limit, send_batch
 from trioetcd.cli.ctl.revisions import keys_at, paired, reused_leases
 from trioetcd.cli.ctl.session import Session, error_text
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.client import KeyValue
-from trioetcd.client.errors import MaybeApplied
+from trioetcd.client.errors import Conflict, MaybeApplied
 from trioetcd.client.values import prefix_range
 from trioetcd.wire.errors import (
     Compacted,
@@ -33,6 +34,7 @@ from trioetcd.wire.pb import etcdserverpb
 SPOOL_BYTES = 64 << 20  # of values stay in memory; more go to a temporary file without a name
 ATTEMPTS = 3  # of a transaction whose response is lost; its guards make a repetition harmless
 MAX_REFUSED = 1000  # keys, after which the rest is not tried
+_ABOUT_ONE_KEY = (Conflict, LeaseNotFound, PermissionDenied, QuotaExceeded)
 _Compare = etcdserverpb.Compare
 
 
@@ -65,15 +67,15 @@ class Change:
     why: str = ""  # it was not written
 
 
+class Past(NamedTuple):
+    """A prefix as an archive has it."""
+
+    keys: AsyncIterator[KeyValue]  # in order
+    lease_ttls: Mapping[int, int]  # as they were granted, by id
+
+
 Seen = Callable[[Change, KeyValue | None, KeyValue | None], object]
 """Receives each change as it is found, with the key as it is and as it was."""
-
-
-class _GuardFailed(EtcdError):
-    text = "it has changed in the meantime"
-
-
-_ABOUT_ONE_KEY = (_GuardFailed, LeaseNotFound, PermissionDenied, QuotaExceeded)
 
 
 class Plan:
@@ -88,6 +90,7 @@ class Plan:
         self._values = SpooledTemporaryFile(SPOOL_BYTES)  # noqa: SIM115 (see `close`)
         self._is_live: dict[int, bool] = {0: True}  # by lease
         self._reused: set[int] | None = None
+        self._old_ttls: Mapping[int, int] = {}
         self._refused = 0
 
     def close(self) -> None:
@@ -102,10 +105,8 @@ class Plan:
 
     # Planning
 
-    async def compare(
-        self, seen: Seen, *, past: AsyncIterator[KeyValue] | None = None, present: int = 0
-    ) -> None:
-        """Find the changes since `past`, the keys in order; by default, the store's history.
+    async def compare(self, seen: Seen, *, past: Past | None = None, present: int = 0) -> None:
+        """Find the changes since `past`; by default it is read from the store's history.
 
         The guards are the keys' revisions at `present`; 0: now.
 
@@ -118,7 +119,7 @@ class Plan:
         self.present = present or found.revision
         if past is None and self.revision > found.revision:
             raise CommandFailed(f"revision {self.revision} lies ahead: it is {found.revision} now")
-        then = past or keys_at(self._session, self.prefix, self.revision)
+        then, self._old_ttls = past or Past(keys_at(self._session, self.prefix, self.revision), {})
         try:
             async for now, old in paired(keys_at(self._session, self.prefix, self.present), then):
                 if not _is_same(now, old):
@@ -163,7 +164,10 @@ class Plan:
             client = await self._session.client()
             with self._session.limit():
                 found = await client.time_to_live(lease_id)
-            self._is_live[lease_id] = found.granted > 0 and lease_id not in self._reused
+            is_other = self._old_ttls.get(lease_id, found.granted) != found.granted
+            self._is_live[lease_id] = found.granted > 0 and not (
+                is_other or lease_id in self._reused
+            )
         return self._is_live[lease_id]
 
     # Writing
@@ -196,7 +200,7 @@ class Plan:
         except EtcdError as error:
             if len(batch) > 1 or not (isinstance(error, _ABOUT_ONE_KEY) or exceeds_limit(error)):
                 raise
-            if not (isinstance(error, _GuardFailed) and await self._is_as_it_was(batch[0])):
+            if not (isinstance(error, Conflict) and await self._is_as_it_was(batch[0])):
                 _fail(batch[0], error)
                 self._refused += batch[0].result is Result.REFUSED
                 if self._refused >= MAX_REFUSED:
@@ -225,7 +229,7 @@ class Plan:
                 if not attempts_left:
                     raise
         if not answer.succeeded:
-            raise _GuardFailed
+            raise Conflict(1)
 
     async def _is_as_it_was(self, change: Change) -> bool:
         """Whether the change is made already: by an attempt without a response, or by another."""
@@ -250,6 +254,8 @@ def _is_same(now: KeyValue | None, old: KeyValue | None) -> bool:
 def _fail(change: Change, error: EtcdError) -> None:
     if isinstance(error, LeaseNotFound):
         change.result, change.why = Result.LEASE_ENDED, f"its lease {change.lease_id:x} has ended"
+    elif isinstance(error, Conflict):
+        change.result, change.why = Result.CONFLICT, "it has changed in the meantime"
     else:
-        change.result = Result.CONFLICT if isinstance(error, _GuardFailed) else Result.REFUSED
+        change.result = Result.REFUSED
         change.why = error.text if isinstance(error, QuotaExceeded) else error_text(error)
