@@ -115,6 +115,7 @@ async def test_fast_writers_are_stopped_in_time_and_reclaim_lets_them_continue(t
     disk.others += disk.space("").free - 25 * MIB  # too little for a copy
     async with opened(disk) as (node, terminal, client):
         await client.put("after a restart", "works")
+        assert "no space for a copy" in (await terminal.run("reclaim")).out
 
 
 def test_a_follower_whose_disk_is_filled_stops_writes_until_it_has_room():

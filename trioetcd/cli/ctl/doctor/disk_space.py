@@ -59,7 +59,7 @@ class DiskFacts(NamedTuple):
 
 
 def disks_of(one: MemberFacts) -> list[DiskFacts]:
-    """A member's disks; none for etcd and earlier releases."""
+    """A member's disks, that of the database first; none for etcd and earlier releases."""
     if one.metrics is None:
         return []
     found = []

@@ -22,6 +22,7 @@ from trioetcd.cli.ctl.doctor.disk_space import (
     is_nearly_full,
     quota_of,
     size_of,
+    used_of,
 )
 from trioetcd.cli.ctl.doctor.findings import format_mib, name_of
 from trioetcd.cli.ctl.endpoints import reason_of
@@ -174,7 +175,11 @@ async def _compact(session: Session, voters: Sequence[MemberFacts], report: Repo
 
 async def _defragment(session: Session, one: MemberFacts, report: Report) -> None:
     """Defragment the members.  Raises CommandFailed if one fails, as the next steps need it."""
-    is_disk_short = any(disk.is_nearly_full for disk in disks_of(one))
+    disks = disks_of(one)
+    if disks and disks[0].free < used_of(one):  # the attempt would fill the disk
+        report.say(f"{name_of(one)} is not defragmented: its disk has no space for a copy")
+        return
+    is_disk_short = any(disk.is_nearly_full for disk in disks)
     if not (is_fragmented(one) or is_nearly_full(one) or is_disk_short):
         return
     try:
