@@ -73,6 +73,7 @@ __all__ = [  # noqa: F405, RUF022
     "LeaseProvided",
     "LeaseTTLTooLarge",
     "MaybeApplied",
+    "MemberDamaged",
     "MemberExists",
     "MemberNotFound",
     "MemberNotLearner",

@@ -242,6 +242,12 @@ class Stopped(NoAnswer):
     status, text = Status.UNAVAILABLE, "etcdserver: server stopped"
 
 
+class MemberDamaged(NoAnswer):
+    """The member repairs its database, and serves no calls until then.  Nothing was proposed."""
+
+    status, text = Status.UNAVAILABLE, "etcdserver: the database of this member is damaged"
+
+
 class NotCapable(EtcdError):
     status, text = Status.FAILED_PRECONDITION, "etcdserver: not capable"
 

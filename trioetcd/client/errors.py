@@ -23,6 +23,7 @@ from trioetcd.wire import errors as wire_errors
 from trioetcd.wire.errors import (
     Compacted,
     EtcdError,
+    MemberDamaged,
     NoAnswer,
     PermissionDenied,
     Refused,
@@ -45,7 +46,7 @@ UNDECIDED = {
 }
 
 # Errors with such a status that are raised before a write is proposed.
-UNPROPOSED = (TooManyRequests, UnhealthyCluster)
+UNPROPOSED = (MemberDamaged, TooManyRequests, UnhealthyCluster)
 
 
 class NotApplied(Refused, NoAnswer):

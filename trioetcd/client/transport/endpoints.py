@@ -25,6 +25,7 @@ from trioetcd.client.transport.urls import address_of, without_password
 from trioetcd.wire.errors import (
     AuthOldRevision,
     EtcdError,
+    MemberDamaged,
     NoLeader,
     NotSupportedForLearner,
     Status,
@@ -363,7 +364,8 @@ def may_repeat(error: EtcdError, is_write: bool) -> bool:
     """Whether a call may be repeated at another endpoint without being applied twice."""
     if isinstance(error, TimedOut | ChannelClosed) or error.status is not Status.UNAVAILABLE:
         return False
-    return not is_write or getattr(error, "maybe_sent", True) is False
+    is_unseen = isinstance(error, MemberDamaged) or getattr(error, "maybe_sent", True) is False
+    return not is_write or is_unseen
 
 
 if TYPE_CHECKING:
