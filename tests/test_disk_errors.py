@@ -154,6 +154,17 @@ def install_received(root: Path) -> None:
         assert engine.adopt(7)
 
 
+def set_aside(root: Path) -> None:
+    with opened(root) as engine:
+        engine.set_aside()
+        engine.sync_swap()
+
+
+def damage_or_rows(root: Path) -> object:
+    with closing(LMDBEngine(root, tolerate_damage=True)) as engine:
+        return bool(engine.damage) or engine.scan(KEY, b"", None, 1000)
+
+
 def copy_slow_snapshot(root: Path) -> None:
     with opened(root) as engine, closing(engine.snapshot()) as snapshot:
         while copy := engine.next_copy(must=True):
@@ -321,6 +332,7 @@ OPERATIONS = {
     "database: install a leader's": Operation(
         create_database, install_received, database_rows, "fdmfRfRRf"
     ),
+    "database: set aside": Operation(create_database, set_aside, damage_or_rows, "fRf"),
     "database: copy a slow snapshot": Operation(
         create_database, copy_slow_snapshot, database_rows, "fd"
     ),

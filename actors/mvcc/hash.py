@@ -19,7 +19,7 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.mvcc.store import Hash, Store
-from trioetcd.wire.errors import Compacted, FutureRevision
+from trioetcd.wire.errors import Compacted, FutureRevision, MemberDamaged
 
 SLICE_ROWS = 2000  # hashed in one step
 KEPT_HASHES = 10  # of the latest compactions; etcd's number
@@ -86,8 +86,11 @@ class KVHash:
 
         Raises:
             Compacted: the store was replaced by one that has compacted this revision.
+            MemberDamaged: the database was set aside.
         """
         store = self._store
+        if store.backend.engine.damage:  # its rows are gone
+            raise MemberDamaged
         if store.index is not self._index:
             self._begin()
         page = store.backend.scan(KEY, self._start, None, rows, SLICE_BYTES)

@@ -231,12 +231,18 @@ class Store:
         record = self.index.get(key)
         if record is None or not record[3]:
             return None
-        return self.backend.row(row_key(record[0], record[1]))
+        return self._row(record[0], record[1])
 
     def row_at(self, key: bytes, revision: int) -> bytes | None:
         """Return the stored KeyValue that `key` had at `revision`, or None if it was not alive."""
         entry = self.index.at(key, revision)
-        return None if entry is None else self.backend.row(row_key(entry[0], entry[1]))
+        return None if entry is None else self._row(entry[0], entry[1])
+
+    def _row(self, main: int, sub: int) -> bytes:
+        row = self.backend.row(row_key(main, sub))
+        if row is None:
+            raise missing_row()
+        return row
 
     def events(
         self, first: int, last: int, limit: int, sub: int = 0, max_bytes: int = SLICE_BYTES
@@ -349,6 +355,8 @@ class Store:
         """
         found = row_keys(self.index.records(keys))
         rows = self.backend.rows(found) if whole else self.backend.rows_up_to(found, SLICE_BYTES)
+        if None in rows:
+            raise missing_row()
         return [b"\x1a%b%b" % (encode(len(row)), row) for row in rows if row is not None]
 
     def _delete_run(self, keys: list[bytes]) -> None:

@@ -322,7 +322,8 @@ def _slice(
     if target not in _GIVEN:
         return keys, [0] * len(entries)
     field = operator.attrgetter(_GIVEN[target])
-    return keys, [field(parse_row(row)) for row in source.backend.rows(row_keys(entries)) if row]
+    rows = source.backend.rows(row_keys(entries))
+    return keys, [field(parse_row(row)) for row in rows if row != b""]
 
 
 def _always(stored: object, given: object) -> bool:

@@ -161,6 +161,8 @@ NO_REPLY = 1
 OTHERS_READ = 1 << 62
 # `context` of a VOTE in a leadership transfer, which the leader's lease does not prevent
 TRANSFER = 1
+# `context` of a SNAPSHOT that a member without a state machine has requested from any other member
+REPAIR = 1
 
 
 @dataclass(slots=True)

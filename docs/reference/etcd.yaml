@@ -91,6 +91,8 @@
 #distributed-tracing-sampling-rate: 0  # Calls sampled per million, of those without a caller's trace.
 
 # Checks and unsafe features
+#auto-repair: true  # Replace a damaged database by another member's; false: stop.
+#scrub-interval: 10000000000  # Pause between passes over the database's checksums (0: none).
 #corrupt-check-time: 0  # Time between comparisons of members' data (0: never).
 #compact-hash-check-time: 60000000000  # Time between comparisons of compaction hashes.
 #compaction-batch-limit: 1000  # Keys examined in one step of a compaction.

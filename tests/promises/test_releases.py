@@ -6,6 +6,7 @@ The source of each release comes from the repository, and runs with today's depe
 from __future__ import annotations
 
 import compileall
+import json
 import signal
 import subprocess
 from contextlib import AbstractAsyncContextManager
@@ -90,6 +91,15 @@ def test_data_directories_and_snapshots_open_whole(release: str, sources, tmp_pa
         server.kind = earlier
         server.restart()
         assert state_of(server) == upgraded
+        # The earlier release leaves the checksums behind, which is no damage.
+        server.etcdctl("put", "upgraded", "2")
+        revision = json.loads(server.etcdctl("get", "a", "-w=json").stdout)["header"]["revision"]
+        server.etcdctl("compaction", "--physical", str(revision))
+        server.etcdctl("defrag")
+        compacted = server.etcdctl("get", "--prefix", "").stdout
+        server.kind = "trioetcd"
+        server.restart()
+        assert server.etcdctl("get", "--prefix", "").stdout == compacted
     with restored("trioetcd", snapshot, tmp_path / "restored") as server:
         assert state_of(server) == saved
 

@@ -14,12 +14,18 @@ import trio
 from tests.sim.member import FaultyMember
 from tests.sim.workloads.member_replacement import MemberReplacer
 from tests.sim.workloads.rpc import User
+from trioetcd.actors.backend.buckets import KEY, MEMBERS
 from trioetcd.actors.kernel import ActorStopped
+from trioetcd.server.node.node import Node
 from trioetcd.testing.network import Route, SimulatedNetwork
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
 
 MAX_FAULTS = 2  # at once
+
+
+def _is_healthy(node: Node | None) -> bool:
+    return node is not None and not node.parts.gate.damage
 
 
 class FaultInjector:
@@ -69,9 +75,10 @@ class FaultInjector:
             "clients": self._cut_clients,
             "move": self._move_leader,
             "replace": self._replace_member,
+            "damage": self._damage,
         }
         if len(members) < 3:
-            del self._kinds["replace"]
+            del self._kinds["replace"], self._kinds["damage"]
         if len(members) == 1:
             del self._kinds["isolate"], self._kinds["split"], self._kinds["move"]
         for kind in set(self._kinds).difference(kinds) if kinds else ():
@@ -144,6 +151,21 @@ class FaultInjector:
 
     async def _failed_sync(self) -> None:
         await self._down_and_up(FaultyMember.fail_sync, 3)
+
+    async def _damage(self) -> None:
+        """Flip a bit in one member's database, while the others have all their data.
+
+        A running member would serve a wrong value until it is found, so it gets a row that only a
+        startup reads.
+        """
+        nodes = [one.node for one in self._members]
+        if self.busy or self._is_replacing or not all(map(_is_healthy, nodes)):
+            return
+        member = self._rng.choice(self._members)
+        if self._rng.random() < 0.5:
+            await self._down_and_up(lambda one: (one.kill(), one.flip_bit(KEY)), 1)
+        elif member.flip_bit(MEMBERS):
+            member.node.parts.backend.suspect()
 
     def _pause_seconds(self) -> float:
         """Seconds of a pause: unnoticed, or enough to depose a leader or to let leases expire."""

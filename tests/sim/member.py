@@ -33,6 +33,7 @@ class FaultyMember(Member):
         """With a `directory` it uses real files and LMDB there."""
         self._directory = directory
         self._lmdb: MountedLMDB | None = None
+        self.next_boot_loses_power_after: int | None = None  # operations on the disk
         super().__init__(environment, settings, rng)
         self.turn_seconds = 0.0  # that its event loop is busy, on average, when a task is woken
 
@@ -46,6 +47,9 @@ class FaultyMember(Member):
         return MirroredDisk(self._rng, self._directory)
 
     def open_engine(self, mount: Mount, directory: Path) -> Engine:
+        if self.next_boot_loses_power_after is not None:
+            mount.operations_left = self.next_boot_loses_power_after
+            self.next_boot_loses_power_after = None
         if not isinstance(self.disk, MirroredDisk):
             return super().open_engine(mount, directory)
         self.close_database()
@@ -68,6 +72,11 @@ class FaultyMember(Member):
         """Lose power after this many more operations on the disk, wherever that is."""
         if self._mount is not None:
             self._mount.operations_left = operations
+
+    def flip_bit(self, bucket: str) -> bool:
+        """Damage a row of its database, which is in memory; returns False if there is none."""
+        self._note(f"has a flipped bit in bucket {bucket}")
+        return self._engine is not None and self._engine.flip_bit(bucket, self._rng)
 
     def fail_sync(self) -> None:
         """Let the next sync fail, which ends the member."""

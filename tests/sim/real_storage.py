@@ -162,7 +162,7 @@ class MountedLMDB(LMDBEngine):
 
     def __init__(self, mount: Mount, directory: Path) -> None:
         mount.touch()
-        super().__init__(directory)
+        super().__init__(directory, tolerate_damage=True)
         self._mount = mount
 
     def commit(self) -> None:
@@ -176,6 +176,10 @@ class MountedLMDB(LMDBEngine):
     def swap(self) -> None:
         self._mount.touch()
         super().swap()
+
+    def set_aside(self) -> None:
+        self._mount.touch()
+        super().set_aside()
 
     def receive(self, durable_index: int) -> LMDBEngine:
         self._mount.touch()

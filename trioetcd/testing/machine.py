@@ -179,13 +179,16 @@ class SimulatedEngine(MemoryEngine):
                 self._become(MemoryEngine())
                 self.damage = str(error)
 
-    def flip_bit(self, rng: random.Random) -> None:
-        """Damage a stored value."""
-        rows = rng.choice([rows for rows in self._buckets.values() if any(rows.values())])
-        key = rng.choice([key for key, value in rows.items() if value])
+    def flip_bit(self, bucket: str, rng: random.Random) -> bool:
+        """Damage a stored value; returns False if the bucket has none."""
+        rows = self._buckets[bucket]
+        if not rows:
+            return False
+        key = rng.choice(list(rows))
         value = bytearray(rows[key])
         value[rng.randrange(len(value))] ^= 1 << rng.randrange(8)
         rows[key] = bytes(value)
+        return True
 
     def set_aside(self) -> None:
         self._mount.touch()

@@ -31,6 +31,7 @@ from trioetcd.actors.raft.types import (
     NO_HARD_STATE,
     NO_NODE,
     NO_SNAPSHOT,
+    REPAIR,
     TERMLESS,
     AnyConfChange,
     ConfState,
@@ -45,9 +46,6 @@ from trioetcd.actors.raft.types import (
     SnapshotMetadata,
 )
 from trioetcd.wire.support.invariant import invariant
-
-# `context` of a SNAPSHOT that a member without a state machine has requested from any other member
-REPAIR = 1
 
 
 class Raft:

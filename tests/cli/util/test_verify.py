@@ -45,6 +45,16 @@ async def longer(tmp_path):
     return tmp_path / "data"
 
 
+@pytest.mark.parametrize("style", ["simple", "json"])
+async def test_a_flipped_bit_in_an_old_value_is_found(run, longer, style):
+    path = longer / "member/snap/db.lmdb"
+    path.write_bytes(path.read_bytes().replace(b"early", b"earlx"))
+    done = run("verify", "--since-snapshot", "-w", style, longer)
+    assert done.status == 1
+    assert f"{path} is damaged: checksum mismatch in bucket key" in done.err
+    assert ('"ok": false' in done.out) == (style == "json")
+
+
 async def test_a_directory_verifies_after_a_clean_stop(run, data_dir):
     done = run("verify", data_dir)
     assert (done.status, done.err) == (0, "")

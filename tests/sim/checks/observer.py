@@ -57,6 +57,9 @@ class Observer:
 
     def _note_events(self, name: str, node: Node) -> None:
         store = node.parts.store
+        if node.parts.repair.damage:
+            self._seen.pop(name, None)  # it may continue from an earlier revision
+            return
         known, seen = self._seen.get(name, (node, 0))
         if known is not node:
             seen = 0  # it has booted since, and may have lost what it had

@@ -288,6 +288,10 @@ MONITORING = section(
 
 CHECKS = section(
     "Checks and unsafe features",
+    switch("auto-repair", True, "Replace a damaged database by another member's; false: stop."),
+    seconds(
+        "scrub-interval", 10.0, "Pause between passes over the database's checksums (0: none)."
+    ),
     seconds(
         "corrupt-check-time",
         0.0,

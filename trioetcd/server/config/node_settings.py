@@ -108,6 +108,8 @@ class NodeSettings:
     profiles: bool = False  # serve /debug/profile
     extensive_metrics: bool = False  # durations of calls, by method
 
+    auto_repair: bool = True  # replace a damaged database by another member's; False: stop
+    scrub_interval: float = 10.0  # pause between passes over the checksums; 0: no passes
     check_initially: bool = False  # compare with the other members before serving
     corrupt_check_interval: float = 0.0  # between comparisons by the leader; 0: none
     compact_hash_check_interval: float = 0.0  # between comparisons after compactions; 0: none

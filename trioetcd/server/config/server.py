@@ -229,6 +229,8 @@ def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
         slow_apply=given.get("warning-apply-duration"),
         slow_request=given.get("warning-unary-request-duration"),
         gates=chosen,
+        auto_repair=given.get("auto-repair"),
+        scrub_interval=given.get("scrub-interval"),
         audit_log=Path(given.get("audit-log")) if given.get("audit-log") else None,
         tracing=_tracing(given) if given.get("enable-distributed-tracing") else None,
         profiles=given.get("enable-pprof"),

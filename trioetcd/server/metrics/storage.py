@@ -24,6 +24,7 @@ def families(parts: Components) -> Iterator[Family]:
     yield from _disks(parts)
     yield from _log(parts)
     yield from _backend(parts)
+    yield from _damage(parts)
     yield from _keys(parts)
     yield from _compaction(parts)
     yield from _watches(parts)
@@ -96,6 +97,13 @@ def _backend(parts: Components) -> Iterator[Family]:
     yield histogram(
         f"{mvcc}_hash_rev_duration_seconds", "How long HashKV took.", maintenance.revision_hashes
     )
+
+
+def _damage(parts: Components) -> Iterator[Family]:
+    database, repair = "trioetcd_database", parts.repair
+    yield gauge(f"{database}_damaged", "Whether a repair is under way.", bool(repair.damage))
+    yield counter(f"{database}_repairs_total", "Damaged databases replaced.", repair.repairs)
+    yield counter(f"{database}_scrubs_total", "Scrubs that found no damage.", parts.backend.scrubs)
 
 
 def _keys(parts: Components) -> Iterator[Family]:

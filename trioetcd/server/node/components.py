@@ -65,6 +65,7 @@ from trioetcd.server.node.log_messages import ClusterLog
 from trioetcd.server.node.memory import without_collections
 from trioetcd.server.node.storage.disk_space import DiskSpace
 from trioetcd.server.node.storage.recovery import Storage, log_quota, log_recovered
+from trioetcd.server.node.storage.repair import Repair
 from trioetcd.server.node.storage.snapshots import BackendSource, BackendTarget
 from trioetcd.server.node.storage.state import ReplicatedState
 from trioetcd.server.peer.link import LinkSettings
@@ -153,6 +154,7 @@ class Components:
         self._build_actors(storage)
         self._build_links(seams, log)
         self._build_means(settings)
+        self._build_repair(log)
         self._build_services(settings, seams)
         self._serve_members(log)
 
@@ -197,7 +199,9 @@ class Components:
         """Build the actors' handles; the supervision tree starts the actors."""
         settings, inline = self.settings, self.settings.inline_steps
         self.wal = WalActor(SyncPolicy(self.log.is_disk_busy), inline_steps=inline)
-        self.backend = BackendActor(self.rows, settings.batch_rows, self.wal.during_large_writes)
+        self.backend = BackendActor(
+            self.rows, settings.batch_rows, self.wal.during_large_writes, self._health_changed
+        )
         self.apply_actor = ApplyActor(
             self.applier,
             compacted_keys=settings.compaction.batch_keys,
@@ -268,7 +272,9 @@ class Components:
             request_timeout=settings.request_timeout,
             max_request_bytes=settings.max_request_bytes,
         )
-        self.gate = CallFilter(self.raft.status, self.membership, settings.election_timeout)
+        self.gate = CallFilter(
+            self.raft.status, self.membership, settings.election_timeout, self.backend.suspect
+        )
         self.lessors = PrimaryLessor(
             self.lessor, self.raft.status, self.reads, self.links, settings.request_timeout
         )
@@ -282,6 +288,25 @@ class Components:
             self.permissions,
             self.slow,
         )
+
+    def _build_repair(self, log: Log) -> None:
+        self.repair = Repair(
+            self.backend,
+            self.raft,
+            self.core,
+            self.gate,
+            self.links,
+            self.membership,
+            self.alarms,
+            log,
+            is_enabled=self.settings.auto_repair,
+            has_whole_log=lambda: not self.snapshotter.last_index,
+            give_up_proposals=self.dispatcher.pending.give_up,
+            on_repaired=self.begin_revision_times,
+        )
+
+    def _health_changed(self) -> None:
+        self.repair.health_changed()
 
     def _user_of(self, context: Context) -> str:
         return self.permissions.name_of(context)
@@ -374,6 +399,7 @@ class Components:
             self.cluster,
             self.lessors,
             self.maintenance.hash_kv_of,
+            self.repair.send_database,
         )
         self.peer_registry = Registry()
         service.register(self.peer_registry, questions.answers)
@@ -499,7 +525,7 @@ def _register_all(parts: Components) -> FilteredRegistry:
             parts.formats,
             parts.backend,
         ),
-        HealthService(),
+        HealthService(parts.gate),
         ReflectionService(lambda: registry.services),
         LockService(in_the_name_of, parts.proposals),
         ElectionService(in_the_name_of, parts.proposals),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import struct
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import replace
@@ -11,9 +12,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import trio
+from google.protobuf.message import DecodeError
 
 from trioetcd.actors.auth.tokens import BadTokenOptions
 from trioetcd.actors.backend.engine import Engine
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.kernel import (
     ActorStopped,
     ThreadWorker,
@@ -44,7 +47,7 @@ from trioetcd.server.peer.protocol import Removed
 from trioetcd.wire.errors import EtcdError, TimeoutLeaderTransfer
 from trioetcd.wire.net.network import Network, RealNetwork
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.tasks import AS_IT_IS, background_tasks, is_in_trio, outer_nursery
+from trioetcd.wire.support.tasks import AS_IT_IS, background_tasks, is_in_trio, outer_nursery, split
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:
@@ -61,7 +64,13 @@ class Node:
         self.cluster_id = parts.cluster_id
         self.tree = TreeNode("member")
         self.web = ClientPages(
-            self.tree, parts.membership, parts.alarms, parts.raft.status, parts.reads, log
+            self.tree,
+            parts.membership,
+            parts.alarms,
+            parts.raft.status,
+            parts.reads,
+            parts.gate,
+            log,
         )
         self.log = log
         self.transport = Transport(self._log_failure, peer_tls)
@@ -90,6 +99,8 @@ class Node:
 
     def _log_failure(self, name: str, error: BaseException) -> None:
         self.log.error("actor failed", actor=name, error=describe(error))
+        if split(error, DatabaseDamaged)[0] is not None:  # a row of a watch or a long list
+            self.parts.backend.suspect()
 
     async def _leave_when_removed(self, scope: trio.CancelScope) -> None:
         """End a while after this member was removed: until then, others that have not applied the
@@ -191,6 +202,8 @@ async def open_node(
     if not is_in_trio():
         raise RuntimeError("a node runs in Trio; elsewhere there is trioetcd.testing.serve")
     settings = settings or NodeSettings()
+    if settings.data_dir is None:  # no disk to scrub, and a test's mock clock may jump by years
+        settings = replace(settings, scrub_interval=0)
     log = log or StandardLog("trioetcd.node")
     network = network or RealNetwork(reuse_port=False, reuse_address=True)
     between = peer_tls or PeerTLS()
@@ -252,6 +265,11 @@ async def start_node(
             node = Node(Components(settings, storage, seams, log), log, tls.client)
         except BadTokenOptions as error:
             raise StartError(str(error)) from error
+        except (DecodeError, struct.error) as error:  # in a database that has no checksums yet
+            raise StartError(
+                f"{storage.backend.engine.name} is damaged: a row is unreadable; move the file "
+                "away and start again if the member has peers, or restore a backup"
+            ) from error
         built()
         if serve_early is None and settings.has_peers:
             bind = open_peer_ports(node.parts, seams.network, tls.server)
@@ -260,18 +278,31 @@ async def start_node(
             if serve_early is not None:
                 await serve_early(node, nursery)
             await nursery.start(node.run)
-            await node.defragment_at_start()
-            if settings.check_initially:
-                await _check(node)
-            node.hasten_election()
-            async with _unless_removed(node):
-                if is_joining:
-                    await require_contact(node.parts, seams, log)
-                await publish(node.parts, log)
-                await promote_if_due(node.parts, log)
-            node.parts.begin_revision_times()  # it has caught up
+            # While a repair takes long, the ports open to tell clients and probes about it.
+            with trio.move_on_after(settings.request_timeout):
+                await node.parts.repair.done()
+            if node.parts.repair.damage:
+                nursery.start_soon(_enter_cluster, node, seams, is_joining)
+            else:
+                await _enter_cluster(node, seams, is_joining)
             async with handing_over(node):
                 yield node
+
+
+async def _enter_cluster(node: Node, seams: Seams, is_joining: bool) -> None:
+    """The last steps of a startup.  Raises StartError."""
+    parts, log = node.parts, node.log
+    await parts.repair.done()
+    await node.defragment_at_start()
+    if parts.settings.check_initially:
+        await _check(node)
+    node.hasten_election()
+    async with _unless_removed(node):
+        if is_joining:
+            await require_contact(parts, seams, log)
+        await publish(parts, log)
+        await promote_if_due(parts, log)
+    parts.begin_revision_times()  # it has caught up
 
 
 @asynccontextmanager

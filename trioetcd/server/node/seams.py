@@ -82,7 +82,7 @@ def open_engine(settings: NodeSettings, directory: Path) -> Engine:
     """The database of a member; in memory without a data directory."""
     if settings.data_dir is None:
         return MemoryEngine()
-    return LMDBEngine(directory, fsync=settings.fsync)
+    return LMDBEngine(directory, fsync=settings.fsync, tolerate_damage=True)
 
 
 WAIT_PER_RUN = 0.5  # seconds spent waiting for a CPU, per second of running

@@ -2,7 +2,7 @@
 
     member                    no restarts: an error that gets here ends the member
     ├─ durable                one_for_all, no restarts: the disk, and acknowledged data
-    │  ├─ wal  backend  mvcc  raft  snapshotter
+    │  ├─ wal  backend  mvcc  raft  snapshotter  repair
     ├─ derived                one_for_one, 5 in 60 s: rebuilt from the store
     │  ├─ lessor  watch-hub  reads  long-reads  compactor  monitor
     ├─ peers                  one_for_one, 10 in 60 s: links to other members
@@ -17,6 +17,7 @@ Children start top to bottom and stop bottom to top.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -107,6 +108,7 @@ def durable(parts: Components) -> list[Child]:
         partial(files.save, parts.disk, parts.snapshot_directory),
         parts.log_to,
     )
+    scrub_interval = parts.settings.scrub_interval
     backend = partial(
         run_backend,
         parts.backend,
@@ -115,6 +117,7 @@ def durable(parts: Components) -> list[Child]:
         times=parts.commit_times,
         directory=parts.snapshot_directory,
         log=parts.log_to,
+        scrub_interval=scrub_interval if scrub_interval > 0 else math.inf,
     )
     listeners = AppliedListeners(
         parts.raft,
@@ -157,6 +160,7 @@ def durable(parts: Components) -> list[Child]:
         Child("mvcc", apply_actor, inbox=parts.apply_actor.inbox),
         Child("raft", raft, inbox=parts.raft.inbox),
         Child("snapshotter", snapshotter, inbox=parts.snapshotter.inbox),
+        Child("repair", parts.repair.run),
     ]
 
 

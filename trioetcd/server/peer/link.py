@@ -439,15 +439,20 @@ class PeerLink(MemberLink):
             while self._snapshot is None:
                 self._snapshot_requested = trio.Event()
                 await self._snapshot_requested.wait()
-            arrived = False
-            with suppress(BadURL):
-                async with self._channel(self._address, is_control=False) as channel:
-                    arrived = await self._send_snapshot(channel, self._snapshot)
+            arrived = await self.transfer(self._snapshot)
             failures = 0 if arrived else failures + 1
             if failures:  # raft would try again at once
                 await trio.sleep(self._settings.pause(failures))
             self._snapshot = None
             self._settings.raft.snapshot_sent(self.peer, arrived=arrived)
+
+    async def transfer(self, message: Message) -> bool:
+        """Send the database with a SNAPSHOT message, and return whether it has arrived."""
+        arrived = False
+        with suppress(BadURL):
+            async with self._channel(self._address, is_control=False) as channel:
+                arrived = await self._send_snapshot(channel, message)
+        return arrived
 
     async def _send_snapshot(self, channel: Channel, message: Message) -> bool:
         settings = self._settings

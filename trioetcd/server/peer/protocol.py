@@ -36,6 +36,7 @@ LEASE_QUERIES = f"{_SERVICE}/LeaseQueries"  # a batch of both; trioetcd 0.1 lack
 HASH_KV = f"{_SERVICE}/HashKV"
 PROMOTE = f"{_SERVICE}/Promote"
 VERSION = f"{_SERVICE}/Version"
+SEND_DATABASE = f"{_SERVICE}/SendDatabase"  # asks for a Snapshot call; since trioetcd 0.3
 
 CHUNK, END = b"\0", b"\1"  # first byte of the messages in a snapshot's stream
 BATCH_BYTES = 1 << 20  # of raft messages in one batch; a larger one is sent alone

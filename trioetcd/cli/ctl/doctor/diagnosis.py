@@ -16,7 +16,13 @@ from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_member
 from trioetcd.cli.ctl.doctor.mixed_cluster import mixed
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.monitor.prometheus import quantile
-from trioetcd.wire.errors import AuthFailed, InvalidAuthToken, PermissionDenied, UserEmpty
+from trioetcd.wire.errors import (
+    AuthFailed,
+    InvalidAuthToken,
+    MemberDamaged,
+    PermissionDenied,
+    UserEmpty,
+)
 from trioetcd.wire.pb import etcdserverpb
 
 # 99th percentiles that etcd's documentation calls good.
@@ -70,6 +76,8 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
     is_quorum_lost = is_majority_absent and not facts.has_leader
     leaders = {status.leader for _, status in answering_members(facts)}
     for one in lost:
+        if one.error == MemberDamaged.text:
+            continue  # reported by `_damaged`
         if (is_majority_absent and facts.has_leader) or one.member_id in leaders - {0}:
             yield Finding(
                 Severity.WARNING,
@@ -94,6 +102,29 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(severity, f"{name_of(one)} does not answer", one.error, fix)
     if facts.list_error and not lost:
         yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error)
+
+
+def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
+    check_disk = "# check its disk and its memory: dmesg, smartctl"
+    for one in facts.members:
+        if one.error == MemberDamaged.text:
+            yield Finding(
+                Severity.CRITICAL,
+                f"the database of {name_of(one)} is damaged",
+                "it refuses clients until it has fetched a copy from another member",
+                (
+                    "# wait; if this lasts, its log says why no member sends a copy",
+                    "# keep its data directory: its log may have writes that few others have",
+                    check_disk,
+                ),
+            )
+        elif one.metrics and (repairs := one.metrics.number("trioetcd_database_repairs_total")):
+            yield Finding(
+                Severity.WARNING,
+                f"{name_of(one)} has repaired its damaged database",
+                f"repairs since its start: {repairs:.0f}",
+                (check_disk, "# then delete member/snap/db.lmdb.damaged in its data directory"),
+            )
 
 
 def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
@@ -450,6 +481,7 @@ def _throttled(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
+    _damaged,
     _unreachable,
     _no_leader,
     disk_space.full,

@@ -16,8 +16,9 @@ from trioetcd.actors.apply.alarms import Alarms
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import TreeNode
 from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.server.api.pipeline.admission import CallFilter
 from trioetcd.server.api.pipeline.reads import Reads
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, MemberDamaged
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, not_found
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
@@ -76,8 +77,10 @@ class ClientPages(Pages):
         alarms: Alarms,
         status: RaftStatus,
         reads: Reads,
+        gate: CallFilter,
         log: Log,
     ) -> None:
+        self._gate = gate
         self._log = log
         self._tree = tree
         self._membership = membership
@@ -85,7 +88,7 @@ class ClientPages(Pages):
         self._status = status
         self._reads = reads
         self.healthy = self.unhealthy = 0  # counts of /health responses
-        self.probes = Probes(membership, alarms, status, reads)
+        self.probes = Probes(membership, alarms, status, reads, gate)
         super().__init__(
             {
                 "/version": self.version,
@@ -118,6 +121,8 @@ class ClientPages(Pages):
         return HTTPResponse(200, body, list(_TEXT))  # the content type that Go detects
 
     async def _unhealthy_reason(self, excluded: set[str], serializable: bool) -> str:
+        if self._gate.damage:
+            return self._gate.damage
         for row in self._alarms.get():
             alarm = etcdserverpb.AlarmMember.FromString(row)
             kind = word_of(etcdserverpb.AlarmType.DESCRIPTOR, alarm.alarm)
@@ -190,8 +195,14 @@ class Probes:
     """
 
     def __init__(
-        self, membership: Membership, alarms: Alarms, status: RaftStatus, reads: Reads
+        self,
+        membership: Membership,
+        alarms: Alarms,
+        status: RaftStatus,
+        reads: Reads,
+        gate: CallFilter,
     ) -> None:
+        self._gate = gate
         self._membership = membership
         self._alarms = alarms
         self._status = status
@@ -238,7 +249,7 @@ class Probes:
 
     async def _corruption(self) -> str:
         await trio.lowlevel.checkpoint()
-        return "alarm activated: CORRUPT" if self._alarms.corrupt else ""
+        return "alarm activated: CORRUPT" if self._alarms.corrupt else self._gate.damage
 
     async def _local_read(self) -> str:
         """Always passes: the event loop has run it."""
@@ -246,6 +257,8 @@ class Probes:
         return ""
 
     async def _linearizable_read(self) -> str:
+        if self._gate.damage:
+            return MemberDamaged.text
         if not self._status.leader:
             return "etcdserver: no leader"
         try:

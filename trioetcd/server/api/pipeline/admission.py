@@ -1,8 +1,8 @@
 """Admission: rejects calls that a member must not serve, before they are proposed.
 
 `CallFilter` rejects calls that require a leader while there is none, most calls on a learner, and
-all calls on a removed member.  `Quota` rejects writes that would exceed the backend's quota or
-fill the disk, and raises the NOSPACE alarm.
+all calls on a member that was removed or has a damaged database.  `Quota` rejects writes that would
+exceed the backend's quota or fill the disk, and raises the NOSPACE alarm.
 Source: etcd server/etcdserver/api/v3rpc/{interceptor,util,quota}.go, server/storage/quota.go.
 """
 
@@ -13,13 +13,14 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from trioetcd.actors.apply.alarms import Alarms
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.request_parser import parse_flat
-from trioetcd.wire.errors import EtcdError, NoLeader, NoSpace, NotSupportedForLearner
+from trioetcd.wire.errors import EtcdError, MemberDamaged, NoLeader, NoSpace, NotSupportedForLearner
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import (
     BatchHandler,
@@ -33,7 +34,7 @@ from trioetcd.wire.support.timing import Histogram
 
 REQUIRES_LEADER = "hasleader"  # metadata; its value must be `true`
 TIMEOUTS_WITHOUT_LEADER = 3  # election timeouts; streams that require a leader then close; etcd's
-ENGINE_BYTES = 9 * 4096  # size of an empty LMDB file beyond that of an empty bbolt file
+ENGINE_BYTES = 12 * 4096  # size of an empty LMDB file beyond that of an empty bbolt file
 ALARMED_BYTES = 1 << 20  # of writes that are proposed during one NOSPACE alarm
 _STATUS = "/etcdserverpb.Maintenance/Status"
 _SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
@@ -47,24 +48,53 @@ Abort = Callable[[EtcdError], None]
 class CallFilter:
     """Decides whether this member may serve a call, from its role in the cluster."""
 
-    def __init__(self, status: RaftStatus, membership: Membership, election_timeout: float) -> None:
+    def __init__(
+        self,
+        status: RaftStatus,
+        membership: Membership,
+        election_timeout: float,
+        suspect_damage: Callable[[], None],
+    ) -> None:
+        self.damage = ""  # why the database must not be read
+        self.damage_changed = trio.Event()  # replaced when it is set
+        self._suspect_damage = suspect_damage
         self._status = status
         self._membership = membership
         self._election_timeout = election_timeout
         self._streams: dict[Abort, None] = {}  # streams that require a leader
+        self._other_streams: dict[Abort, None] = {}
         self._has_streams = trio.Event()
 
     @property
     def is_open(self) -> bool:
-        """Whether all calls may pass: there is a leader, and this member votes."""
+        """Whether all calls may pass: there is a leader, and this member votes and is healthy."""
         me = self._membership.members.get(self._status.node_id)
-        return self._status.leader != 0 and me is not None and not me.is_learner
+        is_voter = me is not None and not me.is_learner
+        return self._status.leader != 0 and is_voter and not self.damage
+
+    def set_damage(self, damage: str) -> None:
+        if damage != self.damage:
+            self.damage = damage
+            self.damage_changed.set()
+            self.damage_changed = trio.Event()
+
+    def close_streams(self) -> None:
+        """Abort all streams, because the database is damaged."""
+        for abort in [*self._streams, *self._other_streams]:
+            abort(MemberDamaged())
+
+    def unreadable_row(self) -> EtcdError:
+        """Have the database checked, and return the error for the call that has met the row."""
+        self._suspect_damage()
+        return MemberDamaged()
 
     def _is_learner(self) -> bool:
         """Raises EtcdError if this member serves no calls at all.
 
         A removed member would otherwise leave its clients waiting for a response.
         """
+        if self.damage:
+            raise MemberDamaged
         me = self._membership.members.get(self._status.node_id)
         if me is None and self._membership.is_removed(self._status.node_id):
             raise NoLeader
@@ -83,7 +113,10 @@ class CallFilter:
         async def checked(call: UnaryCall) -> bytes:
             if not self.is_open:
                 self.check(call)
-            return await handler(call)
+            try:
+                return await handler(call)
+            except DatabaseDamaged as error:
+                raise self.unreadable_row() from error
 
         return checked
 
@@ -93,29 +126,38 @@ class CallFilter:
         async def checked(stream: ServerStream) -> None:
             if self._is_learner() and stream.context.path != _SNAPSHOT:
                 raise NotSupportedForLearner
-            if not wants_leader(stream.context.metadata):
-                await handler(stream)
-                return
-            if not self._status.leader:
+            if wants_leader(stream.context.metadata) and not self._status.leader:
                 raise NoLeader
-            with trio.CancelScope() as scope:
-                self.require_leader(abort := lambda _: scope.cancel())
-                try:
+            scope, errors = trio.CancelScope(), []
+
+            def abort(error: EtcdError) -> None:
+                errors.append(error)
+                scope.cancel()
+
+            self.track(stream.context, abort)
+            try:
+                with scope:
                     await handler(stream)
-                finally:
-                    self.release(abort)
+            except DatabaseDamaged as error:
+                raise self.unreadable_row() from error
+            finally:
+                self.release(abort)
             if scope.cancelled_caught:
-                raise NoLeader
+                raise errors[0]
 
         return checked
 
-    def require_leader(self, abort: Abort) -> None:
-        """Have a stream aborted when there has been no leader for too long, until `release`."""
-        self._streams[abort] = None
-        self._has_streams.set()
+    def track(self, context: Context, abort: Abort) -> None:
+        """Until `release`, abort a stream on damage, or when a leader that it requires is gone."""
+        if wants_leader(context.metadata):
+            self._streams[abort] = None
+            self._has_streams.set()
+        else:
+            self._other_streams[abort] = None
 
     def release(self, abort: Abort) -> None:
         self._streams.pop(abort, None)
+        self._other_streams.pop(abort, None)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Close streams that require a leader after TIMEOUTS_WITHOUT_LEADER without one."""
@@ -164,8 +206,7 @@ class FilteredRegistry(Registry):
         """Admit a stream that the filter would let pass; its batch handler checks permissions."""
         if not self._gate.is_open or not super().admit(context, abort):
             return False
-        if wants_leader(context.metadata):
-            self._gate.require_leader(abort)
+        self._gate.track(context, abort)
         return True
 
     def release(self, abort: Abort) -> None:

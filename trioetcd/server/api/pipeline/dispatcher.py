@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 import trio
 
 from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.mvcc.checks import KEY_BYTES
 from trioetcd.actors.raft.status import RaftStatus
@@ -174,7 +175,7 @@ class Dispatcher:
                 if not is_open and call.method.kind == "unary":  # streams are filtered as a whole
                     self._filter.check(call)
                 handlers[call.method.path](call, batch)
-            except (EtcdError, NotYetApplied) as error:
+            except (EtcdError, NotYetApplied, DatabaseDamaged) as error:
                 self._failed(call, error)
         if not calls:
             return None
@@ -204,7 +205,7 @@ class Dispatcher:
         for call, handler in calls:
             try:
                 handler(call, batch)
-            except (EtcdError, NotYetApplied) as error:
+            except (EtcdError, NotYetApplied, DatabaseDamaged) as error:
                 self._failed(call, error)
         return self._finish(batch, self._charge(batch, calls[-1][0], len(calls))) if calls else None
 
@@ -233,11 +234,13 @@ class Dispatcher:
                     rest = partial(_in_order, rest, more)
         return rest
 
-    def _failed(self, call: UnaryCall, error: EtcdError | NotYetApplied) -> None:
+    def _failed(self, call: UnaryCall, error: EtcdError | NotYetApplied | DatabaseDamaged) -> None:
         if isinstance(error, NoSpace):
             self._quota.when_alarmed(partial(call.refuse, error))
         elif isinstance(error, EtcdError):
             call.refuse(error)
+        elif isinstance(error, DatabaseDamaged):
+            call.refuse(self._filter.unreadable_row())
         elif self._nursery is None or not self._may_defer(id(call.context.peer)):
             call.refuse(TooManyRequests())
         else:

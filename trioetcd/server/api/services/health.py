@@ -1,12 +1,11 @@
-"""The gRPC health service.  It reports the whole server as healthy while the port is open.
+"""The gRPC health service.  It reports the whole server as serving, unless its database is damaged.
 
 Source: grpc/doc/health-checking.md; etcd server/etcdserver/api/v3rpc/health.go.
 """
 
 from __future__ import annotations
 
-import trio
-
+from trioetcd.server.api.pipeline.admission import CallFilter
 from trioetcd.server.api.pipeline.request_parser import parse, parse_streamed
 from trioetcd.wire.errors import UnknownHealthService
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
@@ -17,6 +16,12 @@ _Response = healthpb.HealthCheckResponse
 
 
 class HealthService:
+    def __init__(self, gate: CallFilter) -> None:
+        self._gate = gate
+
+    def _status(self) -> healthpb.HealthCheckResponse:
+        return _Response(status=_Response.NOT_SERVING if self._gate.damage else _Response.SERVING)
+
     def register(self, registry: Registry) -> None:
         registry.unary(f"{_SERVICE}/Check", self.check)
         registry.unary(f"{_SERVICE}/List", self.list)
@@ -25,18 +30,22 @@ class HealthService:
     async def check(self, call: UnaryCall) -> bytes:
         if parse(healthpb.HealthCheckRequest, call).service:
             raise UnknownHealthService
-        return _Response(status=_Response.SERVING).SerializeToString()
+        return self._status().SerializeToString()
 
     async def list(self, call: UnaryCall) -> bytes:
         """The status of the only service, which has an empty name."""
         parse(healthpb.HealthListRequest, call)
-        statuses = {"": _Response(status=_Response.SERVING)}
+        statuses = {"": self._status()}
         return healthpb.HealthListResponse(statuses=statuses).SerializeToString()
 
     async def watch(self, stream: ServerStream) -> None:
-        """Send the status once; it does not change before the port closes."""
+        """Send the status, and then its changes."""
         request = parse_streamed(healthpb.HealthCheckRequest, await stream.receive() or b"")
-        known = not request.service
-        state = _Response.SERVING if known else _Response.SERVICE_UNKNOWN
-        await stream.send(_Response(status=state).SerializeToString())
-        await trio.sleep_forever()
+        unknown, sent = _Response(status=_Response.SERVICE_UNKNOWN), None
+        while True:
+            changed = self._gate.damage_changed
+            status = unknown if request.service else self._status()
+            if status != sent:
+                await stream.send(status.SerializeToString())
+            sent = status
+            await changed.wait()

@@ -22,6 +22,7 @@ from trioetcd.server.peer.protocol import (
     LEASE_TIME_TO_LIVE,
     MEMBERS,
     PROMOTE,
+    SEND_DATABASE,
     VERSION,
 )
 from trioetcd.server.peer.server import RPCHandler
@@ -40,6 +41,7 @@ class PeerRPCs:
         cluster: ClusterService,
         lessors: PrimaryLessor,
         hash_kv: RPCHandler,
+        send_database: RPCHandler,
     ) -> None:
         self._own = own
         self._cluster_id = cluster_id
@@ -51,6 +53,7 @@ class PeerRPCs:
             LEASE_RENEW: lessors.serve_renew,
             LEASE_TIME_TO_LIVE: lessors.serve_time_to_live,
             HASH_KV: hash_kv,
+            SEND_DATABASE: send_database,
             PROMOTE: self._promote,
         }
 

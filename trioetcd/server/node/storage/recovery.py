@@ -14,10 +14,11 @@ from pathlib import Path
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, FINISHED_COMPACTION, META
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.backend.lmdb_engine import UnusableDatabase
+from trioetcd.actors.backend.errors import DatabaseDamaged, UnusableDatabase
 from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_from_json, member_id
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import (
     NO_SNAPSHOT,
     ConfChange,
@@ -27,13 +28,15 @@ from trioetcd.actors.raft.types import (
     EntryType,
     HardState,
     SnapshotMetadata,
+    conf_change_of,
 )
-from trioetcd.actors.snapshot.recovery import recover
+from trioetcd.actors.snapshot.recovery import Recovered, recover
 from trioetcd.actors.wal.disk import DataDirLocked, Disk, Lock
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.storage.repair import obstacle
 from trioetcd.server.peer.join import Joining
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
@@ -178,15 +181,29 @@ def _recover(settings: NodeSettings, disk: Disk, wal: str, snap: str, backend: B
     snapshot = recovered.snapshot
     position = SnapshotMetadata() if snapshot is None else snapshot.metadata
     adopted_from = None
-    if backend.applied_index < position.index and backend.engine.adopt(position.index):
+    metadata = etcdserverpb.Metadata.FromString(recovered.metadata)
+    if backend.applied_index < position.index and _adopt(backend.engine, position.index):
         adopted_from = backend.applied_index
         backend.reload()  # a leader's snapshot was received but not installed before the stop
-    if backend.applied_index < position.index:
-        raise StartError(
+    damage = backend.engine.damage
+    if not damage and backend.applied_index < position.index:
+        damage = (
             f"the database in {snap} ends at log index {backend.applied_index}, "
             f"but the log begins at {position.index}: a file is missing or was replaced"
         )
-    metadata = etcdserverpb.Metadata.FromString(recovered.metadata)
+    if damage:
+        members = _members_in_log(position.conf_state, recovered)
+        has_peers = members != {metadata.NodeID} and not settings.force_new_cluster
+        if reason := obstacle(
+            damage,
+            is_enabled=settings.auto_repair,
+            has_peers=has_peers,
+            has_whole_log=not position.index,
+        ):
+            raise StartError(reason)
+        backend.engine.set_aside()
+        backend.engine.damage = damage
+        backend.reload()
     stored = backend.get(META, CONF_STATE)
     conf_state = position.conf_state if stored is None else conf_state_from_json(stored)
     own, entries, hard_state = metadata.NodeID, recovered.entries, recovered.hard_state
@@ -230,10 +247,30 @@ def _recover(settings: NodeSettings, disk: Disk, wal: str, snap: str, backend: B
     )
 
 
+def _adopt(engine: Engine, index: int) -> bool:
+    try:
+        return engine.adopt(index)
+    except DatabaseDamaged:
+        return False  # like a database that is missing
+
+
+def _members_in_log(conf_state: ConfState, recovered: Recovered) -> set[int]:
+    """The members after the committed entries, for a startup that cannot read the database."""
+    members = set(Configuration.of(conf_state).members)
+    for entry in recovered.entries:
+        if entry.type and entry.data and entry.index <= recovered.hard_state.commit:
+            for change in conf_change_of(entry).as_v2().changes:
+                if change.type is ConfChangeType.REMOVE_NODE:
+                    members.discard(change.node_id)
+                elif change.type is not ConfChangeType.UPDATE_NODE:
+                    members.add(change.node_id)
+    return members
+
+
 def _bootstrap(
     settings: NodeSettings, disk: Disk, wal: str, snap: str, backend: Backend
 ) -> Storage:
-    if backend.applied_index:
+    if backend.applied_index or backend.engine.damage:
         raise StartError(f"{snap} holds a database, but {wal} holds no log")
     members = first_members(settings)
     own = members.get(settings.name)
@@ -261,7 +298,7 @@ def _bootstrap(
 
 def _join(joining: Joining, disk: Disk, wal: str, snap: str, backend: Backend) -> Storage:
     """Create the storage of a joining member, which is empty: the leader sends the data."""
-    if backend.applied_index:
+    if backend.applied_index or backend.engine.damage:
         raise StartError(f"{snap} holds a database, but {wal} holds no log")
     metadata = etcdserverpb.Metadata(NodeID=joining.member_id, ClusterID=joining.cluster_id)
     return Storage(

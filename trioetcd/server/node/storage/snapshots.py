@@ -27,7 +27,11 @@ class BackendSource:
     async def open(self) -> BackendSnapshot:
         # The receiver waits for the first rows, so the database is not read into memory before.
         snapshot = await self._backend.open_snapshot(read_ahead=False)
-        return BackendSnapshot(snapshot, self._backend.snapshots)
+        try:
+            return BackendSnapshot(snapshot, self._backend.snapshots)
+        except BaseException:  # its log position may be damaged
+            snapshot.close()
+            raise
 
 
 class BackendSnapshot:

@@ -37,6 +37,7 @@ from trioetcd.server.peer.rafthttp.streams import (
     MessageWriter,
 )
 from trioetcd.server.peer.traffic import Traffic
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import BodySender
 from trioetcd.wire.net.network import BadURL
 
@@ -261,7 +262,7 @@ class EtcdLink(MemberLink):
             self._settings.snapshots,
             self._settings.timeouts.stall,
         )
-        return await self._deliver_snapshot(sending, (*FAILURES, ActorStopped))
+        return await self._deliver_snapshot(sending, (*FAILURES, ActorStopped, EtcdError))
 
 
 class OutgoingStream:

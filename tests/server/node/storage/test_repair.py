@@ -1,0 +1,89 @@
+"""Embedded members with real files repair themselves; see also tests/sim/test_repair.py."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import lmdb
+import pytest
+import trio
+
+from trioetcd import NodeSettings, StartError, open_node
+from trioetcd.actors.backend import checksums
+from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
+from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.testing import open_cluster
+
+
+def database_of(node) -> Path:
+    return Path(node.parts.rows.engine.name)
+
+
+def flip(path: Path) -> None:
+    with path.open("r+b") as file:
+        data = file.read().replace(b"amount=1000", b"amount=9000")
+        file.seek(0)
+        file.write(data)
+
+
+async def until(holds) -> None:
+    with trio.fail_after(60):
+        while not holds():  # noqa: ASYNC110
+            await trio.sleep(0.01)
+
+
+async def test_an_embedded_member_resumes_in_its_block(tmp_path: Path):
+    settings = NodeSettings(data_dir=tmp_path, scrub_interval=0.05)
+    async with open_cluster(3, settings=settings) as cluster:
+        node = await cluster.wait_leader()
+        async with node.client() as client:
+            await client.put("balance", "amount=1000")
+            await node.parts.backend.flush()
+            flip(database_of(node))
+            await until(lambda: node.parts.repair.repairs)
+            assert (await client.get("balance")).value == b"amount=1000"
+        assert b"amount=9000" in database_of(node).with_name("db.lmdb.damaged").read_bytes()
+
+
+@pytest.mark.parametrize("fault", [Path.unlink, lambda path: path.write_bytes(b"junk" * 9000)])
+async def test_a_database_that_is_lost_is_fetched(tmp_path: Path, fault):
+    settings = NodeSettings(data_dir=tmp_path, retention=Retention(snapshot_count=2))
+    async with open_cluster(3, settings=settings) as cluster:
+        node = cluster[0]
+        async with node.client() as client:
+            await client.put("balance", "amount=1000")
+        await until(lambda: node.parts.snapshotter.last_index)
+        await cluster.stop(node)
+        fault(database_of(node))
+        await cluster.start(node)
+        async with cluster[0].client() as client:
+            assert (await client.get("balance")).value == b"amount=1000"
+        assert cluster[0].parts.repair.repairs == 1
+
+
+async def test_the_way_out_that_a_member_without_peers_names_loses_nothing(tmp_path: Path):
+    settings = NodeSettings(data_dir=tmp_path)
+    async with open_node(settings) as node, node.client() as client:
+        await client.put("balance", "amount=1000")
+    flip(path := database_of(node))
+    with pytest.raises(StartError, match=f"^{path} is damaged: .* move that file away"):
+        async with open_node(settings):
+            pass
+    path.rename(tmp_path / "elsewhere")
+    async with open_node(settings) as node, node.client() as client:
+        assert (await client.get("balance")).value == b"amount=1000"
+
+
+async def test_an_unreadable_row_without_checksums_is_reported_as_damage(tmp_path: Path):
+    settings = NodeSettings(data_dir=tmp_path)
+    async with open_node(settings) as node, node.client() as client:
+        await client.put("balance", "amount=1000")
+    path = database_of(node)
+    with lmdb.open(str(path), subdir=False, max_dbs=1, lib_version=LIB_VERSION) as environment:
+        tree = environment.open_db(checksums.TREE.encode())
+        with environment.begin(write=True) as transaction:
+            transaction.drop(tree)
+    path.write_bytes(path.read_bytes().replace(b"\x07balance", b"\x7fbalance"))
+    with pytest.raises(StartError, match=f"^{path} is damaged: a row is unreadable"):
+        async with open_node(settings):
+            pass

@@ -1,0 +1,358 @@
+"""Members with a damaged database repair themselves, whatever crashes meanwhile."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
+from itertools import count
+
+import pytest
+import trio
+
+from tests.sim.cluster import Cluster, run_scenario
+from tests.sim.member import FaultyMember
+from tests.sim.test_scenarios import library
+from tests.sim.workloads.admin import take_snapshot
+from trioetcd.actors.backend.buckets import AUTH_USERS, KEY, LEASE, META
+from trioetcd.actors.kernel import describe
+from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.errors import EtcdError, MemberDamaged
+from trioetcd.wire.http import HTTPRequest
+from trioetcd.wire.pb import etcdserverpb
+
+SCRUB = 2.0  # seconds between passes
+PATIENCE = 60.0
+OFTEN = Retention(snapshot_count=10, catchup_entries=5)
+KEYS = {b"k/%02d" % number: b"amount=%04d" % number for number in range(25)}
+
+
+def scenario(play, seed: int = 1, members: int = 3, **settings) -> None:
+    async def with_data(cluster: Cluster) -> None:
+        async with library(cluster, *cluster.members) as client:
+            await client.grant_lease(6000)
+            await client.auth.add_user("alice", "secret")
+            for key, value in KEYS.items():
+                await client.put(key, value)
+        await trio.sleep(1.5)  # until it is in the databases
+        await play(cluster)
+
+    run_scenario(seed, with_data, members, **{"scrub_interval": SCRUB, **settings})
+
+
+async def until(holds: Callable[[], object]) -> None:
+    with trio.fail_after(PATIENCE):
+        while not holds():  # noqa: ASYNC110
+            await trio.sleep(0.002)
+
+
+def is_damaged(member: FaultyMember) -> bool:
+    return member.node is not None and bool(member.node.parts.repair.damage)
+
+
+def repairs(member: FaultyMember) -> int:
+    return member.node.parts.repair.repairs if member.node else 0
+
+
+async def followers(cluster: Cluster) -> list[FaultyMember]:
+    leader = await cluster.leader()
+    return [one for one in cluster.members if one is not leader]
+
+
+async def flip_while_down(member: FaultyMember, bucket: str = KEY) -> None:
+    member.kill()
+    await member.ended()
+    assert member.flip_bit(bucket)
+
+
+def isolate(cluster: Cluster, member: FaultyMember) -> None:
+    cluster.network.cut([member.name], [one.name for one in cluster.members if one is not member])
+
+
+async def assert_whole(cluster: Cluster, written: dict[bytes, bytes] | None = None) -> None:
+    """Every member serves all that was written, and has the same intact database."""
+    await cluster.until_serving(PATIENCE)
+    await until(lambda: not any(map(is_damaged, cluster.members)))
+    await trio.sleep(3)
+    hashes = set()
+    for member in cluster.members:
+        async with library(cluster, member) as client:
+            found = {kv.key: kv.value for kv in await client.get_prefix("")}
+        assert found.items() >= (KEYS | (written or {})).items()
+        member.node.parts.rows.engine.check()
+        async with cluster.connect(member) as connection:
+            hashes.add((await connection.call("Maintenance/HashKV")).hash)
+    assert len(hashes) == 1
+
+
+@asynccontextmanager
+async def writing(cluster: Cluster) -> AsyncIterator[dict[bytes, bytes]]:
+    """Write through all members during the block; yields what was acknowledged."""
+    written: dict[bytes, bytes] = {}
+
+    async def write() -> None:
+        async with library(cluster, *cluster.members) as client:
+            for number in count():
+                with suppress(EtcdError):
+                    await client.put(b"w/%d" % number, b"v")
+                    written[b"w/%d" % number] = b"v"
+                await trio.sleep(0.1)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(write)
+        yield written
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("state", "bucket"),
+    [
+        ("stopped", KEY),
+        ("stopped", AUTH_USERS),
+        ("follower", META),
+        ("follower", LEASE),
+        ("leader", KEY),
+        ("leader", LEASE),
+    ],
+)
+def test_a_member_repairs_itself_under_load(state: str, bucket: str):
+    async def play(cluster: Cluster) -> None:
+        member = await cluster.leader() if state == "leader" else (await followers(cluster))[0]
+        if state == "stopped":
+            await flip_while_down(member, bucket)
+            member.boot()
+        else:
+            assert member.flip_bit(bucket)
+        async with writing(cluster) as written:
+            await until(lambda: repairs(member))
+        assert await cluster.leader() is not member
+        assert member.boots == (2 if state == "stopped" else 1)
+        await assert_whole(cluster, written)
+        assert sum(map(repairs, cluster.members)) == 1
+
+    scenario(play, retention=OFTEN if bucket in (KEY, META) else Retention())
+
+
+@pytest.mark.parametrize(
+    ("is_running", "real_storage"), [(True, False), (True, True), (False, True)]
+)
+def test_a_repair_survives_a_power_failure_at_every_step(is_running: bool, real_storage: bool):
+    async def damage(member: FaultyMember) -> None:
+        if not is_running:
+            member.kill()
+            await member.ended()
+        if real_storage:
+            with open(member.disk.real_path("member/snap/db.lmdb"), "r+b") as file:  # noqa: ASYNC230
+                data = file.read().replace(b"amount=0007", b"amount=9007")
+                file.seek(0)
+                file.write(data)
+        else:
+            assert member.flip_bit(KEY)
+        if is_running:
+            member.node.parts.backend.suspect()
+        else:
+            member.boot()
+
+    async def play(cluster: Cluster) -> None:
+        member = (await followers(cluster))[0]
+        for operations in count():
+            before = repairs(member) if is_running else 0
+            if is_running:
+                member.lose_power_after(operations)
+            else:
+                member.next_boot_loses_power_after = operations
+            await damage(member)
+            await until(lambda before=before: not member.is_up or repairs(member) > before)
+            if member.is_up:
+                break
+            member.boot()
+            async with library(cluster, *cluster.members) as client:
+                await client.put(f"after {operations}", "1")
+            await assert_whole(cluster)
+        await member.repair()
+        assert operations > 7
+        await assert_whole(cluster)
+
+    scenario(play, retention=OFTEN, real_storage=real_storage)
+
+
+@pytest.mark.parametrize("delay", [0.0, 0.008, 0.02])
+def test_a_repair_survives_a_crash_of_the_member_that_sends_its_database(delay: float):
+    async def play(cluster: Cluster) -> None:
+        leader, member = await cluster.leader(), (await followers(cluster))[0]
+        member.flip_bit(KEY)
+        await until(lambda: is_damaged(member))
+        await trio.sleep(delay)
+        leader.lose_power()
+        await until(lambda: repairs(member))
+        leader.boot()
+        await assert_whole(cluster)
+
+    scenario(play)
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_two_members_repair_from_the_third_although_it_lacks_their_last_writes(is_running: bool):
+    """The third cannot be elected, and they must apply again what they had applied."""
+
+    async def play(cluster: Cluster) -> None:
+        leader, (other, behind) = await cluster.leader(), await followers(cluster)
+        isolate(cluster, behind)
+        async with library(cluster, leader) as client:
+            await client.put("late", "1")
+            await client.cluster.update(other.node.member_id, *other.settings.peer_urls)
+        await trio.sleep(1.5)
+        for member in (leader, other):
+            if is_running:
+                member.flip_bit(KEY)
+            else:
+                await flip_while_down(member)
+                member.boot()
+        await until(lambda: is_damaged(leader) and is_damaged(other))
+        await trio.sleep(3)
+        cluster.network.heal()
+        await assert_whole(cluster, {b"late": b"1"})
+
+    scenario(play)
+
+
+def test_a_member_under_repair_keeps_the_quorum():
+    async def play(cluster: Cluster) -> None:
+        leader, (member, third) = await cluster.leader(), await followers(cluster)
+
+        async def never(message) -> bool:
+            return False
+
+        leader.node.parts.links.link(member.node.member_id).transfer = never
+        third.kill()
+        member.flip_bit(KEY)
+        await until(lambda: is_damaged(member))
+        term = leader.node.parts.raft.status.term
+        leader.node.parts.core.terms.become_follower(term, 0, trio.current_time())
+        async with library(cluster, leader) as client:
+            await trio.sleep(5)
+            await client.put("meanwhile", "1")
+        assert is_damaged(member)
+        assert leader.node.parts.raft.status.term > term
+        third.boot()
+        await assert_whole(cluster, {b"meanwhile": b"1"})
+
+    scenario(play)
+
+
+def test_a_member_sends_no_damage_that_it_has_not_noticed_yet():
+    async def play(cluster: Cluster) -> None:
+        leader, member = await cluster.leader(), (await followers(cluster))[0]
+        await flip_while_down(member)
+        leader.flip_bit(KEY)
+        member.boot()
+        await until(lambda: repairs(member) and repairs(leader))
+        await assert_whole(cluster)
+
+    scenario(play, scrub_interval=0)
+
+
+def test_a_backup_of_damaged_rows_fails_and_leads_to_a_repair():
+    async def play(cluster: Cluster) -> None:
+        member = cluster.members[0]
+        member.flip_bit(LEASE)
+        async with cluster.connect(member) as connection:
+            with pytest.raises(EtcdError, match="is damaged: checksum mismatch in bucket lease"):
+                await take_snapshot(connection)
+        await until(lambda: repairs(member))
+
+    scenario(play, scrub_interval=0)
+
+
+REQUESTS = {
+    "get": ("KV/Range", {"key": b"k/07"}),
+    "list": ("KV/Range", {"key": b"k/", "range_end": b"k0", "sort_target": 4, "sort_order": 1}),
+    "compare": ("KV/Txn", {"compare": [etcdserverpb.Compare(key=b"k/07", target=3, value=b"x")]}),
+    "put": ("KV/Put", {"key": b"k/07", "ignore_value": True}),
+}
+
+
+@pytest.mark.parametrize(
+    ("fault", "request_name"),  # a get sends its row without parsing it
+    [("lost", name) for name in REQUESTS] + [("unparsable", n) for n in REQUESTS if n != "get"],
+)
+def test_a_row_that_a_request_cannot_read_is_damage(fault: str, request_name: str):
+    async def play(cluster: Cluster) -> None:
+        member = (await followers(cluster))[0]
+        rows = member.node.parts.rows.engine._buckets[KEY]
+        [revision] = [key for key, value in rows.items() if b"k/07" in value]
+        if fault == "lost":
+            del rows[revision]
+        else:
+            rows[revision] = b"\x0a\xff"
+        method, fields = REQUESTS[request_name]
+        async with cluster.connect(member) as connection:
+            with pytest.raises(EtcdError, match=r"is damaged|server stopped"):
+                await connection.call(method, **fields)
+        await until(lambda: repairs(member))
+        await assert_whole(cluster)
+
+    scenario(play, scrub_interval=0)
+
+
+def test_a_damaged_member_tells_clients_and_probes_and_they_use_the_others():
+    async def page(member: FaultyMember, path: str) -> tuple[int, str]:
+        response = await member.node.web.handle(HTTPRequest("GET", path))
+        return response.status, response.body.decode()
+
+    async def play(cluster: Cluster) -> None:
+        member = (await followers(cluster))[0]
+        async with (
+            library(cluster, member) as alone,
+            alone.watch("news") as watch,
+            library(cluster, *cluster.members) as client,
+            cluster.connect(member) as connection,
+        ):
+            isolate(cluster, member)
+            member.flip_bit(KEY)
+            await until(lambda: is_damaged(member))
+            with pytest.raises(MemberDamaged):
+                await connection.call("KV/Range", key=b"k/07", serializable=True)
+            for number in range(6):
+                await client.put("news", str(number))
+            for path in ("/health", "/readyz"):
+                status, text = await page(member, path)
+                assert status == 503
+                assert "is damaged: checksum mismatch in bucket key" in text
+            assert (await page(member, "/livez"))[0] == 200
+            assert "\ntrioetcd_database_damaged 1" in (await page(member, "/metrics"))[1]
+            cluster.network.heal()
+            values = []
+            while len(values) < 6:
+                values += [event.value for event in await anext(watch)]
+            assert values == [b"%d" % number for number in range(6)]
+        assert (await page(member, "/readyz"))[0] == 200
+        assert "\ntrioetcd_database_repairs_total 1" in (await page(member, "/metrics"))[1]
+
+    scenario(play)
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+@pytest.mark.parametrize(
+    ("members", "settings", "way_out"),
+    [
+        (1, {"retention": OFTEN}, "no peers to repair it from: restore a backup"),
+        (1, {}, "its log is complete: move that file away"),
+        (3, {"auto_repair": False}, "--auto-repair is off"),
+    ],
+)
+def test_a_member_that_cannot_repair_stops_and_names_the_way_out(
+    members: int, settings: dict, way_out: str, is_running: bool
+):
+    async def play(cluster: Cluster) -> None:
+        member = cluster.members[0]
+        if is_running:
+            member.flip_bit(KEY)
+        else:
+            await flip_while_down(member)
+            member.boot()
+        await until(lambda: not member.is_up)
+        failure, member.failure = member.failure, None
+        assert "is damaged: checksum mismatch in bucket key; " in describe(failure)
+        assert way_out in describe(failure)
+
+    scenario(play, members=members, **settings)

@@ -1,0 +1,209 @@
+"""Repair of a damaged database: the member replaces it by a copy from another member.
+
+Inbox     none: the backend calls `health_changed`.
+Waits on  backend, to set the database aside; other members, for their copy.
+Restarts  no: it fails only when the member cannot repair itself, and has to stop.
+
+1. The member refuses clients, applies nothing and gives up its leadership.  It still votes and
+   appends, so the cluster keeps its quorum.
+2. The database is renamed.  From then on every startup finds it damaged, and continues here.
+3. The other members are asked in turn.  Any of them may respond, also without a leader, if it has
+   applied as much as this member's log needs; its snapshot is verified while it is read.
+4. Raft records the snapshot and has it installed like a leader's, but keeps the entries after it.
+5. Clients are served again when the committed entries are applied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.actors.apply.alarms import CORRUPT
+from trioetcd.actors.backend.errors import DatabaseDamaged
+from trioetcd.actors.raft.types import REPAIR, Message, MessageType, NodeID
+from trioetcd.server.peer.link import PeerLink
+from trioetcd.server.peer.protocol import SEND_DATABASE
+from trioetcd.wire.errors import Corrupt, EtcdError, MemberDamaged, Refused, Status
+
+if TYPE_CHECKING:
+    from trioetcd.actors.apply.alarms import Alarms
+    from trioetcd.actors.backend.actor import BackendActor
+    from trioetcd.actors.cluster.membership import Membership
+    from trioetcd.actors.raft.actor import RaftActor
+    from trioetcd.actors.raft.core.raft import Raft
+    from trioetcd.server.api.pipeline.admission import CallFilter
+    from trioetcd.server.peer.links import Links
+    from trioetcd.wire.support.log import Log
+
+POLL_SECONDS = 0.05  # between looks at the progress of a repair
+FIRST_PAUSE, MAX_PAUSE = 0.1, 5.0  # seconds after all members have failed to send a copy
+WARNING_PAUSE = 1.0  # failures before so long a pause are normal: links are still being opened
+_SUSPECT = "the database may be damaged, and is being checked"
+
+
+def obstacle(damage: str, *, is_enabled: bool, has_peers: bool, has_whole_log: bool) -> str:
+    """Return why a member cannot repair its database, with the way out; empty if it can."""
+    if has_peers and is_enabled:
+        return ""
+    if has_peers:
+        why = "--auto-repair is off: start the member with it, or replace the member"
+    elif has_whole_log:
+        why = (
+            "this member has no peers to repair it from, but its log is complete: move that file "
+            "away and start the member again, or restore a backup"
+        )
+    else:
+        why = (
+            "this member has no peers to repair it from: restore a backup with "
+            "`trioetcd util snapshot restore`"
+        )
+    return f"{damage}; {why}"
+
+
+class Repair:
+    """Repairs this member's database, and sends it to members that repair theirs."""
+
+    def __init__(
+        self,
+        backend: BackendActor,
+        raft: RaftActor,
+        core: Raft,
+        gate: CallFilter,
+        links: Links,
+        membership: Membership,
+        alarms: Alarms,
+        log: Log,
+        *,
+        is_enabled: bool,
+        has_whole_log: Callable[[], bool],
+        give_up_proposals: Callable[[], None],
+        on_repaired: Callable[[], None],
+    ) -> None:
+        self._backend = backend
+        self._raft = raft
+        self._core = core
+        self._gate = gate
+        self._links = links
+        self._membership = membership
+        self._alarms = alarms
+        self._log = log
+        self._is_enabled = is_enabled
+        self._has_whole_log = has_whole_log
+        self._give_up_proposals = give_up_proposals
+        self._on_repaired = on_repaired
+        self._found = trio.Event()
+        self.damage = ""  # from when it is found until clients are served again
+        self.repairs = 0  # finished ones
+        if backend.damage:
+            self.health_changed()
+
+    def health_changed(self) -> None:
+        """Stop or resume what depends on the database, in the step that has changed its health."""
+        backend = self._backend
+        self._raft.state_usable(not backend.damage)
+        self.damage = backend.damage or self.damage
+        self._gate.set_damage(self.damage or (_SUSPECT if backend.is_suspect else ""))
+        if backend.damage:
+            self._gate.close_streams()
+            self._found.set()
+
+    async def done(self) -> None:
+        """Wait until no repair is under way."""
+        while self.damage:
+            await self._gate.damage_changed.wait()
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Repair whenever damage is found.
+
+        Raises:
+            DatabaseDamaged: the member has no peers, or repairs are turned off.
+        """
+        task_status.started()
+        while True:
+            await self._found.wait()
+            self._found, began = trio.Event(), trio.current_time()
+            self._give_up_proposals()
+            await self._replace_database()
+            if await self._catch_up():
+                self.damage, self.repairs = "", self.repairs + 1
+                self.health_changed()
+                self._on_repaired()
+                took = f"{trio.current_time() - began:.3f}s"
+                self._log.warning("repaired the database; check the disk", took=took)
+
+    async def _replace_database(self) -> None:
+        if reason := obstacle(
+            self.damage,
+            is_enabled=self._is_enabled,
+            has_peers=self._membership.members.keys() != {self._core.id},
+            has_whole_log=self._has_whole_log(),
+        ):
+            raise DatabaseDamaged(reason)
+        self._log.error("repairing the database; clients are refused", error=self.damage)
+        await self._backend.set_aside()
+        pause, ask_at = FIRST_PAUSE, trio.current_time()
+        while self._backend.damage:
+            if self._core.needs_state and trio.current_time() >= ask_at:
+                failures = await self._ask_members()
+                if failures is not None and pause >= WARNING_PAUSE:
+                    self._log.warning("no member has sent its database yet", members=failures)
+                ask_at, pause = trio.current_time() + pause, min(2 * pause, MAX_PAUSE)
+            await trio.sleep(POLL_SECONDS)
+
+    async def _ask_members(self) -> dict[str, str] | None:
+        """Ask one member after the other until a database has arrived; else return the reasons."""
+        failures = {}
+        for peer in sorted(self._links.peers, key=lambda peer: peer != self._core.leader):
+            try:
+                await self._ask(peer)
+            except EtcdError as error:
+                is_older = error.status is Status.UNIMPLEMENTED
+                failures[f"{peer:x}"] = "it runs an earlier release" if is_older else str(error)
+            else:
+                return None
+            if not self._core.needs_state:
+                return None  # the leader has sent a snapshot meanwhile
+        return failures
+
+    async def _ask(self, peer: NodeID) -> None:
+        """Returns when the database has arrived.  Raises EtcdError."""
+        link = self._links.link(peer)
+        if link is not None and link.etcd_release:
+            raise Refused(Status.UNAVAILABLE, "it runs etcd")
+        if link is None or link.channel is None:
+            raise Refused(Status.UNAVAILABLE, "it is not connected")
+        request = b"%x %x" % (self._core.id, self._core.log.offset)
+        await link.channel.unary(SEND_DATABASE, request, metadata=self._links.introduction(peer))
+
+    async def _catch_up(self) -> bool:
+        """Wait until clients can see nothing older than before.  False: more damage was found."""
+        committed = self._core.log.committed
+        while not self._found.is_set():
+            if self._backend.backend.applied_index >= committed:
+                return True
+            await trio.sleep(POLL_SECONDS)
+        return False
+
+    # -- The other side
+
+    async def send_database(self, request: bytes) -> bytes:
+        """The RPC: send a snapshot to a member, whose log begins after an index."""
+        try:
+            peer, first_index = (int(word, 16) for word in request.split())
+        except ValueError:
+            raise Refused(Status.INVALID_ARGUMENT, "not a member's id and an index") from None
+        link, applied = self._links.link(peer), self._backend.backend.applied_index
+        if self._backend.damage:
+            raise MemberDamaged
+        if self._alarms.is_raised(self._core.id, CORRUPT):
+            raise Corrupt
+        if applied < first_index:
+            raise Refused(Status.UNAVAILABLE, f"it is at entry {applied}, before {first_index}")
+        if not isinstance(link, PeerLink) or peer not in self._membership.members:
+            raise Refused(Status.UNAVAILABLE, "it does not know this member yet")
+        own, term = self._core.id, self._core.term
+        if not await link.transfer(Message(MessageType.SNAPSHOT, peer, own, term, context=REPAIR)):
+            raise Refused(Status.UNAVAILABLE, "the transfer failed; see the logs of both members")
+        return b""
