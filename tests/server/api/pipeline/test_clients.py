@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 
 import pytest
 import trio
@@ -34,6 +35,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 
 PUT = "/etcdserverpb.KV/Put"
 GRANT, REVOKE = "/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseRevoke"
+KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 SORTED = pb.RangeRequest(key=b"k", range_end=b"l", limit=1, sort_order=2, sort_target=3)
 WIDE = pb.TxnRequest(
     success=[pb.RequestOp(request_put=pb.PutRequest(key=b"w%d" % n)) for n in range(128)]
@@ -226,6 +228,35 @@ async def test_calls_that_wait_for_their_token_do_not_get_others_refused(
     await greedy.flood(RANGE, SORTED, dispatcher.MAX_DEFERRED + 5)
     await modest.flood(RANGE, SORTED, 2)
     assert (greedy.errors, modest.errors) == ([TooManyRequests.text] * 5, [])
+
+
+@pytest.mark.parametrize("place", [0, 1], ids=["leader", "follower"])
+async def test_a_call_through_other_members_waits_for_few_slices(
+    place, monkeypatch, autojump_clock
+):
+    async with open_cluster(3) as cluster:
+        leader = await cluster.wait_leader()
+        node = sorted(cluster, key=lambda node: node is not leader)[place]
+        await fill(node)
+        modest, slices, step = Caller(node), [], RangeCursor.step
+        await modest.call(GRANT, pb.LeaseGrantRequest(ID=7, TTL=60), pb.LeaseGrantResponse)
+
+        def slow_step(cursor: RangeCursor) -> bool:
+            slices.append(autojump_clock.jump(0.004))
+            return step(cursor)
+
+        monkeypatch.setattr(RangeCursor, "step", slow_step)
+        await Greedy(node).flood(RANGE, SORTED, 64)
+        while len(slices) < 2:
+            await trio.lowlevel.checkpoint()
+        for call in (
+            partial(modest.get, b"a"),
+            partial(modest.put, b"a"),
+            partial(modest.stream, KEEP_ALIVE, pb.LeaseKeepAliveRequest(ID=7)),
+        ):
+            slices.clear()
+            await call()
+            assert len(slices) <= 2
 
 
 # -- Writes

@@ -27,12 +27,12 @@ from trioetcd.wire.net.network import Peer
 MAX_CLIENTS = 4096  # that are remembered; beyond it, idle ones are forgotten, the oldest first
 ACTIVE_SECONDS = 5.0  # after its last call, for which others leave capacity for a client
 MAX_PAUSE = 0.1  # seconds, of `Client.pause_while`
-# Passes of the loop between two slices while a write or a read index is under way.  A put may need
-# as many, and would otherwise wait for a slice in each.
+# Passes of the loop between two slices.  A short call may need as many, and would otherwise wait
+# for a slice in each.
 SHARED_PASSES = 8
 SHARED_PASSES_SECONDS = 0.0003  # for all of them: busy passes must not starve long work
-# After a slice of twice this length, long work sleeps instead, so that other members can respond.
-ROUND_TRIP_SECONDS = 0.001
+LONG_SLICE_SECONDS = 0.002  # after such a slice, short calls may have half as much time
+POLL_SECONDS, MAX_POLL_SECONDS = 0.001, 0.003  # while they wait for other members
 # Of short reads from one chunk; the remaining ones take turns like long lists.
 SHARED_READ_SECONDS, LONE_READ_SECONDS = 0.002, 0.02
 
@@ -162,6 +162,7 @@ class Clients:
         self.waited = 0.0  # sums over all clients, also forgotten ones
         self.writing = 0
         self.refused = 0
+        self.awaits_lessor = False  # renewals are under way
         self._user_of = user_of
         self._status = status
         self._forget_at = MAX_CLIENTS
@@ -203,15 +204,18 @@ class Clients:
     async def let_short_calls_pass(self, client: Client) -> None:
         """Pause between two slices of `client` while calls of others are under way."""
         now = trio.current_time()
-        if self._has_short_calls(client, now):
-            if 2 * ROUND_TRIP_SECONDS < now - self._slice_began < MAX_PAUSE:
-                await trio.sleep(ROUND_TRIP_SECONDS)
-            else:
-                for _ in range(SHARED_PASSES):
-                    await trio.lowlevel.checkpoint()
-                    is_over = trio.current_time() > now + SHARED_PASSES_SECONDS
-                    if is_over or not self._has_short_calls(client, now):
-                        break
+        took = now - self._slice_began  # with the rest of its pass
+        was_long = LONG_SLICE_SECONDS < took < MAX_PAUSE and self.is_contended(now)
+        for _ in range(SHARED_PASSES):
+            if not was_long and not self._has_short_calls(client, now):
+                break
+            await trio.lowlevel.checkpoint()
+            if trio.current_time() > now + SHARED_PASSES_SECONDS:
+                break
+        while was_long and self._has_short_calls(client, now):
+            if trio.current_time() > now + min(took / 2, MAX_POLL_SECONDS):
+                break
+            await trio.sleep(POLL_SECONDS)
         self._slice_began = trio.current_time()
 
     def _has_short_calls(self, client: Client, now: float) -> bool:
@@ -219,7 +223,7 @@ class Clients:
             return True
         status = self._status
         is_raft_busy = status.awaits_read_index or (status.unapplied > 0 and not client.writing)
-        return is_raft_busy and self.is_contended(now)
+        return (is_raft_busy or self.awaits_lessor) and self.is_contended(now)
 
     def read_seconds(self, now: float) -> float:
         """For how long one chunk's short reads may run without a turn."""

@@ -100,6 +100,7 @@ class PrimaryLessor:
         self.query = partial(_Open, self)  # (lease, kind, respond) -> a query for `ask`
         self._status = status
         self._reads = reads
+        self._clients = reads.clients
         self._links = links
         self._timeout = timeout
         self._deadlines: dict[_Open, float] = {}  # the earliest first
@@ -128,6 +129,7 @@ class PrimaryLessor:
         for query, _ in list(takewhile(lambda item: item[1] <= now, self._deadlines.items())):
             del self._deadlines[query]
             query.respond(RequestTimeout())
+        self._clients.awaits_lessor = bool(self._deadlines)
 
     def ask(self, queries: list[_Open]) -> None:
         """Start queries.  Never waits; a sole voter usually responds before this returns."""
@@ -136,6 +138,7 @@ class PrimaryLessor:
                 query.respond(Stopped() if self._nursery is None else TooManyRequests())
             return
         self._deadlines.update(dict.fromkeys(queries, trio.current_time() + self._timeout))
+        self._clients.awaits_lessor = True
         self._attempt(queries, self._nursery)
 
     def _attempt(self, queries: list[_Open], nursery: trio.Nursery) -> None:
@@ -157,6 +160,7 @@ class PrimaryLessor:
             self._to_retry.append(query)
             return
         del self._deadlines[query]
+        self._clients.awaits_lessor = bool(self._deadlines)
         if not isinstance(result, TimeLeft):
             query.respond(result if isinstance(result, EtcdError) else Stopped())
         elif len(result.keys) > SORTED_ITEMS:
