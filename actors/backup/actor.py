@@ -56,6 +56,8 @@ T = TypeVar("T")
 SHIP_INTERVAL = 0.5  # between log files; with an upload of up to a second, 2 s are lost at most
 MAX_RETRY_INTERVAL = 4.0
 CHECK_INTERVAL = 30.0  # between listings, for retention and to notice changes at the destination
+# A listing, and a snapshot that has failed, are followed by a pause so many times as long.
+LISTING_PAUSES, SNAPSHOT_PAUSES, MAX_PAUSE = 30, 3, 600.0
 CALL_TIMEOUT = 60.0  # for one call to the destination
 ABORT_TIMEOUT = 0.5  # for removing an unfinished upload
 FAREWELL = 2.0  # for the last entries of a leadership
@@ -220,6 +222,7 @@ class _Leader:
         self._snapshot_after = -math.inf  # Trio's time before which a failed one is not repeated
         self._clock_changes = source.times.clock_changes  # at the last file
         self._clock_offsets: deque[float] = deque(maxlen=CLOCK_READINGS)
+        self._listing_seconds = 0.0  # that the last one took
         self._new_history = self._name_history()  # the same for all attempts to begin one
 
     def _name_history(self) -> History:
@@ -471,14 +474,13 @@ class _Leader:
     async def _upload(self, history: History, position: Position, snapshot: Snapshot) -> None:
         backend, began = self._source.backend, trio.current_time()
         try:
-            with closing(snapshot), backend.large_writes():  # a directory may be on the same disk
+            with closing(snapshot):
                 await backend.read_ahead()
                 await self._store(history.path(snapshot_at(position)), snapshot_frames(snapshot))
         except (BackupError, EtcdError, ActorStopped) as error:
             self._shipper.failed("snapshot", error)
-            self._snapshot_after = trio.current_time() + max(
-                MAX_RETRY_INTERVAL, 10 * (trio.current_time() - began)
-            )
+            pause = min(SNAPSHOT_PAUSES * (trio.current_time() - began), MAX_PAUSE)
+            self._snapshot_after = trio.current_time() + max(pause, MAX_RETRY_INTERVAL)
         else:
             self._shipper.succeeded("snapshot")
             self._shipper.log.info("archived a snapshot", revision=position.revision)
@@ -492,7 +494,8 @@ class _Leader:
     async def _tidy_at_intervals(self) -> None:
         while True:
             self._clock_offsets.append(self._source.unix_seconds() - trio.current_time())
-            await trio.sleep(max(min(CHECK_INTERVAL, self._shipper.retention / 4), SHIP_INTERVAL))
+            usual = max(min(CHECK_INTERVAL, self._shipper.retention / 4), SHIP_INTERVAL)
+            await trio.sleep(max(usual, min(self._listing_seconds * LISTING_PAUSES, MAX_PAUSE)))
             if self._backlog.is_complete and self._tip != ORIGIN:
                 try:
                     await self._tidy()
@@ -504,12 +507,13 @@ class _Leader:
         """Check that the archive has what was shipped; then remove and merge files."""
         call, history = self._shipper.call, self._history
         self._written = {self._tip, self._next}
-        snapshot, uploading = self._snapshot, self._uploading
+        snapshot, uploading, began = self._snapshot, self._uploading, trio.current_time()
         try:
             chain = await self._read_chain(history)
         except DestinationError:
             self._backlog.stop()  # so that an idle member reports the failure, too
             raise
+        self._listing_seconds = trio.current_time() - began
         if chain.head not in self._written or history != self._history:
             self._backlog.stop()  # files were lost, or a copy of this cluster writes here, too
             return
@@ -517,12 +521,12 @@ class _Leader:
             self._snapshot = None  # a file was lost
         now = trio.current_time() + min(self._clock_offsets)
         now = min(now, self._source.unix_seconds())  # a clock that jumps ahead removes nothing
-        expired = retention.expired(chain, now, self._shipper.retention)
-        abandoned = retention.abandoned(chain, self._tip.term)
+        expired = await call(retention.expired, chain, now, self._shipper.retention)
+        abandoned = await call(retention.abandoned, chain, self._tip.term)
         for name in [file.name for file in expired] + abandoned:
             await call(self._destination.delete, f"{history.name}/{name}")
         kept = {one for one in (uploading, self._uploading, self._snapshot) if one}
-        for files in retention.merges(chain, kept, {*expired, *self._damaged}):
+        for files in await call(retention.merges, chain, kept, {*expired, *self._damaged}):
             await self._merge(history, files)
 
     async def _merge(self, history: History, files: list[File]) -> None:

@@ -23,6 +23,7 @@ from trioetcd.actors.backup.encryption import Key, read_key
 from trioetcd.actors.backup.layout import (
     LAYOUT,
     LOG,
+    SNAPSHOT,
     File,
     History,
     Position,
@@ -42,6 +43,8 @@ class BadFile(BackupError):
 
     def __init__(self, archive: Archive, history: History, file: File, damage: object = "") -> None:
         state = f"damaged: {damage}" if damage else "missing"
+        if file.kind == SNAPSHOT and not damage:
+            state += ", or its upload has not finished"
         super().__init__(f"{archive.destination.url}/{history.path(file)} is {state}")
         self.file = file
         self.is_missing = not damage
@@ -66,10 +69,13 @@ class Archive:
         self.destination = destination
         self.key = key
 
-    def chains(self) -> list[Chain]:
-        """All histories that have files, the oldest first; at least one."""
+    def chains(self, *, skip_newer: bool = False) -> list[Chain]:
+        """All histories that have files, the oldest first; at least one.
+
+        `skip_newer` is for users who name a history: others may have a layout of a later release.
+        """
         url, folders = self.destination.url, self.destination.folders()
-        if newer := next(filter(is_newer_layout, folders), None):
+        if not skip_newer and (newer := next(filter(is_newer_layout, folders), None)):
             raise BackupError(
                 f"{url}/{newer} has a newer layout than this release reads (v{LAYOUT}): use a "
                 "newer trioetcd"

@@ -68,6 +68,11 @@
 #bcrypt-cost: 10  # Cost of hashing passwords.
 #auth-token-ttl: 300  # Seconds a simple token lives after its last use.
 
+# Backup
+#backup-to: ''  # Back up continuously to a shared directory, or s3://BUCKET/PREFIX.
+#backup-retention: 168h0m0s  # How long points stay restorable, as in 7d.
+#backup-key-file: ''  # File with a random key that encrypts the backup.
+
 # Logging
 #logger: zap  # Logger; only zap is supported.
 #log-outputs: default  # stderr, stdout, /dev/null, or files.

@@ -11,7 +11,8 @@ from pathlib import Path
 import trio
 
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.backup.archive import Archive
+from trioetcd.actors.kernel import InlineWorker, Worker
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.node import Node, start_node
@@ -43,6 +44,8 @@ class Member:
 
     Invariant: at most one boot has power.
     """
+
+    backup: tuple[Archive, Worker] | None = None  # for the next boot; see `Seams`
 
     def __init__(
         self, environment: Environment, settings: NodeSettings, rng: random.Random
@@ -180,6 +183,7 @@ class Member:
             self._rng,
             lambda: EPOCH_SECONDS + clock() - booted,
             lambda: clock() % 2 > 1,  # the CPU is busy every other second
+            backup=self.backup,
         )
         open_engine = partial(self.open_engine, mount)
         async with start_node(self.settings, seams, open_engine, log=log, tls=PeerTLS()) as node:

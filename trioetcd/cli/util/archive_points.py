@@ -24,7 +24,7 @@ from trioetcd.server.node.storage.replica import Replica
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 BUMP = 1_000_000_000  # revisions: more than a cluster makes after the point that is restored
-LISTINGS = 3  # at most, while files are merged during the search for a time
+LISTINGS = 3  # at most, while a leader merges and removes the files that are being read
 
 Moment = int | At | Ago | None
 """A revision, a time, or None for the latest point."""
@@ -74,20 +74,31 @@ def restored(
     """Yield the state at a point; `note` gets lines to show.  Blocks.  Raises CommandFailed."""
     with explained():
         archive = open_archive(request.url, request.key_file)
-        chains = archive.chains()
+        chains = archive.chains(skip_newer=bool(request.history))
         chain = choose_history(chains, request.history, request.moment)
         if len(chains) > 1:
             note(f"using history {summary(chain)}, one of {len(chains)}; see --history")
         if archive.key_of(chain.history) is None and archive.key is not None:
             note(f"history {chain.history.id} is not encrypted; the key file is not used")
-        chain, stretch, target = _find(archive, chain, request.moment)
-        if isinstance(request.moment, At | Ago) and _unix(request.moment) > chain.head.time:
-            note(f"the archive has no change after {_shown(chain.head)}")
-        with open_replay(archive, chain, progress) as replay:
-            replay.restore(stretch, target)
-            for error in replay.bypassed:
-                note(f"{error}; an earlier snapshot was used")
-            yield Restored(replay.replica, chain, chains)
+        for attempt in range(1, LISTINGS + 1):
+            chain, stretch, target = _find(archive, chain, request.moment)
+            with open_replay(archive, chain, progress) as replay:
+                try:
+                    replay.restore(stretch, target)
+                except Broken as error:
+                    if not error.cause.is_missing or attempt == LISTINGS:
+                        raise
+                    # Retention may have removed the file, and a later snapshot leads to the point.
+                    chain = read_chain(archive.destination, chain.history)
+                    if not any(one.snapshots for one in chain.stretches):
+                        raise
+                    continue
+                for bypassed in replay.bypassed:
+                    note(f"{bypassed}; an earlier snapshot was used")
+                if isinstance(request.moment, At | Ago) and _unix(request.moment) > chain.head.time:
+                    note(f"the archive has no change after {_shown(chain.head)}")
+                yield Restored(replay.replica, chain, chains)
+                return
 
 
 class ArchivedKeys(NamedTuple):

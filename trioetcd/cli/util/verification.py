@@ -20,7 +20,6 @@ from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.auth.tokens import NoTokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import (
     ALARM,
@@ -30,7 +29,6 @@ from trioetcd.actors.backend.buckets import (
     AUTH_USERS,
     BUCKETS,
     CLUSTER,
-    CONF_STATE,
     CONSISTENT_INDEX,
     FINISHED_COMPACTION,
     KEY,
@@ -45,10 +43,7 @@ from trioetcd.actors.backend.buckets import (
     name_of,
 )
 from trioetcd.actors.backend.engine import Engine, MemoryEngine, Row
-from trioetcd.actors.cluster.member import conf_state_json
-from trioetcd.actors.mvcc.compaction import Compaction
 from trioetcd.actors.mvcc.rows import FIRST_REVISION, is_tombstone, parse_row_key
-from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import ConfState, Entry, EntryType, Snapshot, conf_change_of
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.transfer import store_rows
@@ -56,9 +51,8 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
+from trioetcd.server.node.storage.replica import Replica
 from trioetcd.server.node.storage.restore import FIRST_TERM
-from trioetcd.server.node.storage.state import ReplicatedState
-from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb, leasepb, mvccpb
 
 # Rows
@@ -216,7 +210,7 @@ def _shown(key: bytes) -> str:
 
 # Replay of the log
 
-STEP_ENTRIES = 10_000  # entries between two commits of the replica
+STEP_ENTRIES = 10_000  # that the replica applies at once
 GUESSES = 8  # guesses of the revision at a snapshot
 # Buckets whose present rows are in the base.
 _STANDING = (*USERS, CLUSTER, MEMBERS, MEMBERS_REMOVED)
@@ -275,34 +269,13 @@ class Replay:
         )
 
     def _replayed(self, engine: Engine, conf_state: ConfState, entries: list[Entry]) -> Backend:
-        rows = Backend(engine)
-        state = ReplicatedState(
-            rows,
-            self._cluster_id,
-            NoTokens(),
-            election_timeout=self._election_timeout,
-            heartbeat_interval=self._heartbeat_interval,
-        )
-        configuration = Configuration.of(conf_state)
-        for number, entry in enumerate(entries, 1):
-            if entry.type:
-                outcome = state.membership.apply_change(conf_change_of(entry), entry.index)
-                if not isinstance(outcome, EtcdError):
-                    configuration = configuration.after(outcome)
-                    shown = conf_state_json(configuration.conf_state())
-                    rows.put(META, CONF_STATE, shown)
-            elif entry.data:
-                state.applier.apply(entry.data, entry.index)
-            rows.applied_index, rows.applied_term = entry.index, entry.term
-            state.applier.leases.take_changes()
-            if number % STEP_ENTRIES == 0:
-                _commit(rows)
-        while state.store.is_compaction_due:
-            compaction = Compaction(state.store)
-            while compaction.step(PAGE_ROWS):
-                pass
-        _commit(rows)
-        return rows
+        times = self._election_timeout, self._heartbeat_interval
+        replica = Replica(engine, self._cluster_id, conf_state, *times)
+        for at in range(0, len(entries), STEP_ENTRIES):
+            replica.apply(entries[at : at + STEP_ENTRIES])
+        replica.compact()
+        replica.commit()
+        return replica.rows
 
 
 def _base(engine: Engine, revision: int, entries: Sequence[Entry]) -> Engine:
@@ -363,17 +336,6 @@ def _newest(engine: Engine) -> int:
     for row, _ in rows_of(engine, KEY):
         newest = max(newest, parse_row_key(row)[0])
     return max(newest, revision_of(engine.get(META, SCHEDULED_COMPACTION)))
-
-
-def _commit(rows: Backend) -> None:
-    layer = rows.begin_commit()
-    if layer is None:
-        return
-    rows.engine.begin()
-    for bucket, changes in layer.buckets.items():
-        rows.engine.write(bucket, changes.items())
-    rows.engine.commit()
-    rows.finish_commit()
 
 
 # Verification

@@ -16,6 +16,7 @@ from trioetcd.server.config.flag import (
     integer,
     parse_anything,
     parse_choice,
+    parse_days,
     parse_endpoints,
     parse_origins,
     parse_release,
@@ -220,6 +221,13 @@ AUTH = section(
     count("auth-token-ttl", 300, "Seconds a simple token lives after its last use."),
 )
 
+BACKUP = section(
+    "Backup",
+    text("backup-to", "", "Back up continuously to a shared directory, or s3://BUCKET/PREFIX."),
+    Flag("backup-retention", parse_days, 7 * 86400.0, "How long points stay restorable, as in 7d."),
+    text("backup-key-file", "", "File with a random key that encrypts the backup."),
+)
+
 LOGGING = section(
     "Logging",
     text("logger", "zap", "Logger; only zap is supported."),
@@ -373,6 +381,7 @@ FLAGS: tuple[Flag, ...] = (
     *CLUSTERING,
     *SECURITY,
     *AUTH,
+    *BACKUP,
     *LOGGING,
     *MONITORING,
     *CHECKS,

@@ -88,6 +88,10 @@ class NodeSettings:
     quota_bytes: int = 0  # 0: etcd's default; negative: none
     retention: Retention = field(default_factory=Retention)
 
+    backup_to: str | Path | None = None  # a directory, or s3://BUCKET/PREFIX
+    backup_retention: float = 7 * 86400.0  # for which points stay restorable; 0: for ever
+    backup_key_file: Path | None = None  # its random contents encrypt the backup
+
     max_request_bytes: int = DEFAULT_MAX_REQUEST_BYTES
     max_txn_ops: int = DEFAULT_MAX_TXN_OPS  # in each list of a transaction
     max_learners: int = 1

@@ -175,6 +175,7 @@ def _overridden(
 def build(given: Given) -> ServerConfig:
     """Raises ConfigError, with etcd's messages."""
     checks.check(given)
+    _check_backup(given)
     chosen = feature_gates.all_gates(checks.named_gates(given))
     remarks = [*given.remarks, *checks.remarks(given, chosen)]
     return ServerConfig(
@@ -193,6 +194,20 @@ def build(given: Given) -> ServerConfig:
         gates=chosen,
         remarks=tuple(remarks),
     )
+
+
+def _check_backup(given: Given) -> None:
+    """Check the URL before the command line is logged: a wrong one may contain a secret."""
+    if given.get("backup-to"):
+        from trioetcd.actors.backup.destination import BackupError, parse_location
+
+        try:
+            parse_location(given.get("backup-to"))
+        except BackupError as error:
+            raise ConfigError(f"--backup-to: {error}") from error
+    elif given.get("backup-key-file") or given.is_set("backup-retention"):
+        message = "there is no backup without --backup-to"
+        given.remarks.append(Remark(message, {}))
 
 
 def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
@@ -220,6 +235,9 @@ def _node(given: Given, chosen: Mapping[str, bool]) -> NodeSettings:
             max_snapshots=given.get("max-snapshots"),
             max_wals=given.get("max-wals"),
         ),
+        backup_to=given.get("backup-to") or None,
+        backup_retention=given.get("backup-retention"),
+        backup_key_file=Path(key_file) if (key_file := given.get("backup-key-file")) else None,
         max_request_bytes=given.get("max-request-bytes"),
         max_txn_ops=given.get("max-txn-ops"),
         max_learners=given.get("max-learners"),

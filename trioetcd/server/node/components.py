@@ -5,6 +5,7 @@ This is the only module in which the parts of a member meet.
 
 from __future__ import annotations
 
+import os.path
 import random
 from collections.abc import Callable
 from dataclasses import asdict, dataclass, replace
@@ -81,6 +82,8 @@ if TYPE_CHECKING:
 
 if TYPE_CHECKING:
     from trioetcd.actors.auth.jwt_tokens import JWTTokens
+    from trioetcd.actors.backup.actor import Shipper
+    from trioetcd.actors.backup.archive import Archive
 
 
 CHECKPOINT_SECONDS = 300.0  # between lease checkpoints; etcd's value
@@ -102,6 +105,7 @@ class Seams:
     unix_seconds: Callable[[], float]
     cpus_are_busy: Callable[[], bool] = never
     steady_seconds: Callable[[], float] = trio.current_time  # also counts the time of a suspend
+    backup: tuple[Archive, Worker] | None = None  # the worker abandons calls that hang
 
 
 class Components:
@@ -157,6 +161,7 @@ class Components:
         self._build_repair(log)
         self._build_services(settings, seams)
         self._serve_members(log)
+        self.shipper = _make_shipper(self, seams)
 
     def _build_state(self, settings: NodeSettings, seams: Seams) -> None:
         """Build the replicated state from the backend."""
@@ -474,6 +479,29 @@ class Components:
             await trio.sleep_forever()
         finally:
             self.lessor.follow()
+
+
+def _make_shipper(parts: Components, seams: Seams) -> Shipper | None:
+    if seams.backup is None:
+        return None
+    from trioetcd.actors.backup.actor import Shipper, Source  # only for members with a backup
+
+    source = Source(
+        parts.cluster_id,
+        parts.applier,
+        parts.backend,
+        parts.revision_times,
+        parts.disk,
+        os.path.dirname(parts.log.path),
+        lambda: parts.raft.status.term,
+        parts.reads.current,
+        partial(parts.proposals.propose, "alarm", b""),  # lists the alarms
+        parts.unix_seconds,
+        seams.secrets,
+    )
+    shipper = Shipper(source, *seams.backup, parts.settings.backup_retention, parts.log_to)
+    parts.duties.append(shipper.lead)
+    return shipper
 
 
 # -- Services for clients, built once proposals, reads and permissions exist

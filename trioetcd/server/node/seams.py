@@ -8,19 +8,27 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import trio
 
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.kernel import DedicatedThread, InlineWorker, ThreadWorker, Worker
+from trioetcd.actors.kernel.worker import AbandoningWorker
 from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
+from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support import portability
 from trioetcd.wire.tls.factory import ClientTLS
+
+if TYPE_CHECKING:
+    from trioetcd.actors.backup.archive import Archive
+
+BACKUP_THREADS = 8  # three work at most; the others may hang at a dead destination
 
 
 @asynccontextmanager
@@ -51,6 +59,7 @@ async def real_seams(
             time.time,
             load.is_busy,
             _steady_clock(),
+            _backup(settings),
         )
 
 
@@ -58,6 +67,20 @@ def _steady_clock() -> Callable[[], float]:
     """Trio's clock plus the time for which the system was suspended, during which it stands."""
     running, suspended = trio.lowlevel.current_clock().current_time, portability.suspended_seconds
     return lambda: running() + suspended()
+
+
+def _backup(settings: NodeSettings) -> tuple[Archive, Worker] | None:
+    """Raises StartError."""
+    if not settings.backup_to:
+        return None
+    from trioetcd.actors.backup.archive import open_archive  # only for members with a backup
+    from trioetcd.actors.backup.destination import BackupError
+
+    try:
+        archive = open_archive(str(settings.backup_to), settings.backup_key_file)
+    except BackupError as error:
+        raise StartError(f"cannot back up: {error}") from error
+    return archive, AbandoningWorker(BACKUP_THREADS)
 
 
 def _disk(settings: NodeSettings) -> Disk:

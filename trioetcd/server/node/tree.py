@@ -4,7 +4,7 @@
     ├─ durable                one_for_all, no restarts: the disk, and acknowledged data
     │  ├─ wal  backend  mvcc  raft  snapshotter  repair
     ├─ derived                one_for_one, 5 in 60 s: rebuilt from the store
-    │  ├─ lessor  watch-hub  reads  long-reads  compactor  monitor
+    │  ├─ lessor  watch-hub  reads  long-reads  compactor  monitor  backup
     ├─ peers                  one_for_one, 10 in 60 s: links to other members
     │  └─ links  link-ID …
     ├─ edge                   one_for_one, no restarts: services for clients
@@ -126,6 +126,7 @@ def durable(parts: Components) -> list[Child]:
         parts.hub,
         parts.store,
         parts.revision_times,
+        parts.shipper.backlog.applied if parts.shipper else None,
         parts.ended_leases,
         parts.slow,
         parts.log_to,
@@ -165,7 +166,7 @@ def durable(parts: Components) -> list[Child]:
 
 
 def derived(parts: Components) -> list[Child]:
-    settings = parts.settings
+    settings, shipper = parts.settings, parts.shipper
     lessor = partial(
         run_lessor,
         parts.lessor,
@@ -212,6 +213,7 @@ def derived(parts: Components) -> list[Child]:
         Child("long-reads", partial(run_long_reads, parts.reads), inbox=parts.reads.long_inbox),
         Child("compactor", compactor),
         Child("monitor", monitor, inbox=parts.monitor.inbox),
+        *([Child("backup", shipper.run, stop=shipper.stop)] if shipper else []),
     ]
 
 
@@ -247,6 +249,7 @@ class AppliedListeners:
     hub: WatchHub
     store: Store
     revision_times: RevisionTimes
+    backup: Callable[[int, int, int, list[Entry]], None] | None  # `Backlog.applied`
     ended_leases: EndedLeases
     slow: SlowRequestLog
     log: Log
@@ -256,6 +259,8 @@ class AppliedListeners:
         index, term, revision, changes, conf_state, entries, results = progress
         self.snapshotter.applied(index, term, conf_state)
         self.revision_times.note(index, revision)
+        if self.backup is not None:
+            self.backup(index, term, revision, entries)
         if revision != self._revision:
             self._revision = revision
             if self.store.feed.is_active:  # else there are no watchers

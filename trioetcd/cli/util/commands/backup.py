@@ -90,8 +90,8 @@ def _url(invocation: Invocation, command: str, formats: tuple[str, ...]) -> str:
 
 
 def _chains(archive: Archive, parsed: Parsed) -> list[Chain]:
-    chains, name = archive.chains(), parsed.text("history")
-    return [named_history(chains, name)] if name else chains
+    name = parsed.text("history")
+    return [named_history(archive.chains(skip_newer=True), name)] if name else archive.chains()
 
 
 # -- list

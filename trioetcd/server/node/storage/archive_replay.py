@@ -32,7 +32,7 @@ from trioetcd.actors.backend.buckets import (
 from trioetcd.actors.backend.engine import Row
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backup.archive import Archive, BadFile
-from trioetcd.actors.backup.chain import Chain, Stretch
+from trioetcd.actors.backup.chain import Chain, Stretch, read_chain
 from trioetcd.actors.backup.destination import BackupError
 from trioetcd.actors.backup.layout import SNAPSHOT, File, Position, snapshot_at
 from trioetcd.actors.backup.records import Header
@@ -71,6 +71,7 @@ class Broken(BackupError):
 
     def __init__(self, cause: BadFile, last: Position | None) -> None:
         super().__init__(str(cause))
+        self.cause = cause
         self.last = last
 
 
@@ -244,7 +245,15 @@ class Replay:
                 expected = None if file == stretch.snapshots[-1] else self._summary()
             except BadFile as error:
                 expected = None
-                verdict.faults.append(Broken(error, self._reached))
+                if not self._has_expired(error):
+                    verdict.faults.append(Broken(error, self._reached))
+
+    def _has_expired(self, error: BadFile) -> bool:
+        """Whether retention has removed a file since the history was listed."""
+        if not error.is_missing:
+            return False
+        files = read_chain(self._archive.destination, self._history).files
+        return bool(files) and error.file.start.index < files[0].end.index
 
     def _summary(self) -> dict[str, object]:
         state = self.replica.state

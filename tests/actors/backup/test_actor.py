@@ -1,0 +1,331 @@
+"""The backup actor in the simulator: what it ships can be restored, whatever fails meanwhile."""
+
+import shutil
+from dataclasses import replace
+from functools import partial
+
+import pytest
+import trio
+
+from tests.actors.backup.world import World
+from trioetcd.actors.backup import actor, backlog
+from trioetcd.actors.backup.layout import LOG, SNAPSHOT
+from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.cli.errors import CommandFailed
+from trioetcd.cli.moments import At
+from trioetcd.testing import member as simulated_member
+from trioetcd.testing.member import EPOCH_SECONDS
+
+SHORT_LOG = Retention(snapshot_count=10, catchup_entries=2, max_wals=1)
+
+
+@pytest.fixture
+def world(tmp_path) -> World:
+    return World(tmp_path / "archive")
+
+
+def count(world: World, kind: str) -> int:
+    return sum(file.kind == kind for file in world.chain.files)
+
+
+async def cause_faults(world: World, rounds: int) -> None:
+    cluster, rng = world.cluster, world.cluster.generator()
+    for _ in range(rounds):
+        await trio.sleep(rng.uniform(0.5, 2))
+        leader = await cluster.leader(60)
+        world.worker.state = rng.choice(("up", "up", "down", "hanging"))
+        await trio.sleep(rng.random())
+        rng.choice((leader.kill, leader.lose_power, leader.stop, partial(leader.pause, 3)))()
+        await trio.sleep(rng.uniform(1, 4))
+        world.worker.state = "up"
+        await leader.repair()
+        if rng.random() < 0.5:
+            world.worker.finish_late_calls()
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_every_revision_is_restored_after_leader_changes_and_outages(world, seed, monkeypatch):
+    monkeypatch.setattr(actor, "CHECK_INTERVAL", 5.0)  # so that files are merged
+    monkeypatch.setattr(actor, "SNAPSHOT_INTERVAL", 12.0)
+    monkeypatch.setattr(actor, "PART_BYTES", 2000)
+
+    async def play(world):
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(world.work)
+            await cause_faults(world, 5)
+            nursery.cancel_scope.cancel()
+        await trio.sleep(15)
+        world.worker.finish_late_calls()
+
+    catchup = Retention(snapshot_count=20, catchup_entries=100, max_wals=0)
+    world.run(seed, play, retention=catchup, real_storage=seed == 0)
+    [stretch] = world.chain.stretches  # no gap
+    assert stretch.end.revision == max(world.states) > 50
+    assert len(stretch.snapshots) > 1
+    world.check()
+
+
+def test_a_write_is_archived_within_a_second(world):
+    async def play(world):
+        async with world.client() as client:
+            for _ in range(10):
+                revision = (await client.put("a", "b")).revision
+                await trio.sleep(0.8 + world.cluster.rng.random() / 5)
+                assert world.chain.head.revision == revision
+
+    world.run(1, play)
+
+
+@pytest.mark.parametrize("end", ["kill", "stop"])
+def test_a_lone_member_continues_without_a_gap_after_a_restart(world, end):
+    async def play(world):
+        [member] = world.cluster.members
+        await world.write(5)
+        async with world.client() as client:
+            world.worker.state = "down" if end == "kill" else "up"
+            for _ in range(30):
+                revision = (await client.put("a", "b")).revision
+        getattr(member, end)()
+        await member.ended()
+        assert (world.chain.head.revision == revision) == (end == "stop")
+        world.worker.state = "up"
+        member.boot()
+        await world.cluster.until_serving(10)
+        await world.write(5)
+
+    world.run(2, play, members=1, retention=replace(SHORT_LOG, max_wals=5))
+    assert (len(world.chain.stretches), count(world, SNAPSHOT)) == (1, 1)
+    world.check()
+
+
+def test_an_idle_cluster_writes_nothing_and_is_not_behind(world):
+    async def play(world):
+        await world.write(3)
+        files = world.files
+        await trio.sleep(100)
+        status = await world.status()
+        assert (world.files, status.errors) == (files, {})
+        assert trio.current_time() - status.current_at < 1
+
+    world.run(3, play, members=1)
+
+
+def test_an_idle_leader_notices_that_the_destination_is_gone(world):
+    async def play(world):
+        await world.write(3)
+        world.directory.rename(world.directory.with_name("away"))
+        await trio.sleep(actor.CHECK_INTERVAL + 20)
+        status = await world.status()
+        assert "no such file" in status.errors["shipping"]
+        assert trio.current_time() - status.current_at > 15
+        assert not world.directory.exists()  # it would hide the real one
+
+    world.run(3, play, members=1)
+
+
+@pytest.mark.parametrize("state", ["down", "hanging"])
+def test_a_gap_is_recorded_when_the_log_has_moved_on(world, state, monkeypatch):
+    monkeypatch.setattr(backlog, "MAX_BYTES", 20_000)
+
+    async def play(world):
+        nonlocal before
+        before = await world.write(5)
+        world.worker.state = state
+        began = trio.current_time()
+        await world.write(100, size=2000)
+        assert trio.current_time() - began < 5  # clients do not wait
+        assert not (await world.cluster.leader()).node.parts.shipper.backlog._entries
+        world.worker.state = "up"
+        await trio.sleep(10)
+        await world.write(5)
+        assert (await world.status()).gaps == 1
+
+    before = 0
+    world.run(4, play, members=1, retention=SHORT_LOG)
+    first, second = world.chain.stretches
+    assert second.gap.start == first.end
+    assert before <= first.end.revision < before + 50 < second.start.revision
+    with pytest.raises(CommandFailed, match=r"revision \d+ is in a gap of the archive, between"):
+        world.state_at(before + 50)
+    world.check()
+
+
+def test_a_full_backlog_is_read_from_the_log(world, monkeypatch):
+    monkeypatch.setattr(backlog, "MAX_BYTES", 3000)
+    world.run(5, lambda world: world.write(100), members=1)
+    assert [stretch.end.revision for stretch in world.chain.stretches] == [101]
+    world.check(5)
+
+
+def test_a_hanging_destination_does_not_keep_a_member_from_stopping(world):
+    async def play(world):
+        [member] = world.cluster.members
+        world.worker.state = "hanging"
+        await world.write(3)
+        member.stop()
+        with trio.fail_after(actor.FAREWELL + 1):
+            await member.ended()
+
+    world.run(6, play, members=1)
+
+
+@pytest.mark.parametrize("lost", ["*", "*.db", "*.log"])
+def test_a_leader_repairs_an_archive_that_has_lost_files(world, lost):
+    async def play(world):
+        await world.write(4, pause=1)
+        for path in list(world.directory.glob(f"*/{lost}"))[: None if lost == "*" else 1]:
+            path.unlink()
+        await trio.sleep(actor.CHECK_INTERVAL + 5)
+
+    world.run(7, play, members=1)
+    assert world.state_at(None) == (5, world.states[5])
+
+
+def test_retention_keeps_every_point_of_its_period_and_merges_files(world):
+    async def play(world):
+        async with world.client() as client:
+            for number in range(200):
+                moments[(await client.put("a", str(number))).revision] = trio.current_time()
+                await trio.sleep(0.6)
+
+    moments = {}
+    world.run(8, play, members=1, backup_retention=40.0)
+    [stretch] = world.chain.stretches
+    first, end = stretch.snapshots[0].end.revision, max(moments.values())
+    assert 40 <= end - moments[first] <= 40 + 20 + 10 + 2  # a snapshot's and a listing's interval
+    assert count(world, LOG) < (stretch.end.revision - first) / 2
+    assert len(world.files) == len(world.chain.files)
+    world.check()
+    with pytest.raises(CommandFailed, match="before the archive's start"):
+        world.state_at(first - 5)
+
+
+def test_a_merge_that_is_interrupted_at_any_step_loses_nothing(world, monkeypatch):
+    run, checked = world.worker.run, []
+
+    async def checking(function, *args):
+        result = await run(function, *args)
+        if function.__name__ in ("put", "delete"):
+            checked.append(world.state_at(5))
+        return result
+
+    async def play(world):
+        await world.write(10, pause=0.6)
+        monkeypatch.setattr(world.worker, "run", checking)
+        await trio.sleep(actor.CHECK_INTERVAL)
+
+    world.run(9, play, members=1)
+    assert len(checked) > 8
+    assert all(found == (5, world.states[5]) for found in checked)
+    assert count(world, LOG) == 2
+
+
+def test_a_second_cluster_with_the_same_ids_and_requests_gets_its_own_history(world):
+    world.run(10, lambda world: world.write(5), members=1)
+    [first], states = world.archive.chains(), world.states
+    contents = {path: path.read_bytes() for path in world.files}
+
+    async def play(world):
+        await world.write(8)
+        world.worker.state = "up"
+        await trio.sleep(20)
+
+    world.worker.state = "down"  # until its log has the indexes of the first
+    world.run(11, play, members=1, backup_retention=2.0)
+    histories = [chain.history for chain in world.archive.chains()]
+    assert [history.cluster_id for history in histories] == [first.history.cluster_id] * 2
+    assert {path: path.read_bytes() for path in contents} == contents
+    assert world.state_at(4, first.history.id) == (4, states[4])
+
+
+def test_a_member_without_the_key_writes_nothing_next_to_an_encrypted_archive(tmp_path):
+    (tmp_path / "key").write_text("k" * 32)
+    world = World(tmp_path / "archive", str(tmp_path / "key"))
+
+    async def play(world):
+        [member] = world.cluster.members
+        await world.write(3)
+        member.stop()
+        await member.ended()
+        files = world.files
+        member.backup = World(world.directory).archive, world.worker
+        member.boot()
+        await world.cluster.until_serving(10)
+        await world.write(3)
+        assert "has no --backup-key-file" in (await world.status()).errors["shipping"]
+        assert world.files == files
+
+    world.run(13, play, members=1)
+    world.check()
+
+
+def test_directories_that_are_local_to_each_member_hold_restorable_archives(world, tmp_path):
+    async def play(world):
+        for member in world.cluster.members:
+            member.backup = World(tmp_path / member.name).archive, world.worker
+            member.stop()
+            await member.repair()
+            await world.cluster.until_serving(10)
+        for _ in range(3):
+            await trio.sleep(3)
+            leader = await world.cluster.leader()
+            latest[leader.name] = await world.write(3)
+            leader.kill()
+            await trio.sleep(5)
+            await leader.repair()
+
+    latest = {}
+    world.run(14, play)
+    assert len(latest) > 1
+    for name, revision in latest.items():
+        assert World(tmp_path / name).state_at(revision) == (revision, world.states[revision])
+
+
+def test_a_time_restores_changes_that_have_no_revision(world):
+    async def play(world):
+        unix_seconds = (await world.cluster.leader()).node.parts.unix_seconds
+        async with world.client() as client:
+            for name in ("a", "b", "c"):
+                await client.auth.add_user(name, "password")
+                await trio.sleep(0.3)
+                times.append(unix_seconds())
+                await trio.sleep(0.3)
+        await trio.sleep(1)
+
+    times = []
+    world.run(15, play, members=1)
+    assert [len(world.state_at(At(time))[1][1][1]) for time in times] == [1, 2, 3]
+
+
+def test_a_clock_that_is_a_day_ahead_for_three_seconds_harms_neither_times_nor_files(
+    world, monkeypatch
+):
+    async def play(world):
+        for jump in (0, 0, 86400, 0, 0):
+            monkeypatch.setattr(simulated_member, "EPOCH_SECONDS", EPOCH_SECONDS + jump)
+            revision = await world.write(4, pause=0.5)
+            unix_seconds = (await world.cluster.leader()).node.parts.unix_seconds
+            revisions[unix_seconds() - jump - 0.5] = revision
+
+    revisions = {}
+    monkeypatch.setattr(actor, "CHECK_INTERVAL", 1.0)
+    world.run(16, play, members=1, backup_retention=3600.0)
+    assert {time: world.state_at(At(time))[0] for time in revisions} == revisions
+
+
+def test_a_restore_follows_files_that_are_merged_meanwhile(world, tmp_path):
+    async def play(world):
+        await world.write(12, pause=0.6)
+        shutil.copytree(world.directory, tmp_path / "before")
+        await trio.sleep(actor.CHECK_INTERVAL)
+
+    world.run(17, play, members=1)
+    before = World(tmp_path / "before")
+    chain, [stretch] = before.chain, before.chain.stretches
+    batches = before.archive.entries(chain, stretch.start, stretch.end.index)
+    entries = [entry for _ in range(3) for entry in next(batches)[2]]
+    shutil.rmtree(before.directory)
+    world.directory.rename(before.directory)
+    entries += [entry for _, _, batch in batches for entry in batch]
+    expected = range(stretch.start.index + 1, stretch.end.index + 1)
+    assert [entry.index for entry in entries] == list(expected)

@@ -1,0 +1,296 @@
+"""`trioetcd util backup`, on the archive of a simulated member."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import trio
+
+from tests.actors.backup.world import World
+from trioetcd import NodeSettings, open_node
+from trioetcd.actors.backup import actor, retention
+from trioetcd.actors.backup.layout import SNAPSHOT
+from trioetcd.cli.moments import format_time
+from trioetcd.client import put
+from trioetcd.errors import Compacted
+from trioetcd.server.node.storage import archive_replay
+
+LAST = 12  # the revision of a transaction; each one before it is a put, a second after the other
+
+
+def shipped(directory: Path, key_file: str = "", seed: int = 1) -> World:
+    async def play(world):
+        await world.write(LAST - 2, pause=1)
+        async with world.client() as client:
+            await client.auth.add_user("someone", "password")
+            await client.txn(then=[put("t/1", "a visible value"), put("t/2", "y")])
+        await trio.sleep(1)
+
+    world = World(directory, key_file)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(actor, "SNAPSHOT_INTERVAL", 7.0)
+        world.run(seed, play, members=1)
+    return world
+
+
+@pytest.fixture(scope="module")
+def original(tmp_path_factory) -> World:
+    return shipped(tmp_path_factory.mktemp("original") / "archive")
+
+
+@pytest.fixture
+def world(original, tmp_path) -> World:
+    copied = World(shutil.copytree(original.directory, tmp_path / "archive"))
+    copied.states = original.states
+    return copied
+
+
+@pytest.fixture
+def restore(run, world, tmp_path):
+    """Restores to a file, and returns its revision, or else the error."""
+
+    def revision_of(*flags):
+        done = run("backup", "restore", world.directory, f"--output={tmp_path}/out.db", *flags)
+        if done.status:
+            return done.err.partition("Error: ")[2]
+        return run("snapshot", "status", tmp_path / "out.db", "-w=json").json["revision"]
+
+    return revision_of
+
+
+def path_of(world, file) -> Path:
+    return world.directory / world.chain.history.path(file)
+
+
+def flip(path: Path) -> None:
+    data = bytearray(path.read_bytes())
+    data[len(data) // 2] ^= 1
+    path.write_bytes(data)
+
+
+def test_list_shows_ranges_whose_ends_can_be_restored(run, world, restore):
+    (world.directory / "notes.txt").touch()
+    (world.directory / "lost+found").mkdir()
+    (world.files[0].parent / ".DS_Store").touch()
+    [history] = run("backup", "list", world.directory, "-w=json").json["histories"]
+    [span] = history["spans"]
+    assert (span["state"], span["from"]["revision"], span["to"]["revision"]) == (
+        "restorable",
+        1,
+        LAST,
+    )
+    assert f"restorable  revisions 1 to {LAST}, " in run("backup", "list", world.directory).out
+    assert span["to"]["time"] in run("backup", "list", world.directory, "-w=table").out
+    assert restore(f"--at={span['from']['time']}") <= 2
+    assert restore(f"--at={span['to']['time']}") == LAST
+
+
+def test_verify_compares_hashes_and_snapshots(run, world):
+    done = run("backup", "verify", world.directory, "-w=json")
+    [result] = done.json["histories"]
+    assert (done.status, result["faults"]) == (0, [])
+    assert result["snapshots"] > 1
+    assert result["hashes"] >= LAST - 3
+    assert run("backup", "verify", world.directory).out.endswith(" is whole\n")
+
+
+def test_verify_notices_a_replay_that_differs(run, world, monkeypatch):
+    monkeypatch.setattr("trioetcd.actors.auth.store.AuthStore._changed", lambda _: None)
+    done = run("backup", "verify", world.directory)
+    assert f"differs from the hash recorded at revision {LAST}" in done.err
+
+
+def test_verify_notices_a_snapshot_that_the_entries_do_not_lead_to(run, world, monkeypatch):
+    monkeypatch.setattr(archive_replay.Replay, "_check", lambda *_: None)
+    monkeypatch.setattr(archive_replay.Replay, "_room", lambda *_: 0)
+    assert "lead to other keys" in run("backup", "verify", world.directory).err
+
+
+async def test_a_restored_member_has_a_later_revision_and_no_history(run, world, tmp_path):
+    done = run("backup", "restore", world.directory, f"--data-dir={tmp_path}/data")
+    assert f"restored revision {LAST} " in done.out
+    assert "replaying entries" in done.err
+    settings = NodeSettings(data_dir=tmp_path / "data")
+    async with open_node(settings) as node, node.client() as client:
+        assert node.parts.store.revision == LAST + 10**9
+        assert (await client.get("t/2")).value == b"y"
+        assert await client.auth.users() == ["someone"]
+        with pytest.raises(Compacted):
+            await client.get("t/2", revision=LAST)
+
+
+@pytest.mark.parametrize("flag", ["--bump-revision=0", "--mark-compacted=false"])
+async def test_without_a_bump_a_restored_member_has_the_hash_of_the_original(
+    run, world, tmp_path, flag
+):
+    run("backup", "restore", world.directory, f"--data-dir={tmp_path}/data", "--revision=9", flag)
+    async with open_node(NodeSettings(data_dir=tmp_path / "data")) as node, node.client() as client:
+        assert (await client.maintenance.hash_keys()).hash == world.states[9][0].value
+
+
+def test_etcd_restores_the_output_and_the_snapshots_of_an_archive(world, restore, tmp_path):
+    etcdctl = shutil.which("etcdctl") or pytest.skip("needs etcdctl")
+    assert restore("--revision=5") == 5
+    for number, path in enumerate([tmp_path / "out.db", *world.directory.glob("*/*.db")]):
+        command = [etcdctl, "snapshot", "restore", path, f"--data-dir={tmp_path}/go{number}"]
+        subprocess.run(command, check=True, capture_output=True, env={"ETCDCTL_API": "3"})
+
+
+@pytest.mark.parametrize("harm", [flip, Path.unlink, lambda path: path.write_bytes(b"")])
+def test_a_bad_log_is_named_with_the_last_point_before_it(run, world, restore, harm):
+    file = world.chain.stretches[0].logs[-2]
+    path = path_of(world, file)
+    harm(path)
+    last = f"can be restored is revision {file.start.revision} ("
+    latest = f"--at={format_time(world.chain.head.time)}"
+    for message in (
+        restore(),
+        restore(latest),
+        restore(f"--revision={file.end.revision}"),
+        run("backup", "verify", world.directory).err,
+    ):
+        assert str(path) in message
+        assert last in message
+    assert restore(f"--revision={file.start.revision}") == file.start.revision
+
+
+def test_a_time_in_a_damaged_last_file_is_not_answered_with_older_data(world, restore):
+    path = path_of(world, world.chain.stretches[0].logs[-1])
+    flip(path)
+    assert str(path) in restore(f"--at={format_time(world.chain.head.time)}")
+
+
+def test_a_later_snapshot_bridges_a_missing_log(run, world, restore):
+    path = path_of(world, world.chain.stretches[0].logs[1])
+    path.unlink()
+    assert restore() == LAST
+    assert path.name in run("backup", "list", world.directory).out
+    assert run("backup", "verify", world.directory).status == 1
+
+
+@pytest.mark.parametrize("command", [["verify"], ["restore", "--output=out.db"]])
+def test_retention_during_a_command_does_no_harm(run, world, monkeypatch, tmp_path, command):
+    """The command lists the archive before the last snapshot, and retention then goes up to it."""
+    chain, load = world.chain, archive_replay.Replay._load
+    last = path_of(world, chain.stretches[0].snapshots[-1])
+    aside = last.rename(tmp_path / "aside")
+
+    def loading(replay, file):
+        position = load(replay, file)
+        if aside.exists():
+            aside.rename(last)
+            for old in retention.expired(chain, chain.head.time + 10, 1):
+                path = world.directory / chain.history.path(old)
+                path.unlink()
+        return position
+
+    monkeypatch.setattr(archive_replay.Replay, "_load", loading)
+    monkeypatch.chdir(tmp_path)
+    done = run("backup", *command, world.directory)
+    assert done.status == 0, done.err
+    assert world.chain.stretches[0].snapshots[0].name == last.name != chain.files[0].name
+
+
+def test_an_earlier_snapshot_replaces_a_damaged_one(run, world, restore):
+    *earlier, last = (path_of(world, one) for one in world.chain.files if one.kind == SNAPSHOT)
+    flip(last)
+    assert restore() == LAST
+    assert f"{last} is damaged" in run("backup", "verify", world.directory).err
+    for path in (*earlier, last):
+        path.unlink()
+    assert f"{earlier[0]} is missing, or its upload has not finished; no earlier" in restore()
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        (["--revision=99"], f"after the archive's end, revision {LAST}"),
+        (["--revision=0"], "before the archive's start"),
+        (["--at=1960-01-01T00:00:00Z"], "before the archive's start, revision 1"),
+        (["--at=2999-01-01T00:00:00+02:00"], "in the future"),
+        (["--at=2023-11-14 22:13:25"], "needs its zone"),
+        (["--at=5"], "give --revision 5"),
+        (["--at="], "no time such as"),
+        (["--at=1m-ago", "--revision=3"], "not both"),
+        (["--history=nope"], "there is no history 'nope', only:"),
+        (["--data-dir=x"], "give --data-dir to `snapshot restore`"),
+        (["--output=/no/such/file"], "in an existing directory"),
+        (["--backup-key-file=/no/such/key"], "key file /no/such/key: no such file"),
+    ],
+)
+def test_mistakes_are_named(restore, flags, message):
+    assert message in restore(*flags)
+
+
+def test_a_data_directory_in_use_is_refused_before_the_replay(run, world):
+    done = run("backup", "restore", world.directory, f"--data-dir={world.directory}")
+    assert done.err == f'Error: data-dir "{world.directory}" not empty or could not be read\n'
+
+
+def test_places_without_an_archive_are_named(run, world, tmp_path):
+    assert "no such file or directory" in run("backup", "list", tmp_path / "typo").err
+    assert "has no backup" in run("backup", "list", tmp_path).err
+    assert "give the folder above it" in run("backup", "list", world.files[0].parent).err
+    (world.directory / "v2-1-2-other").mkdir()
+    assert "newer layout" in run("backup", "list", world.directory).err
+    assert run("backup", "list", world.directory, f"--history={world.files[-1].parent.name}").out
+
+
+def test_an_encrypted_archive_needs_its_key(run, tmp_path):
+    for name in ("key", "wrong"):
+        (tmp_path / name).write_text(name * 20)
+    world = shipped(tmp_path / "archive", str(tmp_path / "key"))
+    assert not any(
+        b"visible" in path.read_bytes() or b"someone" in path.read_bytes() for path in world.files
+    )
+    assert "encrypted with key" in run("backup", "list", world.directory).out
+    for command in (["verify"], ["restore", f"--output={tmp_path}/out.db"]):
+        words = ["backup", *command, world.directory]
+        assert "give --backup-key-file" in run(*words).err
+        assert "wrong key" in run(*words, f"--backup-key-file={tmp_path}/wrong").err
+        assert run(*words, f"--backup-key-file={tmp_path}/key").status == 0
+
+
+async def archived(settings: NodeSettings, puts: int = 1) -> None:
+    async with open_node(settings) as node, node.client() as client:
+        for _ in range(puts):
+            await client.put("new", "cluster")
+        if not settings.backup_to:
+            return
+        now = trio.current_time()
+        with trio.fail_after(60):
+            while (node.parts.shipper.status.current_at or now) <= now:  # noqa: ASYNC110
+                await trio.sleep(0.05)
+
+
+async def test_a_restored_cluster_succeeds_the_original(run, world, restore, tmp_path):
+    run("backup", "restore", world.directory, f"--data-dir={tmp_path}/data", "--revision=5")
+    await archived(NodeSettings(data_dir=tmp_path / "data", backup_to=str(world.directory)))
+    assert (restore(), restore("--revision=7")) == (10**9 + 6, 7)
+    done = run("backup", "restore", world.directory, f"--data-dir={tmp_path}/again", "--revision=3")
+    assert "using history" in done.err
+    assert "raise --bump-revision" in done.err
+
+
+async def test_a_cluster_that_has_started_without_data_does_not_hide_the_backup(
+    run, world, restore
+):
+    first = world.chain.history.id
+    await archived(NodeSettings(backup_to=str(world.directory)))
+    assert "choose a history with --history" in restore()
+    assert restore(f"--history={first}") == LAST
+    assert len(json.loads(run("backup", "list", world.directory, "-w=json").out)["histories"]) == 2
+
+
+async def test_a_data_directory_that_is_copied_back_begins_a_history(tmp_path):
+    """It reaches the archive's index in the same term, with the same keys and values."""
+    data, copy, world = tmp_path / "data", tmp_path / "copy", World(tmp_path / "archive")
+    await archived(NodeSettings(data_dir=data, backup_to=world.directory))
+    shutil.copytree(data, copy)
+    await archived(NodeSettings(data_dir=data, backup_to=world.directory), puts=3)
+    assert world.chain.head.revision == 5
+    await archived(NodeSettings(data_dir=copy), puts=6)
+    await archived(NodeSettings(data_dir=copy, backup_to=world.directory))
+    assert sorted(chain.head.revision for chain in world.archive.chains()) == [5, 9]
