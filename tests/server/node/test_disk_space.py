@@ -118,6 +118,17 @@ async def test_fast_writers_are_stopped_in_time_and_reclaim_lets_them_continue(t
         assert "no space for a copy" in (await terminal.run("reclaim")).out
 
 
+@pytest.mark.parametrize("name", ["incoming.lmdb", "db.lmdb.damaged", "other"])
+async def test_a_second_database_may_use_the_space_of_the_copy(tmp_path, name):
+    disk = SmallDisk(tmp_path, 256 * MIB)
+    async with opened(disk) as (node, _, client):
+        await client.put("a", VALUE)
+        disk.others = await slack(node) - 16 * MIB - MIB // 2  # a little more than the margin
+        assert node.parts.disk_space.room() > 0
+        (tmp_path / "member" / "snap" / name).write_bytes(VALUE)
+        assert (node.parts.disk_space.room() > 0) == (name != "other")
+
+
 def test_a_follower_whose_disk_is_filled_stops_writes_until_it_has_room():
     async def program(cluster):
         leader = cluster._members[await cluster.wait_leader()]

@@ -62,6 +62,7 @@ def grouped(findings: Sequence[Finding], members: Sequence[MemberFacts]) -> list
 
 
 def _merged(group: list[tuple[str, Finding]], before: str, after: str) -> Finding:
+    group = sorted(group, key=lambda one: one[0])
     verb = next((one for one in _PLURALS if not before and after.startswith(one)), "")
     names = ", ".join(dict.fromkeys(name for name, _ in group))
     what = before + names + _PLURALS.get(verb, "") + after.removeprefix(verb)

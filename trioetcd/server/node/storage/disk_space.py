@@ -17,7 +17,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.backend.lmdb_engine import INCOMING_NAME, KEPT_SUFFIX
+from trioetcd.actors.backend.lmdb_engine import DAMAGED_SUFFIX, INCOMING_NAME, KEPT_SUFFIX
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.disk import Disk, Space
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
@@ -122,14 +122,14 @@ class DiskSpace:
         return UNLIMITED if usage is None else min(usage.room()) - self._proposed_bytes()
 
     def _has_copy(self) -> bool:
-        """Whether a second database takes the space of the copy for a while."""
+        """Whether a second database takes the space of the copy, and can give it back."""
         engine = self._backend.backend.engine
         return (
             self._backend.is_defragmenting
             or engine.has_unused_files()
             or engine.readers() > 1  # a slow snapshot is copied
             or any(
-                name == INCOMING_NAME or name.endswith(KEPT_SUFFIX)
+                name == INCOMING_NAME or name.endswith((KEPT_SUFFIX, DAMAGED_SUFFIX))
                 for name in self._disk.list(self._directory)
             )
         )
