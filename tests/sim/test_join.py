@@ -21,6 +21,7 @@ from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node import node as node_module
 from trioetcd.server.node.storage.recovery import StartError
+from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
@@ -287,6 +288,33 @@ def test_a_join_with_a_wrong_peer_url_can_be_repeated_with_the_right_one(is_inte
         assert await roles(cluster) == ["m1", "new"]
 
     run_scenario(6, play, members=1)
+
+
+def test_a_join_that_was_killed_during_its_snapshot_and_then_removed_can_be_repeated():
+    async def play(cluster: Cluster) -> None:
+        await cluster.until_serving(SECONDS)
+        async with library(cluster, *cluster.members) as client:
+            for number in range(30):
+                await client.put(str(number), bytes(1000))
+            await trio.sleep(5)
+            cluster.network.change("m1", "new", Route(delay=0.1))
+            member = cluster.add(joining("new"))
+            member.boot()
+            with trio.fail_after(SECONDS):
+                await sending.wait()
+            await kill(member)
+            [learner] = (one for one in await client.cluster.members() if one.is_learner)
+            await client.cluster.remove(learner.id)
+            await trio.sleep(5)
+        assert await outcome(member) == ""
+
+    def logged(line: str) -> None:
+        if "receiving database snapshot" in line:
+            sending.set()
+
+    sending, retention = trio.Event(), Retention(snapshot_count=10, catchup_entries=1)
+    first = replace(simple_settings(1)[0], joinable=True, retention=retention)
+    run_cluster(15, play, lambda rng: [first], Trace(logged))
 
 
 def test_a_learner_that_stays_one_is_named_as_the_obstacle():

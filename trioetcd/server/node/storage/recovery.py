@@ -73,12 +73,15 @@ class Storage:
 
     @property
     def is_blank(self) -> bool:
-        """Whether the member has joined, but has never received a message from its cluster."""
-        return not (self.hard_state.term or self.entries or self.backend.applied_index)
+        """Whether the member has joined, but has never received data from its cluster."""
+        return not (self.entries or self.snapshot.index or self.backend.applied_index)
 
     def rejoin(self, joining: Joining) -> None:
         """Give a blank storage the ids of another attempt to join.  Blocks; raises StartError."""
+        if joining.member_id == self.member_id:
+            return  # its vote has to stay
         self.member_id, self.cluster_id = joining.member_id, joining.cluster_id
+        self.hard_state = HardState()
         metadata = etcdserverpb.Metadata(NodeID=self.member_id, ClusterID=self.cluster_id)
         try:
             position = SnapshotRecord(*self.snapshot)
