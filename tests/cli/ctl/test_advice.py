@@ -211,11 +211,9 @@ def test_every_command_that_is_named_exists_with_its_flags():
                 flags = {**flags, **command.inherited, **command.flags}
             else:
                 flags = {**flags, **command.flags}
-            if "member add" in step and command.name == "member add":
-                given = parse_flags(flags, words)
-                assert given.arguments[2] in ("m 3", "NAME"), step
+            parse_flags(flags, words)
             seen.add(command.name)
-    assert {"reclaim", "member remove", "member add", "member promote", "del"} <= seen
+    assert {"reclaim", "member remove", "member promote", "del"} <= seen
 
 
 # What a shell needs

@@ -6,7 +6,6 @@ Pure: facts in, findings out.  Limits are those of etcd's alert rules where it h
 from __future__ import annotations
 
 import datetime
-import shlex
 from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -276,7 +275,7 @@ def _membership(facts: ClusterFacts) -> Iterator[Finding]:
             Severity.ADVICE if added.isLearner else Severity.WARNING,
             f"a {kind} at {', '.join(added.peerURLs)} was added and has never started",
             f"it {counts} for the majority",
-            ("# start it with --initial-cluster-state existing", *back),
+            ("# start it with --join, or with the variables that `member add` printed", *back),
         )
     for one in facts.members:
         if one.is_learner:
@@ -385,24 +384,13 @@ def _promote(one: MemberFacts, facts: ClusterFacts) -> str:
     return command if is_ready else f"# once it has caught up: {command}"
 
 
-def _add(one: MemberFacts) -> str:
-    """The command that adds the member again, under a new id."""
-    if not one.peer_urls:
-        return "trioetcd ctl member add NAME --peer-urls=URL"
-    learner = " --learner" if one.is_learner else ""
-    urls = shlex.quote(",".join(one.peer_urls))
-    return f"trioetcd ctl member add {shlex.quote(one.name)} --peer-urls={urls}{learner}"
-
-
 def _rejoin_steps(one: MemberFacts) -> tuple[str, ...]:
     """Steps by which a member rejoins with an empty data directory.
 
     They are comments, because a user who pastes all lines must not run them.
     """
-    return (
-        f"#   {_remove(one.member_id)} && {_add(one)}",
-        "#   and start it without data, with --initial-cluster-state existing",
-    )
+    how = "as a new learner" if one.is_learner else "with --join and another member's client URL"
+    return (f"#   {_remove(one.member_id)}", f"#   and start it without data, {how}")
 
 
 def _p99(one: MemberFacts, name: str) -> float | None:
