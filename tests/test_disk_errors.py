@@ -21,7 +21,7 @@ import os
 import re
 import shutil
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, contextmanager
 from hashlib import sha256
 from pathlib import Path
 from typing import NamedTuple
@@ -35,6 +35,7 @@ from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backend import lmdb_engine
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
+from trioetcd.actors.backup.destination import DestinationError, Directory
 from trioetcd.actors.raft.types import (
     ConfState,
     Entry,
@@ -306,6 +307,30 @@ def with_file(name: str) -> Callable[[Path], None]:
     return lambda root: write_tree(root, {name: b"old\n"})
 
 
+def archive_small(root: Path) -> None:
+    with as_os_error():
+        Directory(str(root)).put("history/file", b"entries")
+
+
+def archive_large(root: Path) -> None:
+    with as_os_error():
+        upload = Directory(str(root)).begin("history/file")
+        upload.write(b"one part")
+        upload.write(b"another")
+        upload.finish()
+
+
+@contextmanager
+def as_os_error():
+    try:
+        yield
+    except DestinationError as error:
+        raise error.__cause__ from None
+
+
+ARCHIVED = contents_of("history/file")
+
+
 class Operation(NamedTuple):
     prepare: Callable[[Path], None]
     run: Callable[[Path], object]
@@ -361,6 +386,10 @@ OPERATIONS = {
         lambda root: self_signed(root / "tls", ["localhost"], 1, NOW),
         lambda root: [(root / "tls" / name).exists() for name in ("key.pem", "cert.pem")],
         "fffRRf",
+    ),
+    "backup: a small file": Operation(with_file("history/file"), archive_small, ARCHIVED, "dRf"),
+    "backup: a file in parts": Operation(
+        with_file("history/file"), archive_large, ARCHIVED, "ddRf"
     ),
     "snapshot save": Operation(with_file("backup"), save_backup, contents_of("backup"), "fRf"),
     "audit log": Operation(with_file("audit"), write_audit_line, contents_of("audit"), "d"),

@@ -118,6 +118,25 @@ groups:
           summary: "less than half of the database file of {{ $labels.instance }} is in use"
           remedy: "trioetcd ctl defrag"
 
+      - alert: EtcdBackupStopped
+        expr: |
+          max(trioetcd_backup_lag_seconds{job="etcd"}) > 60
+          or (count(trioetcd_backup_info{job="etcd"})
+            unless count(trioetcd_backup_lag_seconds{job="etcd"}))
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "the continuous backup is more than a minute behind, or no leader writes it"
+          remedy: "trioetcd ctl doctor"
+
+      - alert: EtcdBackupFailing
+        expr: increase(trioetcd_backup_failures_total{job="etcd"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to reach the backup's destination or to tidy it"
+          remedy: "trioetcd ctl doctor"
+
       - alert: EtcdSlowNetwork
         expr: |
           histogram_quantile(0.99, sum by (instance, To, le) (

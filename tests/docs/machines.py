@@ -147,7 +147,8 @@ def make_machines(home: Path) -> dict[str, Machine]:
     _run("ip", "link", "add", "between", "type", "bridge")
     _run("ip", "link", "set", "between", "up")
     hosts = "".join(f"10.0.0.{at} {name}\n" for at, name in enumerate(NAMES, 1))
-    _run("mount", "--bind", str(home), "/mnt")  # for scp
+    home.chmod(0o755)
+    _run("mount", "--bind", str(home), "/mnt")  # for scp, and as the mount that all machines share
     machines = {}
     for at, name in enumerate(NAMES, 1):
         machines[name] = Machine(name, f"10.0.0.{at}", home / name)

@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import subprocess
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -16,7 +17,10 @@ from tests.architecture.source import ROOT
 from tests.server.metrics.test_page import scrape
 from tests.server.peer.cluster import three_members
 from trioetcd.actors.apply.alarms import NOSPACE
+from trioetcd.actors.backup.archive import open_archive
+from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal.disk import Space
+from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Transport
 from trioetcd.server.node.storage.disk_space import DiskSpace, Usage
 from trioetcd.wire.support.timing import long_steps
@@ -36,7 +40,9 @@ def expressions(path: Path) -> list[str]:
     return [target["expr"] for panel in panels for target in panel["targets"]]
 
 
-async def test_every_metric_is_there(autojump_clock, monkeypatch):
+async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
+    backup = open_archive(str(tmp_path), None), InlineWorker()
+    monkeypatch.setattr("tests.server.peer.cluster.Seams", partial(Seams, backup=backup))
     monkeypatch.setattr(Transport, "reload_failures", lambda _: {"ca.pem"})
     space = Space(1 << 40, 1 << 40, 0)
     monkeypatch.setattr(DiskSpace, "usage", lambda _: Usage(space, space, 0, 0, 0, 0))
@@ -113,6 +119,10 @@ HEALTHY = (
     | series("etcd_server_proposals_failed_total", "9+0")
     | series("trioetcd_long_steps_total", "0+30")
     | series("trioetcd_cluster_etcd_members", "0+0")
+    | series("trioetcd_backup_info", "1+0")
+    | series("trioetcd_backup_lag_seconds", "0.5+0")
+    | series("trioetcd_backup_last_entry_age_seconds", "0+60")  # the cluster is idle
+    | series("trioetcd_backup_failures_total", "9+0")
 )
 # The series, the minutes for which they last, and all alerts that fire then.
 OUTAGES = [
@@ -129,6 +139,9 @@ FAULTS = [
     (alarm("CORRUPT"), 1, {"EtcdCorruptAlarm": "critical"}),
     (alarm("NOSPACE") | database(1e6, 1e6), 2, {"EtcdNoSpaceAlarm": "critical"}),
     (series("trioetcd_tls_reload_failed", "1+0"), 6, {"EtcdCertificateReloadFailed": "critical"}),
+    (series("trioetcd_backup_lag_seconds", "0+60"), 6, {"EtcdBackupStopped": "critical"}),
+    (series("trioetcd_backup_info", "1+0"), 4, {"EtcdBackupStopped": "critical"}),
+    (series("trioetcd_backup_failures_total", "0+2"), 20, {"EtcdBackupFailing": "warning"}),
     (series("etcd_server_has_leader", "0+0"), 2, {"EtcdNoLeader": "critical"}),
     (
         series("etcd_server_leader_changes_seen_total", "0+1"),

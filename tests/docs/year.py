@@ -24,10 +24,14 @@ PROCEDURES = (
     "../certificates.md#Renew",
     "../certificates.md#Replace the CA",
     "backup.md#Save",
+    "backup.md#Look at the past",
     "space.md#Keep it from filling",
     "upgrade.md",
 )
-FIRST = ("install.md", "backup.md#Save", "backup.md#Every hour", "users.md", "backup.md#Save")
+FIRST = (
+    *("install.md", "backup.md#Save", "backup.md#Every hour", "users.md", "backup.md#Save"),
+    *("backup.md#Restore a snapshot", "backup.md#Back up continuously"),
+)
 LAST = "../../tests/docs/pages/end_of_the_year.md"
 
 

@@ -43,7 +43,8 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     home = tmp_path_factory.mktemp("page")
     go = Server("etcd-3.5.1", home / "go", [LARGEST])
     three = Trio(home)
-    with started([*(three.member(name, LARGEST) for name in NAMES), go]) as servers:
+    backup = f"--backup-to={home / 'archive'}"
+    with started([*(three.member(name, LARGEST, backup) for name in NAMES), go]) as servers:
         members = list(servers[:3])
         until_one_leads(members)
         urls = {
@@ -125,6 +126,7 @@ async def test_every_view_opens(page: Page, place: Place):
     async with client.leadership("jobs/chief", "worker-1"):
         await go(page, f"{at}/overview")
         await page.until("document.querySelector('.members .leader')")
+        await page.shows("to revision" if at == "/c/three" else "no member has --backup-to")
         await page.click("nav a", "Leases")
         await page.shows("worker-1")
         await page.click("nav a", "Users")

@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from trioetcd.cli.ctl.doctor import disk_space
+from trioetcd.cli.ctl.doctor import backup, disk_space
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.doctor.mixed_cluster import mixed
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
@@ -475,6 +475,7 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     disk_space.full,
     _corrupt,
     _reload_failures,
+    backup.findings,
     disk_space.nearly_full,
     disk_space.fragmented,
     _slow_disk,

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.cli.ctl.doctor import backup
 from trioetcd.cli.ctl.doctor.advice import Shell
 from trioetcd.cli.ctl.doctor.disk_space import quota_of
 from trioetcd.cli.ctl.doctor.examination import examine
@@ -112,6 +113,7 @@ class Monitor:
             "clients": heaviest_clients(facts)[:CLIENTS],
             "findings": [_finding(one, shell) for one in found],
             "health": _health(facts, found),
+            "backup": backup.summary(facts),
             "revision": max(
                 (status.header.revision for _, status in answering_members(facts)), default=0
             ),

@@ -111,8 +111,15 @@ function summary(told) {
     ["Leader", leader?.name ?? "none", leader ? `term ${number(leader.term)}` : "nothing can be written"],
     ["Revision", number(told.revision ?? 0), ""],
     ["Requests", last.puts === null || last.puts === undefined ? "–" : number(last.puts + last.reads), "a second"],
+    ["Backup", told.backup?.state ?? "none", backupDetail(told.backup)],
   ];
   return el("dl", { class: "facts" }, facts.map(([name, value, more]) => el("div", {}, el("dt", {}, name), el("dd", {}, value, " ", el("small", {}, more)))));
+}
+
+function backupDetail(backup) {
+  if (!backup) return "no member has --backup-to";
+  if (backup.state === "current") return backup.revision ? `to revision ${number(backup.revision)}` : "";
+  return backup.lag_seconds === undefined ? "" : `for ${number(Math.round(backup.lag_seconds))} s`;
 }
 
 function findings(told, most = 99) {

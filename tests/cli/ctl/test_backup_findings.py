@@ -1,0 +1,91 @@
+"""What `doctor` and the web page say about the backup, from the metrics of simulated members."""
+
+import pytest
+import trio
+
+from tests.actors.backup.world import World
+from tests.cli.ctl.test_diagnosis import GOOD, NOW, member
+from trioetcd.cli.ctl.doctor.backup import summary
+from trioetcd.cli.ctl.doctor.diagnosis import diagnose
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts
+from trioetcd.server.metrics import backup
+from trioetcd.server.metrics.families import render
+
+
+@pytest.fixture
+def world(tmp_path) -> World:
+    return World(tmp_path / "archive")
+
+
+def look(world: World) -> tuple[list[str], str | None]:
+    """The findings, and the state on the web page."""
+    pages = [render(backup.families(one.node.parts.shipper)) for one in world.cluster.members]
+    members = [member(number, GOOD + page.decode()) for number, page in enumerate(pages, 1)]
+    facts = ClusterFacts(members, auth_enabled=True)
+    findings = [
+        f"{one.severity.name} {one.what}: {one.evidence}" for one in diagnose(facts, [], NOW)
+    ]
+    return findings, (summary(facts) or {}).get("state")
+
+
+async def restart(world: World, member, backup) -> None:
+    member.backup = backup
+    member.stop()
+    await member.repair()
+    await world.cluster.until_serving(10)
+    await trio.sleep(3)
+
+
+def test_a_backup_is_reported_from_when_it_stops_until_it_works_again(world):
+    async def play(world):
+        await world.write(1)
+        await trio.sleep(15)
+        assert look(world) == ([], "current")
+        world.worker.state = "hanging"
+        await world.write(1)
+        await trio.sleep(15)
+        [finding], state = look(world)
+        assert (finding.partition(" is ")[0], state) == ("WARNING the backup", "behind")
+        world.worker.state = "down"
+        await trio.sleep(31)
+        findings, state = look(world)
+        assert state == "stopped"
+        assert sum("the backup has stopped" in one for one in findings) == 1
+        assert sum("cannot reach the backup's destination" in one for one in findings) == 2
+        assert all(one.endswith("the destination is down") for one in findings)
+        world.worker.state = "up"
+        await trio.sleep(31)
+        assert look(world) == ([], "current")
+
+    world.run(1, play, heartbeat_interval=0.5, election_timeout=2.5)
+
+
+def test_a_directory_that_is_not_shared_is_found(world, tmp_path):
+    async def play(world):
+        leader = await world.cluster.leader()
+        follower = next(one for one in world.cluster.members if one is not leader)
+        archive = World(tmp_path / "local").archive
+        await restart(world, follower, (archive, world.worker))
+        [finding], _ = look(world)
+        assert "different backup settings" in finding
+        archive.destination.url = str(world.directory)  # the same path on another machine
+        archive.destination.folders = list
+        [finding], _ = look(world)
+        assert "is not shared" in finding
+
+    world.run(2, play)
+
+
+def test_a_leader_without_a_destination_is_critical(world):
+    async def play(world):
+        first, *others = world.cluster.members
+        for one in others:
+            await restart(world, one, None)
+        await restart(world, first, first.backup)  # so that another one leads
+        [finding], state = look(world)
+        assert finding.startswith("CRITICAL the backup has stopped: the leader has no --backup-to")
+        assert state == "stopped"
+        await restart(world, first, None)
+        assert look(world) == ([], None)
+
+    world.run(3, play)

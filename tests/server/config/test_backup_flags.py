@@ -1,0 +1,52 @@
+"""The flags of the continuous backup."""
+
+import pytest
+
+from trioetcd import NodeSettings, open_node
+from trioetcd.server.config.server import load
+from trioetcd.server.config.sources import ConfigError, UsageError
+from trioetcd.server.node.node import StartError
+
+DAY = 86400.0
+
+
+def settings(*flags: str, **environment: str) -> NodeSettings:
+    return load(flags, environment, lambda _: "backup-to: /a\nbackup-retention: 2d\n").node
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [("7d", 7 * DAY), ("168h", 7 * DAY), ("1d12h", 1.5 * DAY), ("0.5d", DAY / 2), ("0", 0)],
+)
+def test_the_retention_takes_days_and_the_units_of_go(text, seconds):
+    assert settings(f"--backup-retention={text}").backup_retention == seconds
+
+
+@pytest.mark.parametrize("text", ["7", "", "d", "-1h", "7 days", "1w", "1h2d"])
+def test_another_retention_is_refused_with_examples(text):
+    with pytest.raises(UsageError, match="such as 7d or 168h"):
+        settings(f"--backup-retention={text}")
+
+
+def test_the_environment_and_the_file_set_them_too():
+    assert (settings().backup_to, settings().backup_retention) == (None, 7 * DAY)
+    assert settings(ETCD_BACKUP_TO="s3://b/p").backup_to == "s3://b/p"
+    assert settings("--config-file=f").backup_retention == 2 * DAY
+
+
+def test_a_url_with_a_secret_is_refused_before_anything_is_logged():
+    with pytest.raises(ConfigError, match="takes no credentials") as caught:
+        settings("--backup-to=s3://key:hunter2@bucket")
+    assert "hunter2" not in str(caught.value)
+
+
+def test_a_key_without_a_destination_gets_a_warning():
+    remarks = load(["--backup-key-file=k"], {}, str).remarks
+    assert "without --backup-to" in str(remarks)
+
+
+async def test_a_member_does_not_start_without_its_key(tmp_path):
+    chosen = NodeSettings(backup_to=tmp_path, backup_key_file=tmp_path / "key")
+    with pytest.raises(StartError, match=r"key file .*key: no such file"):
+        async with open_node(chosen):
+            pass

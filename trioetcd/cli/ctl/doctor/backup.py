@@ -1,0 +1,127 @@
+"""Findings about the continuous backup, from the members' metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.cli.ctl.monitor.prometheus import Samples
+
+NAME = "trioetcd_backup"
+LAG_SECONDS = 10.0  # five times what a backup that works is behind
+STOPPED_SECONDS = 300.0
+_AGAIN = "# the members retry by themselves; their logs have the details"
+_FAILED = {
+    "listing": "cannot reach the backup's destination, and could not continue it as the leader",
+    "retention": "cannot remove or merge old backup files",
+    "snapshot": "cannot archive a snapshot",
+    "shipping": "cannot archive entries",
+}
+
+
+def findings(facts: ClusterFacts) -> Iterator[Finding]:
+    members = [one for one, _ in answering_members(facts) if one.metrics is not None]
+    if not any(_labels(one, "info") for one in members):
+        return
+    yield from _different_settings(members)
+    for one in members:
+        yield from _failures(one)
+    yield from _unshared(members)
+
+
+def summary(facts: ClusterFacts) -> dict[str, object] | None:
+    """The state of the backup for the web page; None if no member has a destination."""
+    configured = [one for one in facts.members if _labels(one, "info")]
+    if not configured:
+        return None
+    leader = next((one for one in configured if _value(one, "lag_seconds") is not None), None)
+    if leader is None:
+        return {"state": "stopped"}
+    lag, revision = _value(leader, "lag_seconds") or 0.0, _value(leader, "revision")
+    is_failing = any(error["activity"] == "shipping" for error in _labels(leader, "error"))
+    return {
+        "state": "stopped" if is_failing else "behind" if lag > LAG_SECONDS else "current",
+        "lag_seconds": lag,
+        "revision": revision,
+    }
+
+
+def _value(one: MemberFacts, metric: str) -> float | None:
+    return (one.metrics or Samples()).get(f"{NAME}_{metric}")
+
+
+def _labels(one: MemberFacts, metric: str) -> list[dict[str, str]]:
+    """The labels of each sample of a metric."""
+    return list(map(dict, (one.metrics or Samples()).values.get(f"{NAME}_{metric}", {})))
+
+
+def _different_settings(members: list[MemberFacts]) -> Iterator[Finding]:
+    settings = {name_of(one): _setting(one) for one in members}
+    if len(set(settings.values())) == 1:
+        return
+    is_running = any(_value(one, "lag_seconds") is not None for one in members)
+    yield Finding(
+        Severity.WARNING if is_running else Severity.CRITICAL,
+        "the members have different backup settings"
+        if is_running
+        else "the backup has stopped: the leader has no --backup-to",
+        "; ".join(f"{name}: {setting}" for name, setting in settings.items()),
+        ("# give every member the same --backup-to and --backup-key-file",),
+    )
+
+
+def _setting(one: MemberFacts) -> str:
+    for info in _labels(one, "info"):
+        return info["destination"] + (f" with key {info['key']}" if info["key"] else "")
+    return "none"
+
+
+def _failures(one: MemberFacts) -> Iterator[Finding]:
+    errors = {
+        error["activity"]: error["reason"].replace('\\"', '"') for error in _labels(one, "error")
+    }
+    lag = _value(one, "lag_seconds") or 0.0
+    cause = errors.get("shipping") or (errors.get("snapshot") if lag > LAG_SECONDS else None)
+    if cause or lag > LAG_SECONDS:
+        yield Finding(
+            Severity.CRITICAL if lag > STOPPED_SECONDS else Severity.WARNING,
+            f"the backup has stopped, {lag:.0f} s ago"
+            if cause
+            else f"the backup is {lag:.0f} s behind",
+            f"{name_of(one)}: {cause or 'its destination is slow, or gets a first snapshot'}",
+            (f"# check that {name_of(one)} can write to {_setting(one)}", _AGAIN),
+        )
+    for activity, reason in errors.items():
+        if reason != cause:
+            what = _FAILED.get(activity, "has a problem with its backup")
+            yield Finding(Severity.WARNING, f"{name_of(one)} {what}", reason, (_AGAIN,))
+
+
+def _unshared(members: list[MemberFacts]) -> Iterator[Finding]:
+    """Followers that have listed the same destination, and not found the leader's history."""
+    for leader in members:
+        for written in _labels(leader, "history_seconds"):
+            age = _value(leader, "history_seconds") or 0.0
+            blind = [
+                name_of(one)
+                for one in members
+                if _setting(one) == _setting(leader)
+                and (listing_age := _value(one, "listing_age_seconds")) is not None
+                and listing_age + 1 < age  # the members are not scraped at the same moment
+                and written not in _labels(one, "listed_history")
+            ]
+            if blind:
+                yield _not_shared(name_of(leader), _setting(leader), ", ".join(blind))
+
+
+def _not_shared(leader: str, destination: str, others: str) -> Finding:
+    return Finding(
+        Severity.WARNING,
+        "the backup's destination is not shared: each leader writes an archive of its own",
+        f"{others} cannot see what {leader} writes to {destination}",
+        (
+            "# use a bucket, or a directory that all members mount from another machine",
+            f"# until then, the latest backup is lost with the disk of {leader}",
+        ),
+    )
