@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
+from tests.actors.backup.world import World
 from tests.cli.ctl.terminal import open_terminal
 from tests.cli.ctl.ui.pages import open_pages
 from trioetcd.actors.lease.ended import MAX_LEASES, EndedLeases
@@ -179,6 +180,33 @@ async def test_only_leases_that_still_live_get_their_keys_back(monkeypatch):
             assert f"! {names[lease_id]}\n  left out: its lease {lease_id} has ended\n" in done.out
         assert list(await contents(client)) == [b"live"]
         assert (await client.get("live")).lease_id == 1
+
+
+def test_the_old_keys_are_read_from_an_archive(tmp_path):
+    async def play(world):
+        async with world.client() as client:
+            for lease_id in (1, 2):
+                await client.grant_lease(600, lease_id)
+                await client.put(f"p/{lease_id}", "old", lease_id=lease_id)
+            await fill(client, {"p/plain": "old", "q": "other"})
+            await client.delete_prefix("p/")
+        await trio.sleep(2)
+
+    async def undo():
+        async with opened() as (terminal, client):
+            await client.grant_lease(600, 1)
+            await client.grant_lease(60, 2)  # another lease with the same id
+            await client.put("p/young", "1")
+            words = ("undo", "p/", "--yes", "--from", str(tmp_path / "archive"))
+            late = await terminal.run(*words, "--to=99")
+            assert (late.status, "after the archive's end" in late.err) == (1, True)
+            done = await terminal.run(*words, "--to=5")
+            assert done.out.endswith("revision 5: 2 created, 1 deleted, 1 left out\n")
+            assert "the archive is of cluster" in done.err
+            assert await contents(client) == {b"p/1": b"old", b"p/plain": b"old"}
+
+    World(tmp_path / "archive").run(1, play, members=1)
+    trio.run(undo)
 
 
 def test_the_latest_ended_leases_are_remembered():
