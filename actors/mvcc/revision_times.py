@@ -62,7 +62,7 @@ class AmbiguousTime(Exception):
 
     def __init__(self, revisions: list[int], seconds: float) -> None:
         self.revisions = revisions  # by each clock that leads to one, ascending
-        self.seconds = seconds  # by which the clocks differ
+        self.seconds = seconds  # between the earliest and the latest moment
 
 
 class _Timeline:

@@ -58,6 +58,6 @@ def not_found(text: str, error: UnknownTime | AmbiguousTime) -> CommandFailed:
     other = " or an unknown one" if len(error.revisions) == 1 else ""
     instead = "a revision" if text.endswith(AGO) else "a revision, or a duration such as 10m-ago"
     return CommandFailed(
-        f"{text} is ambiguous: a clock was set, or clocks differ, by {error.seconds:.0f} s, "
-        f"so it may be revision {found}{other}; give {instead}"
+        f"{text} is ambiguous: a clock was set, or clocks differ, which leaves "
+        f"{error.seconds:.0f} s of doubt; it may be revision {found}{other}; give {instead}"
     )

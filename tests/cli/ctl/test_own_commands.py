@@ -249,7 +249,7 @@ async def test_times_survive_a_clock_that_is_set(autojump_clock, monkeypatch):
         error = 100
         refused = await terminal.run("get", "a", "--at", "2023-11-14T22:19:10Z")
         assert refused.status == 1
-        assert "by 100 s, so it may be revision 3 or 4; give a revision" in refused.err
+        assert "100 s of doubt; it may be revision 3 or 4; give a revision" in refused.err
         assert await say(terminal, "get", "a", "--at", "50s-ago") == "a\nafter\n"
 
 
