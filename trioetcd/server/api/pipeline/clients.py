@@ -166,7 +166,7 @@ class Clients:
         self._user_of = user_of
         self._status = status
         self._forget_at = MAX_CLIENTS
-        self._slice_began = -math.inf  # of the latest turn
+        self._latest_turn = self.own, 0.0  # its client, and the time that it had used before
         # A connection's key is the identity of its `Peer`: Unix sockets have no distinct addresses.
         self._known: dict[str | int, Client] = {}
         self._latest: Client | None = None
@@ -204,8 +204,9 @@ class Clients:
     async def let_short_calls_pass(self, client: Client) -> None:
         """Pause between two slices of `client` while calls of others are under way."""
         now = trio.current_time()
-        took = now - self._slice_began  # with the rest of its pass
-        was_long = LONG_SLICE_SECONDS < took < MAX_PAUSE and self.is_contended(now)
+        previous, used_before = self._latest_turn
+        took = previous.used - used_before
+        was_long = took > LONG_SLICE_SECONDS and self.is_contended(now)
         for _ in range(SHARED_PASSES):
             if not was_long and not self._has_short_calls(client, now):
                 break
@@ -216,7 +217,7 @@ class Clients:
             if trio.current_time() > now + min(took / 2, MAX_POLL_SECONDS):
                 break
             await trio.sleep(POLL_SECONDS)
-        self._slice_began = trio.current_time()
+        self._latest_turn = client, client.used
 
     def _has_short_calls(self, client: Client, now: float) -> bool:
         if self.writing > client.writing:
