@@ -99,7 +99,7 @@ class BoltWriter:
         """Bytes of the file, known after `layout`."""
         return self._numbers.next * PAGE_BYTES
 
-    def layout(self) -> Iterator[None]:
+    def layout(self) -> Generator[None, None, None]:
         """Compute where everything will be.  Pauses after LAYOUT_PAGES."""
         trees = _trees(self._buckets(), self._numbers, self._measure)
         steps = 0

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from hashlib import sha256
+from itertools import islice
 
 import trio
 
@@ -15,6 +16,7 @@ from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.server.api.pipeline.clients import Client, Clients, FairLimiter
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
+from trioetcd.server.api.pipeline.sliced_work import in_turns, run_slice
 from trioetcd.wire.errors import ClientStalled, Refused, Status
 from trioetcd.wire.grpc.server.handlers import STALL_SECONDS, send_unless_stalled
 from trioetcd.wire.grpc.server.service import Registry, ServerStream
@@ -60,18 +62,22 @@ class SnapshotService:
 
         began = trio.current_time()
         writer = BoltWriter(lambda: buckets_of(snapshot, STORAGE_VERSION))
-        for _ in writer.layout():
-            await client.turn()
+        await in_turns(writer.layout(), client)
         total = remaining = writer.size
         self._log.info("sending database snapshot to client", total_bytes=total)
-        digest = sha256()
-        for number, blob in enumerate(_blobs(writer.pages()), 1):
-            digest.update(blob)
-            remaining -= len(blob)
-            client.bytes += len(blob)
-            await _send(stream, blob, remaining)
-            if number % STEP_BLOBS == 0:
-                await client.turn()
+        digest, blobs = sha256(), _blobs(writer.pages())
+
+        def next_blobs() -> list[bytes]:
+            some = list(islice(blobs, STEP_BLOBS))
+            for blob in some:
+                digest.update(blob)
+            return some
+
+        while some := await run_slice(next_blobs, client):
+            for blob in some:
+                remaining -= len(blob)
+                client.bytes += len(blob)
+                await _send(stream, blob, remaining)
         await _send(stream, digest.digest(), 0)
         took = f"{trio.current_time() - began:.3f}s"
         self._log.info(
