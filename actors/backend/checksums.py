@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from google_crc32c import value as crc32c
 
-from trioetcd.actors.backend.buckets import ALL
+from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
 from trioetcd.actors.backend.errors import DatabaseDamaged, damaged
 
 _MASK = (1 << 64) - 1
@@ -147,13 +147,21 @@ class StoredSums(NamedTuple):
         transaction, index, *sums = _ROW.unpack(row)
         return StoredSums(transaction, index, dict(zip(ALL, sums, strict=True)))
 
-    def is_outdated(self, transaction: int, consistent_index: int) -> bool:
+    def is_outdated(self, transaction: int, consistent_index: int, found: Sums) -> bool:
         """Return whether a release without checksums has written to the database since.
 
         Its commits change the transaction number.  Its defragmentation restarts the numbering, so
-        the same number may come again, but then with a later index.  An index that differs in
-        a single bit under the same number is damage.
+        the same number may come again, but then with a later index.  A later index is damage only
+        if it differs in a single bit, and nothing else has changed.
         """
-        is_later = consistent_index > self.consistent_index
-        changed_bits = (consistent_index ^ self.consistent_index).bit_count()
-        return transaction != self.transaction or (is_later and changed_bits > 1)
+        if transaction != self.transaction:
+            return True
+        if consistent_index <= self.consistent_index:
+            return False
+        change = _index_checksum(consistent_index) - _index_checksum(self.consistent_index)
+        is_only_change = found == {**self.sums, META: self.sums[META] + change}
+        return not is_only_change or (consistent_index ^ self.consistent_index).bit_count() > 1
+
+
+def _index_checksum(index: int) -> int:
+    return checksum_of([(CONSISTENT_INDEX, index.to_bytes(8, "big"))])

@@ -85,9 +85,10 @@ def check_database(data: bytes | mmap) -> Sums:
     meta = list(file.rows(META))
     sums = {name: file.checksum(name) for name in ALL if name != META}
     sums[META] = checksums.checksum_of(meta)
-    index = int.from_bytes(dict(meta).get(CONSISTENT_INDEX, b""), "big")
+    row = dict(meta).get(CONSISTENT_INDEX, b"")
+    index = int.from_bytes(row, "big") if len(row) == 8 else 0
     for stored in [StoredSums.decode(*row) for row in file.rows(checksums.TREE)]:
-        if not stored.is_outdated(file.transaction, index):
+        if not stored.is_outdated(file.transaction, index, sums):
             checksums.compare(sums, stored.sums)
     file.check_free_list()
     return sums

@@ -209,6 +209,7 @@ def earlier_release(directory: Path, *, commits: int, index: int, defragments=Fa
         {"commits": 1, "index": 64},  # a compaction that continues without a leader
         {"commits": 0, "index": 64, "defragments": True},
         {"commits": 1, "index": 70, "defragments": True},  # the same transaction number again
+        {"commits": 1, "index": 68, "defragments": True},  # and an index that differs in one bit
     ],
 )
 def test_a_database_gains_checksums_again_after_an_earlier_release(tmp_path, use):
