@@ -27,6 +27,22 @@ groups:
           summary: "members hold different data, and the cluster refuses requests"
           remedy: "keep the data of all members; trioetcd ctl doctor compares them"
 
+      - alert: EtcdDatabaseDamaged
+        expr: trioetcd_database_damaged{job="etcd"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a damaged database, and has got no copy yet"
+          remedy: "its log says why no member sends one; keep its data directory"
+
+      # No increase(): a repair at startup is over before the first scrape.
+      - alert: EtcdDatabaseRepaired
+        expr: trioetcd_database_repairs_total{job="etcd"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired a damaged database since it started"
+          remedy: "check its disk and its memory, then restart it"
+
       - alert: EtcdNoSpaceAlarm
         expr: max(etcd_debugging_server_alarms{job="etcd", alarm_type="NOSPACE"}) > 0
         for: 1m

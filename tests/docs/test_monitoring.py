@@ -142,6 +142,8 @@ FAULTS = [
     (series("trioetcd_backup_lag_seconds", "0+60"), 6, {"EtcdBackupStopped": "critical"}),
     (series("trioetcd_backup_info", "1+0"), 4, {"EtcdBackupStopped": "critical"}),
     (series("trioetcd_backup_failures_total", "0+2"), 20, {"EtcdBackupFailing": "warning"}),
+    (series("trioetcd_database_damaged", "1+0"), 6, {"EtcdDatabaseDamaged": "critical"}),
+    (series("trioetcd_database_repairs_total", "1+0"), 1, {"EtcdDatabaseRepaired": "warning"}),
     (series("etcd_server_has_leader", "0+0"), 2, {"EtcdNoLeader": "critical"}),
     (
         series("etcd_server_leader_changes_seen_total", "0+1"),
