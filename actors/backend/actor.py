@@ -48,10 +48,12 @@ PAUSES = 10  # in a batch interval, at most
 FEW_BYTES = 1 << 20  # of changes, below which they wait for the whole batch interval
 QUOTA_SHARE = 1024  # the quota counts committed changes, so it may be exceeded by this fraction
 LARGE_COMMIT_BYTES = 2 << 20  # other fdatasyncs wait some milliseconds for so much
-# A step of the scrub, and the pause after it: about 1 % of a CPU.
-SCRUB_BYTES = 256 << 10
-SCRUB_SECONDS = 0.001  # a step ends earlier after this time: pages may have to come from the disk
-SCRUB_PAUSE = 0.05
+SCRUB_BYTES, SCRUB_SECONDS = (
+    1 << 20,
+    0.001,
+)  # limits of a step; pages may have to come from the disk
+SCRUB_PAUSE = 0.04  # seconds between steps
+BUSY_SCRUB_PAUSE = 0.15  # the same while clients write: less than 1 % of the time
 
 
 # Messages
@@ -317,7 +319,8 @@ class _Committer:
         """Commit if a caller waits, the batch is full or the time has come; else wait for more."""
         handle, now = self._handle, trio.current_time()
         if now >= self._scrub_at:
-            self._scrub_at = now + (SCRUB_PAUSE if self._scrub(now) else self._scrub_interval)
+            pause = BUSY_SCRUB_PAUSE if now - handle.changed_at < SCRUB_PAUSE else SCRUB_PAUSE
+            self._scrub_at = now + (pause if self._scrub(now) else self._scrub_interval)
         if self._pending_since is None:
             if not messages:
                 return None
@@ -335,7 +338,7 @@ class _Committer:
         """Verify the next part of the database.  Returns False at the end of a pass."""
         if self._handle.damage:
             return False
-        size = 0
+        size, steps = 0, long_steps()
         try:
             with closing(self._engine.scrub()) as parts:
                 for part in parts:
@@ -347,7 +350,7 @@ class _Committer:
         else:
             self._handle.scrubs += 1
         finally:
-            long_steps().ended("scrub", began)
+            steps.ended("scrub", began)
         return False
 
     async def _check(self) -> None:

@@ -15,6 +15,7 @@ from trioetcd.actors.backend.backend import Backend, may_be_cut
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.actors.mvcc.rows import (
+    checked_rows,
     is_tombstone,
     key_of,
     missing_row,
@@ -113,7 +114,9 @@ def changes_between(
     rows: Backend, first: int, last: int, limit: int, sub: int, max_bytes: int
 ) -> list[Event]:
     """Return the earliest changes with first <= main <= last; see `Store.events`."""
-    found = rows.scan(KEY, row_key(first, sub), row_key(last + 1, 0), limit, max_bytes)
+    found = checked_rows(
+        rows.scan(KEY, row_key(first, sub), row_key(last + 1, 0), limit, max_bytes)
+    )
     if may_be_cut(found, limit, max_bytes):
         main = parse_row_key(found[-1][0])[0]
         found = [row for row in found if parse_row_key(row[0])[0] != main] or found

@@ -16,7 +16,7 @@ import google_crc32c
 
 from trioetcd.actors.backend.backend import may_be_cut
 from trioetcd.actors.backend.buckets import KEY
-from trioetcd.actors.mvcc.rows import is_tombstone, key_of, parse_row_key
+from trioetcd.actors.mvcc.rows import checked_rows, is_tombstone, key_of, parse_row_key
 from trioetcd.actors.mvcc.step_limits import SLICE_BYTES
 from trioetcd.actors.mvcc.store import Hash, Store
 from trioetcd.wire.errors import Compacted, FutureRevision, MemberDamaged
@@ -95,7 +95,7 @@ class KVHash:
             self._begin()
         page = store.backend.scan(KEY, self._start, None, rows, SLICE_BYTES)
         pieces: list[bytes] = []
-        for row, keyvalue in page:
+        for row, keyvalue in checked_rows(page):
             main, _, sub = parse_row_key(row)
             if main > self.revision:
                 page = []

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterable
+from operator import itemgetter
 from typing import cast
 
 from google.protobuf.message import DecodeError
@@ -50,6 +51,13 @@ def tombstone_key(main: int, sub: int) -> bytes:
 
 parse_row_key = cast("Callable[[bytes], tuple[int, bytes, int]]", _ROW.unpack_from)
 """Return (main, b"_", sub) of the row key of a put or a deletion."""
+
+
+def checked_rows(rows: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+    """Return scanned rows.  Raises DatabaseDamaged if `parse_row_key` would fail on one."""
+    if rows and min(map(len, map(itemgetter(0), rows))) < ROW_BYTES:
+        raise DatabaseDamaged("the key of a row is no revision")
+    return rows
 
 
 def is_tombstone(row: bytes) -> bool:

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from trioetcd.actors.raft.types import Entry, HardState, Snapshot
+from trioetcd.actors.raft.types import Entry, HardState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 
 
 @dataclass(frozen=True)
@@ -24,6 +25,11 @@ class Recovered:
     # All entries after the snapshot; those beyond the commit index may yet be replaced.
     entries: list[Entry]
     log: LogContents  # for `LogWriter.resume`
+
+    @property
+    def position(self) -> SnapshotMetadata:
+        """The position before `entries`."""
+        return SnapshotMetadata() if self.snapshot is None else self.snapshot.metadata
 
 
 def recover(disk: Disk, wal: str, snap: str, *, tidy: bool = True, applied: int = 0) -> Recovered:
@@ -48,3 +54,22 @@ def recover(disk: Disk, wal: str, snap: str, *, tidy: bool = True, applied: int 
             return Recovered(log.metadata, log.hard_state, snapshot, log.entries, log)
     log = read_log(disk, wal, SnapshotRecord(0, 0), applied)
     return Recovered(log.metadata, log.hard_state, None, log.entries, log)
+
+
+def reach_back(disk: Disk, wal: str, snap: str, recovered: Recovered) -> Recovered:
+    """Read the log again from the snapshot before, if the disk still has it without a gap.
+
+    For a member that continues from another member's database: that member may be a little behind
+    the newest snapshot.
+    """
+    if recovered.snapshot is None:
+        return recovered
+    newest = recovered.position.index
+    snapshots = files.newest_first(disk, snap, tidy=False)
+    earlier = next((one for one in snapshots if one.metadata.index < newest), None)
+    start = SnapshotRecord(0, 0) if earlier is None else SnapshotRecord(*earlier.metadata)
+    try:
+        log = read_log(disk, wal, start)
+    except (LogCorrupt, SegmentsBroken):  # released, or a leader's snapshot came in between
+        return recovered
+    return Recovered(log.metadata, log.hard_state, earlier, log.entries, log)

@@ -17,6 +17,7 @@ from trioetcd.actors.backend.buckets import AUTH_USERS, KEY, LEASE, META
 from trioetcd.actors.kernel import describe
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, MemberDamaged
+from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb
 
@@ -192,13 +193,15 @@ def test_a_repair_survives_a_crash_of_the_member_that_sends_its_database(delay: 
 
 @pytest.mark.parametrize("is_running", [False, True])
 def test_two_members_repair_from_the_third_although_it_lacks_their_last_writes(is_running: bool):
-    """The third cannot be elected, and they must apply again what they had applied."""
+    """The third cannot be elected, and is behind their newest snapshot."""
 
     async def play(cluster: Cluster) -> None:
         leader, (other, behind) = await cluster.leader(), await followers(cluster)
         isolate(cluster, behind)
         async with library(cluster, leader) as client:
-            await client.put("late", "1")
+            snapshot = leader.node.parts.snapshotter.last_index
+            while leader.node.parts.snapshotter.last_index == snapshot:
+                await client.put("late", "1")
             await client.cluster.update(other.node.member_id, *other.settings.peer_urls)
         await trio.sleep(1.5)
         for member in (leader, other):
@@ -212,7 +215,7 @@ def test_two_members_repair_from_the_third_although_it_lacks_their_last_writes(i
         cluster.network.heal()
         await assert_whole(cluster, {b"late": b"1"})
 
-    scenario(play)
+    scenario(play, retention=Retention(snapshot_count=20, catchup_entries=30))
 
 
 def test_a_member_under_repair_keeps_the_quorum():
@@ -249,6 +252,19 @@ def test_a_member_sends_no_damage_that_it_has_not_noticed_yet():
         await assert_whole(cluster)
 
     scenario(play, scrub_interval=0)
+
+
+def test_a_repair_ends_the_alarm_that_a_comparison_of_hashes_has_raised():
+    async def play(cluster: Cluster) -> None:
+        member = (await followers(cluster))[0]
+        member.flip_bit(KEY)
+        await until(lambda: member.node.parts.alarms.corrupt)
+        member.node.parts.backend.suspect()
+        await until(lambda: repairs(member))
+        await assert_whole(cluster)
+        assert not member.node.parts.alarms.corrupt
+
+    scenario(play, scrub_interval=0, corrupt_check_interval=2)
 
 
 def test_a_backup_of_damaged_rows_fails_and_leads_to_a_repair():
@@ -290,6 +306,41 @@ def test_a_row_that_a_request_cannot_read_is_damage(fault: str, request_name: st
                 await connection.call(method, **fields)
         await until(lambda: repairs(member))
         await assert_whole(cluster)
+
+    scenario(play, scrub_interval=0)
+
+
+def test_a_row_that_the_gateway_cannot_convert_is_damage():
+    async def play(cluster: Cluster) -> None:
+        member = cluster.members[0]
+        rows = member.node.parts.rows.engine._buckets[KEY]
+        rows[rows.keys()[0]] = b"\x0a\xff"
+        request = HTTPRequest("POST", "/v3/kv/range", body=b'{"key": "ay8wMA=="}')
+        response = await Gateway(member.node.registry).handle(request)
+        assert (response.status, MemberDamaged.text in response.body.decode()) == (503, True)
+        await until(lambda: repairs(member))
+
+    scenario(play, scrub_interval=0)
+
+
+@pytest.mark.parametrize("reader", ["watch", "hash"])
+def test_a_revision_that_a_scan_cannot_read_is_damage(reader: str):
+    async def play(cluster: Cluster) -> None:
+        member = cluster.members[0]
+        rows = member.node.parts.rows.engine._buckets[KEY]
+        revision, value = rows.popitem(5)
+        rows[revision[:16]] = value
+        async with library(cluster, member) as client, cluster.connect(member) as connection:
+            if reader == "hash":
+                with pytest.raises(MemberDamaged):
+                    await connection.call("Maintenance/HashKV")
+            else:
+                keys = []
+                async with client.watch(prefix="k/", start_revision=1) as watch:
+                    while len(keys) < len(KEYS):
+                        keys += [event.key for event in await anext(watch)]
+                assert keys == list(KEYS)
+        await until(lambda: repairs(member))
 
     scenario(play, scrub_interval=0)
 

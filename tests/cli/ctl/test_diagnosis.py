@@ -18,6 +18,7 @@ from trioetcd.cli.ctl.monitor.prometheus import Samples, parse, quantile
 from trioetcd.cli.util.certificates import authority, issue, new_key
 from trioetcd.server.node.embedded_node import StandardLog
 from trioetcd.server.node.ports import PeerTLS
+from trioetcd.wire.errors import MemberDamaged
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.tls.factory import ClientTLS
 
@@ -68,6 +69,15 @@ def said_of(facts: ClusterFacts, *certificates: Certificate) -> str:
     return "\n".join(
         f"{f.severity.name} {f.what} ({f.evidence}) {' ; '.join(f.fix)}" for f in found
     )
+
+
+def test_a_repair_is_shown_while_it_lasts_and_afterwards():
+    damaged = replace(member(3), status=None, hash=None, error=MemberDamaged.text)
+    [finding] = said_of(cluster(damaged)).splitlines()
+    assert finding.startswith("CRITICAL the database of m3 is damaged")
+    assert "member remove" not in finding
+    repaired = member(3, GOOD + "trioetcd_database_repairs_total 2")
+    assert said_of(cluster(repaired)).startswith("WARNING m3 has repaired its damaged database")
 
 
 def test_a_healthy_cluster_has_no_findings():

@@ -40,6 +40,7 @@ from trioetcd.wire.support.tasks import checkpoint_if_late
 # Members without a leader refuse such calls, and close such streams.
 HAS_LEADER = ((b"hasleader", b"true"),)
 LEARNER_SECONDS = 30.0  # for which a learner is skipped; it may be promoted later
+DAMAGED_ROUNDS = 6  # after which even a patient client reports that all its endpoints are damaged
 MAX_AUTH_CHANGES = 20  # of users and roles during a single call
 
 T = TypeVar("T")
@@ -323,6 +324,7 @@ class _RetryState:
         self._is_write = is_write
         self._tries = 0  # failed attempts since the last new token
         self._unseen = 0  # of these, the last ones that no server has processed
+        self._damaged = 0  # or the last ones that met a damaged member
         self._changes = 0  # changes of users or roles that have refused it
         self._is_renewed = False
         self._until = trio.current_time() + endpoints.retry.seconds
@@ -337,7 +339,8 @@ class _RetryState:
         self._tries += 1
         if self._tries == places * retry.rounds or not may_repeat(error, self._is_write):
             raise error
-        if trio.current_time() >= self._until:
+        self._damaged = self._damaged + 1 if isinstance(error, MemberDamaged) else 0
+        if trio.current_time() >= self._until or self._damaged == places * DAMAGED_ROUNDS:
             raise error
         if place == places - 1:
             await trio.sleep(retry.pause(round_, self._endpoints.rng))

@@ -303,6 +303,7 @@ class Components:
             self.links,
             self.membership,
             self.alarms,
+            self.proposals,
             log,
             is_enabled=self.settings.auto_repair,
             has_whole_log=lambda: not self.snapshotter.last_index,

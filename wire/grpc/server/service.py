@@ -325,6 +325,10 @@ class Registry:
             )
         )
 
+    def unreadable_response(self) -> EtcdError:
+        """The error for a caller in this process that cannot parse a handler's response."""
+        return Refused(Status.INTERNAL, "the response is malformed")
+
     def admit(self, context: Context, abort: Callable[[EtcdError], None]) -> bool:
         """Whether a stream may go to `each_message` directly; if not, `Method.stream` serves it.
 

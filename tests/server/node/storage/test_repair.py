@@ -8,11 +8,15 @@ import lmdb
 import pytest
 import trio
 
+from tests.cli.ctl.terminal import URL, Terminal
 from trioetcd import NodeSettings, StartError, open_node
 from trioetcd.actors.backend import checksums
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
 from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.errors import MemberDamaged
+from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.testing import open_cluster
+from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
 def database_of(node) -> Path:
@@ -43,6 +47,14 @@ async def test_an_embedded_member_resumes_in_its_block(tmp_path: Path):
             await until(lambda: node.parts.repair.repairs)
             assert (await client.get("balance")).value == b"amount=1000"
         assert b"amount=9000" in database_of(node).with_name("db.lmdb.damaged").read_bytes()
+
+
+async def test_ctl_names_the_damage_instead_of_timing_out(autojump_clock):
+    terminal = Terminal(network := MemoryNetwork())
+    async with open_node() as node, serve_clients(node, URL, network=network):
+        node.parts.gate.set_damage("db.lmdb is damaged")
+        assert MemberDamaged.text in (await terminal.run("put", "a", "1")).err
+        assert "critical: the database of" in (await terminal.run("doctor")).out
 
 
 @pytest.mark.parametrize("fault", [Path.unlink, lambda path: path.write_bytes(b"junk" * 9000)])

@@ -67,7 +67,7 @@ _STRANGERS = {error.text for error in (UserEmpty, AuthFailed, PermissionDenied, 
 
 
 def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
-    lost = [one for one in facts.members if one.error]
+    lost = [one for one in facts.members if one.error not in ("", MemberDamaged.text)]
     absent = len([one for one in lost if not one.is_learner]) + len(_unstarted_voters(facts))
     is_majority_absent = absent * 2 >= _voters(facts) > 0
     # Without a majority the leader steps down.  So if there is a leader, silent members of the
@@ -75,8 +75,6 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
     is_quorum_lost = is_majority_absent and not facts.has_leader
     leaders = {status.leader for _, status in answering_members(facts)}
     for one in lost:
-        if one.error == MemberDamaged.text:
-            continue  # reported by `_damaged`
         if (is_majority_absent and facts.has_leader) or one.member_id in leaders - {0}:
             yield Finding(
                 Severity.WARNING,
@@ -99,7 +97,7 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
         elif one.member_id and not is_quorum_lost:
             fix += ("# if its data are lost:", *_rejoin_steps(one))
         yield Finding(severity, f"{name_of(one)} does not answer", one.error, fix)
-    if facts.list_error and not lost:
+    if facts.list_error and not any(one.error for one in facts.members):
         yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error)
 
 
@@ -418,6 +416,7 @@ KINDS = {
         "# give the log a disk of its own with --wal-dir, or a faster one",
     ),
     "commits": ("writing to the database", "# write smaller values, or fewer of them a second"),
+    "scrub": ("reading the database to verify it", "# give it memory for its whole database"),
     "watches": (
         "sending events to watchers",
         "# watch less: one watch for many readers, or prefixes that change less",

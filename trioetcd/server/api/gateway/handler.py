@@ -11,6 +11,8 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
+from google.protobuf.message import DecodeError
+
 from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.gateway.json_messages import from_json
@@ -98,7 +100,10 @@ class Gateway:
             return refusal(Refused(Status.INVALID_ARGUMENT, str(error)))
         except EtcdError as error:
             return refusal(error)
-        return HTTPResponse(200, await encode_response(route, answer, in_turns), [JSON, GRPC])
+        try:
+            return HTTPResponse(200, await encode_response(route, answer, in_turns), [JSON, GRPC])
+        except DecodeError:  # stored rows are joined without being parsed
+            return refusal(self._registry.unreadable_response())
 
     async def _in_turns(self, context: Context, work: Slices[None]) -> None:
         await sliced_work.in_turns(work, self._clients.of(context))
@@ -111,11 +116,11 @@ class Gateway:
 
     def _needs_no_stream(self, method: Method, context: Context) -> bool:
         """Whether a stream's message can be served like a unary call, which is never aborted."""
-        return (
-            method.each_message is not None
-            and not wants_leader(context.metadata)
-            and self._registry.admit(context, abort=lambda _: None)
-        )
+        if method.each_message is None or wants_leader(context.metadata):
+            return False
+        is_admitted = self._registry.admit(context, abort := lambda _: None)
+        self._registry.release(abort)
+        return is_admitted
 
     def _encoded(self, route: Route, value: object) -> bytes:
         data = from_json(route.request, value).SerializeToString()

@@ -212,6 +212,9 @@ class FilteredRegistry(Registry):
     def release(self, abort: Abort) -> None:
         self._gate.release(abort)
 
+    def unreadable_response(self) -> EtcdError:
+        return self._gate.unreadable_row()
+
 
 def wants_leader(metadata: Metadata) -> bool:
     return metadata.get(REQUIRES_LEADER, ())[:1] == (b"true",)

@@ -16,6 +16,7 @@ from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.backend.actor import BackendActor
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META, STORAGE_VERSION, TERM
 from trioetcd.actors.backend.engine import Snapshot
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import can_downgrade, downgrade_version, is_below
 from trioetcd.actors.mvcc.hash import KVHash, backend_hash
@@ -39,6 +40,7 @@ from trioetcd.wire.errors import (
     DowngradeInProcess,
     EtcdError,
     InvalidDowngradeTarget,
+    MemberDamaged,
     NoInflightDowngrade,
     NoLeader,
     NotLeader,
@@ -188,7 +190,11 @@ class MaintenanceService:
 
     async def _compute(self, run: KVHash, client: Client) -> bytes:
         began = trio.current_time()
-        await read_through(run.step, client)
+        try:
+            await read_through(run.step, client)
+        except DatabaseDamaged as error:  # other members and the leader's checks call this, too
+            self._backend.suspect()
+            raise MemberDamaged from error
         self.revision_hashes.note(trio.current_time() - began)
         return self._hash_response(run.result)
 

@@ -30,7 +30,7 @@ from trioetcd.actors.raft.types import (
     SnapshotMetadata,
     conf_change_of,
 )
-from trioetcd.actors.snapshot.recovery import Recovered, recover
+from trioetcd.actors.snapshot.recovery import Recovered, reach_back, recover
 from trioetcd.actors.wal.disk import DataDirLocked, Disk, Lock
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
@@ -181,8 +181,7 @@ def _recover(settings: NodeSettings, disk: Disk, wal: str, snap: str, backend: B
     # A forced new cluster rewrites the log, so it needs the data of all entries.
     applied = 0 if settings.force_new_cluster else backend.applied_index
     recovered = recover(disk, wal, snap, applied=applied)
-    snapshot = recovered.snapshot
-    position = SnapshotMetadata() if snapshot is None else snapshot.metadata
+    position = recovered.position
     adopted_from = None
     metadata = etcdserverpb.Metadata.FromString(recovered.metadata)
     if backend.applied_index < position.index and _adopt(backend.engine, position.index):
@@ -195,18 +194,9 @@ def _recover(settings: NodeSettings, disk: Disk, wal: str, snap: str, backend: B
             f"but the log begins at {position.index}: a file is missing or was replaced"
         )
     if damage:
-        members = _members_in_log(position.conf_state, recovered)
-        has_peers = members != {metadata.NodeID} and not settings.force_new_cluster
-        if reason := obstacle(
-            damage,
-            is_enabled=settings.auto_repair,
-            has_peers=has_peers,
-            has_whole_log=not position.index,
-        ):
-            raise StartError(reason)
-        backend.engine.set_aside()
-        backend.engine.damage = damage
-        backend.reload()
+        _set_aside(settings, backend, damage, metadata.NodeID, recovered)
+        recovered = reach_back(disk, wal, snap, recovered)
+        position = recovered.position
     stored = backend.get(META, CONF_STATE)
     conf_state = position.conf_state if stored is None else conf_state_from_json(stored)
     own, entries, hard_state = metadata.NodeID, recovered.entries, recovered.hard_state
@@ -257,9 +247,25 @@ def _adopt(engine: Engine, index: int) -> bool:
         return False  # like a database that is missing
 
 
-def _members_in_log(conf_state: ConfState, recovered: Recovered) -> set[int]:
+def _set_aside(
+    settings: NodeSettings, backend: Backend, damage: str, own: int, recovered: Recovered
+) -> None:
+    """Give up a damaged database, for `Repair`.  Raises StartError if there can be no repair."""
+    if reason := obstacle(
+        damage,
+        is_enabled=settings.auto_repair,
+        has_peers=_members_in_log(recovered) != {own} and not settings.force_new_cluster,
+        has_whole_log=recovered.snapshot is None,
+    ):
+        raise StartError(reason)
+    backend.engine.set_aside()
+    backend.engine.damage = damage
+    backend.reload()
+
+
+def _members_in_log(recovered: Recovered) -> set[int]:
     """The members after the committed entries, for a startup that cannot read the database."""
-    members = set(Configuration.of(conf_state).members)
+    members = set(Configuration.of(recovered.position.conf_state).members)
     for entry in recovered.entries:
         if entry.type and entry.data and entry.index <= recovered.hard_state.commit:
             for change in conf_change_of(entry).as_v2().changes:

@@ -20,12 +20,12 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.actors.apply.alarms import CORRUPT
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.raft.types import REPAIR, Message, MessageType, NodeID
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.protocol import SEND_DATABASE
 from trioetcd.wire.errors import Corrupt, EtcdError, MemberDamaged, Refused, Status
+from trioetcd.wire.pb import etcdserverpb
 
 if TYPE_CHECKING:
     from trioetcd.actors.apply.alarms import Alarms
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.raft import Raft
     from trioetcd.server.api.pipeline.admission import CallFilter
+    from trioetcd.server.api.pipeline.proposals import Proposals
     from trioetcd.server.peer.links import Links
     from trioetcd.wire.support.log import Log
 
@@ -74,6 +75,7 @@ class Repair:
         links: Links,
         membership: Membership,
         alarms: Alarms,
+        proposals: Proposals,
         log: Log,
         *,
         is_enabled: bool,
@@ -88,6 +90,7 @@ class Repair:
         self._links = links
         self._membership = membership
         self._alarms = alarms
+        self._proposals = proposals
         self._log = log
         self._is_enabled = is_enabled
         self._has_whole_log = has_whole_log
@@ -132,6 +135,7 @@ class Repair:
                 self._on_repaired()
                 took = f"{trio.current_time() - began:.3f}s"
                 self._log.warning("repaired the database; check the disk", took=took)
+                await self._disarm()
 
     async def _replace_database(self) -> None:
         if reason := obstacle(
@@ -148,7 +152,8 @@ class Repair:
             if self._core.needs_state and trio.current_time() >= ask_at:
                 failures = await self._ask_members()
                 if failures is not None and pause >= WARNING_PAUSE:
-                    self._log.warning("no member has sent its database yet", members=failures)
+                    reasons = failures or "none has called this member"
+                    self._log.warning("no member has sent its database yet", reasons=reasons)
                 ask_at, pause = trio.current_time() + pause, min(2 * pause, MAX_PAUSE)
             await trio.sleep(POLL_SECONDS)
 
@@ -186,6 +191,19 @@ class Repair:
             await trio.sleep(POLL_SECONDS)
         return False
 
+    async def _disarm(self) -> None:
+        """Clear this member's CORRUPT alarm: a comparison of hashes may have found it first."""
+        if self._alarms.is_raised(self._core.id, etcdserverpb.CORRUPT):
+            request = etcdserverpb.AlarmRequest(
+                action=etcdserverpb.AlarmRequest.DEACTIVATE,
+                memberID=self._core.id,
+                alarm=etcdserverpb.CORRUPT,
+            )
+            try:
+                await self._proposals.propose("alarm", request.SerializeToString())
+            except EtcdError as refusal:
+                self._log.warning("failed to disarm alarm", error=str(refusal))
+
     # -- The other side
 
     async def send_database(self, request: bytes) -> bytes:
@@ -197,7 +215,7 @@ class Repair:
         link, applied = self._links.link(peer), self._backend.backend.applied_index
         if self._backend.damage:
             raise MemberDamaged
-        if self._alarms.is_raised(self._core.id, CORRUPT):
+        if self._alarms.is_raised(self._core.id, etcdserverpb.CORRUPT):
             raise Corrupt
         if applied < first_index:
             raise Refused(Status.UNAVAILABLE, f"it is at entry {applied}, before {first_index}")
