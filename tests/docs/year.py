@@ -16,7 +16,12 @@ from tests.docs import machines
 
 ADD, REMOVE = "members.md#Add a member", "members.md#Remove a member"
 # These name the machines of a cluster of three.
-FOR_THREE = (ADD, "members.md#The majority is lost", "backup.md#Restore a cluster")
+FOR_THREE = (
+    ADD,
+    "members.md#The majority is lost",
+    "backup.md#Restore a cluster",
+    "backup.md#Restore a snapshot",
+)
 PROCEDURES = (
     *FOR_THREE,
     "members.md#Replace a member",
@@ -29,8 +34,8 @@ PROCEDURES = (
     "upgrade.md",
 )
 FIRST = (
-    *("install.md", "backup.md#Save", "backup.md#Every hour", "users.md", "backup.md#Save"),
-    *("backup.md#Restore a snapshot", "backup.md#Back up continuously"),
+    *("install.md", "backup.md#Save", "backup.md#Every hour", "users.md"),
+    *("backup.md#Back up continuously", "backup.md#Save"),
 )
 LAST = "../../tests/docs/pages/end_of_the_year.md"
 

@@ -274,6 +274,15 @@ async def test_a_restored_cluster_succeeds_the_original(run, world, restore, tmp
     assert "raise --bump-revision" in done.err
 
 
+async def test_a_second_restore_of_the_original_succeeds_the_first(run, world, restore, tmp_path):
+    for token, revision in (("first", 5), ("second", 3)):
+        data = tmp_path / token
+        flags = (f"--data-dir={data}", f"--initial-cluster-token={token}", f"--revision={revision}")
+        run("backup", "restore", world.directory, *flags)
+        await archived(NodeSettings(data_dir=data, backup_to=str(world.directory)))
+    assert restore() == 10**9 + 4
+
+
 async def test_a_cluster_that_has_started_without_data_does_not_hide_the_backup(
     run, world, restore
 ):

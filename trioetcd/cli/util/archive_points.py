@@ -173,8 +173,9 @@ def _succeeds(chain: Chain, other: Chain) -> bool:
     """
     first, end = _first(chain), other.head
     is_same_cluster = chain.history.cluster_id == other.history.cluster_id
-    jump = 0 if is_same_cluster else BUMP // 2
-    return first.time + AGREE_SECONDS >= end.time and first.revision >= end.revision + jump
+    # A cluster that was restored to a point before an earlier restore has lower revisions.
+    lowest = end.revision if is_same_cluster else BUMP // 2
+    return first.time + AGREE_SECONDS >= end.time and first.revision >= lowest
 
 
 def _may_have(chain: Chain, moment: Moment) -> bool:
