@@ -325,7 +325,8 @@ class _Leader:
             and chain.head.term <= term
             and chain.head.revision <= revision
         ]
-        found.sort(key=lambda chain: (chain.head.revision, chain.head.order), reverse=True)
+        own = self._status.history
+        found.sort(key=lambda one: (one.history == own, one.head.revision), reverse=True)
         if found and found[0].history.key_id and self._archive.key is None:
             raise BackupError(
                 f"{self._destination.url}: the archive is encrypted, and this member has no "

@@ -11,6 +11,7 @@ import argparse
 import json
 import os
 import random
+import re
 import statistics
 import struct
 import subprocess
@@ -77,15 +78,17 @@ def measure_cost(options: argparse.Namespace) -> None:
     for shape in options.shapes.split(","):
         for round_ in range(options.rounds):
             for server in servers[:: -1 if round_ % 2 else 1]:
-                _, rate = repeat_call(
-                    "h2load", *put_load(server), *shape.split("x"), options.seconds
-                )
-                server.note(shape, rate)
+                cost, load = server.cost(), put_load(server)
+                done, rate = repeat_call("h2load", *load, *shape.split("x"), options.seconds)
                 time.sleep(SETTLE_SECONDS)
+                server.note(shape, rate)
+                server.note(f"{shape} CPU", cost.per_call(done)[0])
+        cpu = [server.figures[f"{shape} CPU"] for server in servers]
         without, with_ = (server.figures[shape] for server in servers)
         print(
             f"put {shape}: {statistics.median(without):,.0f}/s without a backup, "
-            f"{statistics.median(with_):,.0f}/s with one; ratio {ratio(with_, without):.3f}",
+            f"{statistics.median(with_):,.0f}/s with one; ratio {ratio(with_, without):.3f}; "
+            f"ratio of the leader's CPU time per put {ratio(*cpu[::-1]):.3f}",
             flush=True,
         )
     wait_archived(archive, servers[1].revision())
@@ -117,7 +120,6 @@ def measure_loss(options: argparse.Namespace) -> None:
 
 
 def measure_restore(options: argparse.Namespace) -> None:
-    """The peak memory includes the pages of database files, which the kernel can drop."""
     archive, server = options.scratch / "archive", started(options, "restore")
     fill(server, options.keys)
     server.stop()
@@ -136,12 +138,18 @@ def measure_restore(options: argparse.Namespace) -> None:
         process = subprocess.Popen(
             command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=ROOT
         )
-        _, status, usage = os.wait4(process.pid, 0)
+        own = 0  # KiB, without the pages of files
+        while not (ended := os.wait4(process.pid, os.WNOHANG))[0]:
+            found = re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())
+            own = max(own, int(found[1]) if found else 0)
+            time.sleep(POLL_SECONDS)
+        _, status, usage = ended
         if status:
             raise SystemExit(f"{command} failed")
         print(
             f"{options.keys:,} keys and {revision - first:,} entries: "
-            f"{time.perf_counter() - began:.1f} s, {usage.ru_maxrss >> 10} MiB",
+            f"{time.perf_counter() - began:.1f} s, {own >> 10} MiB; {usage.ru_maxrss >> 10} MiB "
+            "with the mapped database",
             flush=True,
         )
 

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import trio
 
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.backup.archive import Archive
 from trioetcd.actors.kernel import InlineWorker, Worker
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
@@ -24,6 +24,9 @@ from trioetcd.testing.network import SimulatedNetwork
 from trioetcd.testing.trace import Trace, TraceLog
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import Address
+
+if TYPE_CHECKING:
+    from trioetcd.actors.backup.archive import Archive
 
 CLIENT_PORT = 2379
 EPOCH_SECONDS = 1_700_000_000.0  # what the wall clock shows at first

@@ -1,6 +1,7 @@
 """The backup actor in the simulator: what it ships can be restored, whatever fails meanwhile."""
 
 import shutil
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -8,6 +9,8 @@ import pytest
 import trio
 
 from tests.actors.backup.world import World
+from trioetcd.actors.apply.operation import tag_of
+from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
 from trioetcd.actors.backup import actor, backlog
 from trioetcd.actors.backup.layout import LOG, SNAPSHOT
 from trioetcd.actors.snapshot.actor import Retention
@@ -15,6 +18,8 @@ from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import At
 from trioetcd.testing import member as simulated_member
 from trioetcd.testing.member import EPOCH_SECONDS
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.pb import etcdserverpb as pb
 
 SHORT_LOG = Retention(snapshot_count=10, catchup_entries=2, max_wals=1)
 
@@ -95,6 +100,36 @@ def test_a_lone_member_continues_without_a_gap_after_a_restart(world, end):
 
     world.run(2, play, members=1, retention=replace(SHORT_LOG, max_wals=5))
     assert (len(world.chain.stretches), count(world, SNAPSHOT)) == (1, 1)
+    world.check()
+
+
+def test_replay_follows_the_alarms_permissions_and_version_that_entries_met(world):
+    async def play(world):
+        parts = world.cluster.members[0].node.parts
+
+        async def append(name, request, user=ANONYMOUS):
+            """Without the checks that a member makes before it proposes."""
+            entry = parts.proposals.entry(tag_of(name), request.SerializeToString(), user)
+            with suppress(EtcdError):
+                await parts.proposals.propose_entry(entry)
+
+        put = pb.PutRequest(key=b"refused", value=b"v")
+        future = pb.RequestOp(request_range=pb.RangeRequest(key=b"a", revision=99))
+        await append("txn", pb.TxnRequest(success=[future, pb.RequestOp(request_put=put)]))
+        assert parts.store.revision == 2  # etcd 3.5 applies the put alone
+        for action in (pb.AlarmRequest.ACTIVATE, pb.AlarmRequest.DEACTIVATE):
+            await append("put", put)
+            await append("alarm", pb.AlarmRequest(action=action, memberID=1, alarm=pb.NOSPACE))
+        async with world.client() as client:
+            await client.auth.add_user("root", "password")
+            await client.auth.grant_role("root", "root")
+            await client.auth.enable()
+        for name in ("stranger", "root"):
+            await append("put", put, Identity(name, parts.auth.revision))
+        await trio.sleep(1)
+
+    world.run(2, play, members=1, release="3.5.0")
+    assert world.chain.head.revision == 4
     world.check()
 
 

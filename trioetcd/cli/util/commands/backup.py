@@ -207,22 +207,20 @@ def _verified(archive: Archive, chain: Chain, progress: _Progress) -> dict[str, 
 
 
 def run_restore(invocation: Invocation) -> None:
-    parsed, disk = invocation.parsed, invocation.disk
+    parsed = invocation.parsed
     url = _url(invocation, "restore", ("simple",))
     request = PointRequest(
         url, _moment(parsed), parsed.text("backup-key-file"), parsed.text("history")
     )
     if "output" in parsed.given:
-        _restore_to_file(request, parsed, disk, invocation)
+        _restore_to_file(invocation, request)
         return
     task = checked_task(invocation, _bump(parsed))
     with TemporaryDirectory(prefix="trioetcd-") as directory:
         file = f"{directory}/snapshot.db"
         with closing(_Progress()) as progress, restored(request, progress.note, progress) as found:
-            _write_snapshot(found, RealDisk(fsync=False), file, progress)
-            revision = found.replica.state.store.revision
+            revision = _write_snapshot(found, RealDisk(fsync=False), file, progress)
             history, newest = found.chain.history.id, max(one.head.revision for one in found.chains)
-        del found  # and with it the key index
         restore_file(invocation, replace(task, snapshot=file))
     begins = revision + task.bump_revision
     invocation.print(
@@ -235,17 +233,15 @@ def run_restore(invocation: Invocation) -> None:
         progress.note("restore the same point on every member before you start any of them")
 
 
-def _restore_to_file(
-    request: PointRequest, parsed: Parsed, disk: Disk, invocation: Invocation
-) -> None:
+def _restore_to_file(invocation: Invocation, request: PointRequest) -> None:
+    parsed, disk = invocation.parsed, invocation.disk
     path = parsed.text("output")
     if unused := sorted(parsed.given & RESTORE.keys()):
         raise Misused(f"--output writes a snapshot file; give --{unused[0]} to `snapshot restore`")
     if not os.path.isdir(os.path.dirname(path) or ".") or os.path.isdir(path or "."):
         raise CommandFailed(f"--output {path}: give the name of a file in an existing directory")
     with closing(_Progress()) as progress, restored(request, progress.note, progress) as found:
-        _write_snapshot(found, disk, path, progress)
-        revision, history = found.replica.state.store.revision, found.chain.history.id
+        revision, history = _write_snapshot(found, disk, path, progress), found.chain.history.id
     invocation.print(f"saved revision {revision} of history {history} at {path}\n")
 
 
@@ -267,8 +263,10 @@ def _bump(parsed: Parsed) -> int:
     return bump if is_marked else 0
 
 
-def _write_snapshot(found: Restored, disk: Disk, path: str, progress: _Progress) -> None:
-    engine = found.replica.rows.engine
+def _write_snapshot(found: Restored, disk: Disk, path: str, progress: _Progress) -> int:
+    """Returns the snapshot's revision."""
+    revision = found.replica.state.store.revision
+    engine = found.replica.free_state()
     total = engine.size_in_use()
 
     def shown(pieces: Iterator[bytes]) -> Iterator[bytes]:
@@ -280,6 +278,7 @@ def _write_snapshot(found: Restored, disk: Disk, path: str, progress: _Progress)
 
     with closing(engine.snapshot()) as snapshot:
         write_file(disk, path, f"{path}.part", shown(file_pieces(snapshot)))
+    return revision
 
 
 COMMANDS = [

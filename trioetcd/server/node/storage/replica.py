@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from typing import cast
 
 from trioetcd.actors.auth.tokens import NoTokens
@@ -77,6 +78,13 @@ class Replica:
             # `Engine.write` takes a value of None as a deletion.
             store_rows(self.rows.engine, cast("dict[str, list[Row]]", changes), append_only=False)
             self.rows.finish_commit()
+
+    def free_state(self) -> Engine:
+        """Free the key index and the rest of `state`, for callers that need only the rows."""
+        self.commit()
+        del self.state
+        gc.collect()  # its parts refer to each other
+        return self.rows.engine
 
     def _commit_if_full(self) -> None:
         if self.rows.pending_bytes >= COMMIT_BYTES:
