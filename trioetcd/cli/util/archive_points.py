@@ -95,7 +95,7 @@ def restored(
                     continue
                 for bypassed in replay.bypassed:
                     note(f"{bypassed}; an earlier snapshot was used")
-                if isinstance(request.moment, At | Ago) and _unix(request.moment) > chain.head.time:
+                if isinstance(request.moment, At | Ago) and target.index == chain.head.index:
                     note(f"the archive has no change after {_shown(chain.head)}")
                 yield Restored(replay.replica, chain, chains)
                 return
