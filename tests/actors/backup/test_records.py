@@ -1,12 +1,14 @@
 """The bytes of log files, and key files."""
 
+import random
+
 import pytest
 
 from trioetcd.actors.backup import records
 from trioetcd.actors.backup.destination import BackupError
 from trioetcd.actors.backup.encryption import Key, read_key
 from trioetcd.actors.backup.layout import LOG, File, Position
-from trioetcd.actors.backup.records import Damaged, Header, pack, read_records, record_frames
+from trioetcd.actors.backup.records import Damaged, Frame, Header, pack, read_records, record_frames
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.types import Entry
 
@@ -17,6 +19,7 @@ ENTRIES = [
     Entry(index % 3, 1 + index // 10, index, b"secret" * (index % 5)) for index in range(5, 25)
 ]
 KEYS = pytest.mark.parametrize("key", [None, Key(b"k" * 32)], ids=["plain", "encrypted"])
+NOISE = random.Random(0).randbytes(100_000)
 SECRET = "0123456789abcdef" * 4
 
 
@@ -45,6 +48,17 @@ def test_every_flipped_byte_and_every_cut_is_noticed(key):
         for wrong in (data[:at], data[:at] + bytes([data[at] ^ 0x10]) + data[at + 1 :]):
             with pytest.raises(Damaged):
                 read(wrong, key)
+
+
+@pytest.mark.parametrize(
+    ("data", "ratio"),
+    [(b"value " * 20_000, 0.02), (NOISE.hex().encode(), 0.52), (NOISE, 1.001)],
+    ids=["repeated", "random text", "random bytes"],
+)
+def test_large_frames_are_compressed_as_far_as_it_pays(data, ratio):
+    packed = pack([Frame(records.SNAPSHOT, data)], key := Key(b"k" * 32))
+    assert len(packed) < ratio * len(data)
+    assert b"".join(records.read_snapshot([packed], key)) == data
 
 
 def test_another_key_reads_nothing():
