@@ -457,7 +457,9 @@ class _Committer:
             engine.swap()
         except OSError as error:  # the database has not changed
             self._log.warning("failed to defragment", error=str(error))
-            call.reply.refuse(Refused(Status.UNKNOWN, str(error)))
+            await self._check()  # LMDB does not copy a file whose pages do not add up
+            refusal = Refused(Status.UNKNOWN, str(error))
+            call.reply.refuse(_refusal(handle.damage) if handle.damage else refusal)
             return
         finally:
             handle.is_defragmenting = False
