@@ -86,7 +86,7 @@ class Archive:
             is_inside = parse_history(url.rpartition("/")[2]) is not None
             hint = ", but is a history: give the folder above it" if is_inside else ""
             raise BackupError(f"{url} has no backup{hint}")
-        return sorted(chains, key=lambda chain: chain.stretches[0].start.time)
+        return sorted(chains, key=_began)
 
     def key_of(self, history: History) -> Key | None:
         """The key that reads a history."""
@@ -197,6 +197,11 @@ class Archive:
                     read = header.end
             except BadFile as error:
                 unread.append(Unread(error, read))
+
+
+def _began(chain: Chain) -> tuple[int, float]:
+    """Times in names are whole seconds, so the destination's times break ties."""
+    return chain.stretches[0].start.time, chain.stored[chain.files[0].name].modified
 
 
 def _near(links: list[File], time: float) -> list[File]:
