@@ -33,7 +33,7 @@ HEADER, ENTRIES, END, SNAPSHOT = b"H", b"E", b"Z", b"S"
 FRAME_ENTRIES = 4000  # encoded in one step, in less than a millisecond
 FRAME_BYTES = 1 << 20  # of the entries in a frame, plus one entry
 SAMPLE_BYTES = 8192  # of a large frame, compressed to see whether the rest is worth it
-SEARCHED_RATIO, CODED_RATIO = 0.45, 0.8  # of the sample's sizes, at most; see `_compress`
+MAX_RATIO = 0.8  # of the sample's two sizes
 
 _FRAME = struct.Struct("<cII")
 _ENTRIES = struct.Struct("<QQI")  # first index, term, count; then types, lengths and data
@@ -106,24 +106,18 @@ def pack(frames: Iterable[Frame], key: Key | None) -> bytes:
         if kind == SNAPSHOT and key is None:
             parts.append(data)
             continue
-        body = _compress(data)
+        body = zlib.compress(data, 1 if _is_compressible(data) else 0)
         if key is not None:
             body = key.encrypt(body)
         parts += (_FRAME.pack(kind, len(body), _checksum(kind, body)), body)
     return b"".join(parts)
 
 
-def _compress(data: bytes) -> bytes:
-    """zlib's search for repetitions is slowest where it finds none, so a sample decides on it.
-
-    Random text is only coded, in a third of the time.  Encrypted or compressed values are stored.
-    """
-    ratio = 0.0
-    if len(data) >= 8 * SAMPLE_BYTES:
-        ratio = len(zlib.compress(data[-SAMPLE_BYTES:], 1)) / SAMPLE_BYTES
-    strategy = zlib.Z_HUFFMAN_ONLY if ratio > SEARCHED_RATIO else zlib.Z_DEFAULT_STRATEGY
-    packer = zlib.compressobj(0 if ratio > CODED_RATIO else 1, strategy=strategy)
-    return packer.compress(data) + packer.flush()
+def _is_compressible(data: bytes) -> bool:
+    """Encrypted or compressed values gain little, and zlib is at its slowest with them."""
+    if len(data) < 8 * SAMPLE_BYTES:
+        return True
+    return len(zlib.compress(data[-SAMPLE_BYTES:], 1)) < MAX_RATIO * SAMPLE_BYTES
 
 
 def _checksum(kind: bytes, body: bytes) -> int:

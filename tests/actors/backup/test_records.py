@@ -52,7 +52,7 @@ def test_every_flipped_byte_and_every_cut_is_noticed(key):
 
 @pytest.mark.parametrize(
     ("data", "ratio"),
-    [(b"value " * 20_000, 0.02), (NOISE.hex().encode(), 0.52), (NOISE, 1.001)],
+    [(b"value " * 20_000, 0.02), (NOISE.hex().encode(), 0.6), (NOISE, 1.001)],
     ids=["repeated", "random text", "random bytes"],
 )
 def test_large_frames_are_compressed_as_far_as_it_pays(data, ratio):
