@@ -16,6 +16,7 @@ from trioetcd.actors.raft.actor import (
     HastenElection,
     Persisted,
     SnapshotSent,
+    StateUsable,
     Unreachable,
 )
 from trioetcd.actors.raft.core.ready import Write
@@ -57,6 +58,7 @@ THE_LATER_SAYS_ALL = [
     (Persisted(5), Persisted(9)),
     (CompactTo(5), CompactTo(9)),
     (HastenElection(2.0), HastenElection(1.0)),
+    (StateUsable(True), StateUsable(False)),
     (LeadershipChanged(2), LeadershipChanged(None)),
     (AppliedThrough(5, 1, ConfState((1,))), AppliedThrough(9, 1, ConfState((1,)))),
     (AttemptSucceeded(1, 5), AttemptSucceeded(2, 9)),
