@@ -17,6 +17,21 @@ if TYPE_CHECKING:
     from trioetcd.wire.websocket import WebSocketHandler
 
 
+class Backlog(Protocol):
+    """The unsent responses of a request's connection; see `Responder` for gRPC's equivalents."""
+
+    def add_backlog(self, size: int) -> None:
+        """Count this request's response, from now until it is sent."""
+        ...
+
+    @property
+    def is_backlogged(self) -> bool: ...
+
+    async def wait_for_backlog(self) -> None: ...
+
+    def drop_backlog(self) -> None: ...
+
+
 @dataclass(frozen=True, slots=True)
 class HTTPRequest:
     """A whole request, with its body.
@@ -31,6 +46,7 @@ class HTTPRequest:
     body: bytes = b""
     peer: Peer = field(default_factory=Peer)
     asks_for_websocket: bool = False
+    backlog: Backlog | None = field(default=None, compare=False)  # HTTP/1.1 has one response
 
     @property
     def path(self) -> str:

@@ -294,9 +294,9 @@ class _Apply:
 
     def _advance(self) -> Continuation | None:
         if self._entries:
-            if self._rows.pending_bytes > BACKLOG_BYTES:
+            if (pending_bytes := self._rows.pending_bytes) > BACKLOG_BYTES:
                 return self._backend.flush
-            if not self._apply_slice():
+            if not self._apply_slice(pending_bytes + SLICE_BYTES):
                 return partial(self._apply_incrementally, self._entries.pop(0))
         elif self._snapshot is not None:
             snapshot, self._snapshot = self._snapshot, None
@@ -309,19 +309,28 @@ class _Apply:
 
     # Entries
 
-    def _apply_slice(self) -> bool:
-        """Apply the next slice; returns False if it stops at an entry too long for one step."""
+    def _apply_slice(self, max_bytes: int) -> bool:
+        """Apply the next slice; returns False if it stops at an entry too long for one step.
+
+        A small entry may write or return large values, so the slice also ends when its results and
+        the backend's pending bytes exceed `max_bytes`.
+        """
         entries = _slice(self._entries)
         apply = self._applier.apply
         changes: list[tuple[int, AnyConfChange]] = []
         results: Results = []
         others = 0  # entries that are no requests
+        is_too_long = False
         self._rows.is_whole = False
         began = self._now()
         if len(entries) >= SHORTEST_RUN:
             results += self._applier.apply_leading_puts(entries)
         try:
             for entry in entries[len(results) :]:
+                if results:
+                    max_bytes -= len(results[-1][1]) if isinstance(results[-1], tuple) else 0
+                    if self._rows.pending_bytes > max_bytes:
+                        break
                 if entry.type:
                     others += 1
                     results.append(self._change_configuration(entry, changes))
@@ -331,7 +340,7 @@ class _Apply:
                     others += 1
                     results.append((0, b""))  # a new leader's empty entry
         except NeedsIncrementalRun:
-            pass  # that entry has changed nothing
+            is_too_long = True  # that entry has changed nothing
         count = len(results)
         if count:
             del self._entries[:count]
@@ -339,7 +348,7 @@ class _Apply:
             self._long_steps.ended("entries", began)
         else:
             self._rows.is_whole = True
-        return count == len(entries)
+        return not is_too_long
 
     async def _apply_incrementally(self, entry: Entry) -> None:
         """Apply one entry over several passes of the event loop; the entries after it wait.

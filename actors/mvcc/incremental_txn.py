@@ -36,9 +36,13 @@ from trioetcd.actors.mvcc.txn import (
     only_reads,
     run_txn,
 )
-from trioetcd.wire.errors import Compacted
+from trioetcd.wire.errors import Compacted, Refused, Status
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.invariant import invariant
+
+# Of a transaction's ranges.  It may list all keys many times, and every member makes its response.
+MAX_RESPONSE_BYTES = 512 << 20
+_TOO_LARGE = f"the ranges of one transaction are limited to {MAX_RESPONSE_BYTES >> 20} MiB"
 
 T = TypeVar("T")
 
@@ -61,15 +65,21 @@ def apply_txn(store: Store, request: etcdserverpb.TxnRequest) -> Answer:
 
 
 def run_txn_incrementally(store: Store, request: etcdserverpb.TxnRequest) -> Slices[Answer]:
-    """Like `run_txn`, in slices, while an entry is applied."""
+    """Like `run_txn`, in slices, while an entry is applied.
+
+    Raises Refused *after* all writes if the response is too large; its status says so to clients.
+    """
     path, lookups = yield from _choose(store, store, request)
     before = store.counts.operations
     pieces: list[bytes] = []
     store.begin_unpublished()
-    yield from _execute(store, path, store.revision, pieces, counted(1), _RangeReader())
+    reader = _RangeReader()
+    yield from _execute(store, path, store.revision, pieces, counted(1), reader)
     is_read = not store.changes and only_reads(request)
     count_operations(store.counts, lookups, store.counts.operations - before, is_read)
     store.publish()
+    if reader.has_skipped:
+        raise Refused(Status.UNKNOWN, f"etcdserver: applied without a response: {_TOO_LARGE}")
     return store.revision, b"".join(pieces)
 
 
@@ -204,14 +214,21 @@ class _RangeReader:
 
     def __init__(self) -> None:
         self._keys = self._bytes = 0  # read since the last pause between two ranges
+        self._total_bytes = 0
+        self.has_skipped = False
 
     def read(self, cursor: RangeCursor) -> Slices[bytes]:
-        """Return the cursor's body."""
+        """Return the cursor's body; nothing once earlier ones exceed MAX_RESPONSE_BYTES."""
+        if self._total_bytes > MAX_RESPONSE_BYTES:
+            self.has_skipped = True
+            cursor.close()
+            return b""
         self._keys += 1 + cursor.size
         while cursor.step():
             yield
         body = cursor.body
         self._bytes += len(body)
+        self._total_bytes += len(body)
         if self._keys >= SLICE_KEYS or self._bytes >= SLICE_BYTES:
             self._keys = self._bytes = 0
             yield
@@ -332,6 +349,8 @@ class TxnCursor:
         for step, cursor in zip(path[1], cursors, strict=True):
             done = _CompletedOperation(store, 0, (yield from reader.read(cursor)))
             execute(done, (False, [step]), self.current, pieces, _CompletedOperation.read)
+        if reader.has_skipped:
+            raise Refused(Status.RESOURCE_EXHAUSTED, f"etcdserver: {_TOO_LARGE}")
         count_operations(store.counts, lookups, len(cursors), is_read=True)
         self.body = b"".join(pieces)
 

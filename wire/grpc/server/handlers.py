@@ -19,6 +19,7 @@ from trioetcd.wire.grpc.server.service import (
     bad_request,
     finish,
 )
+from trioetcd.wire.http import Backlog
 from trioetcd.wire.support.invariant import InvariantBroken
 from trioetcd.wire.support.log import Log
 
@@ -77,9 +78,9 @@ class UnaryTasks:
 class ResponseSlot:
     """The `Responder` of one call: keeps its response."""
 
-    is_backlogged = False
-
-    def __init__(self) -> None:
+    def __init__(self, backlog: Backlog | None = None) -> None:
+        """`backlog` is that of the connection on which the caller will send the response."""
+        self._backlog = backlog
         self.answered = trio.Event()
         self.message = b""
         self.error: EtcdError | None = None
@@ -87,6 +88,8 @@ class ResponseSlot:
     def answer(self, call: UnaryCall, message: bytes) -> None:
         self.message = message
         self.answered.set()
+        if self._backlog is not None:
+            self._backlog.add_backlog(len(message))
 
     def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
         self.answer(call, b"".join(pieces))
@@ -101,8 +104,19 @@ class ResponseSlot:
     def uncork(self) -> None:
         pass
 
+    @property
+    def is_backlogged(self) -> bool:
+        return self._backlog is not None and self._backlog.is_backlogged
+
     async def wait_for_backlog(self) -> None:
-        await trio.lowlevel.checkpoint()
+        if self._backlog is None:
+            await trio.lowlevel.checkpoint()
+        else:
+            await self._backlog.wait_for_backlog()
+
+    def drop_backlog(self) -> None:
+        if self._backlog is not None:
+            self._backlog.drop_backlog()
 
 
 Submit = Callable[[BatchHandler, UnaryCall], Awaitable[None]]
@@ -118,12 +132,13 @@ async def run_unary(
     request: bytes,
     deadline: float | None,
     submit: Submit = submit_alone,
+    backlog: Backlog | None = None,
 ) -> bytes:
     """Run a unary method, or one message of `each_message`, and return its response.
 
     `deadline` is in Trio's time.  Raises the refusal, or what the handler raises.
     """
-    slot = ResponseSlot()
+    slot = ResponseSlot(backlog)
     call = UnaryCall(slot, 0, method, context, request, deadline)
     try:
         if (handler := method.batch or method.each_message) is None:

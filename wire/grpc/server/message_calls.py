@@ -131,3 +131,6 @@ class MessageCalls:
 
     async def wait_for_backlog(self) -> None:
         await trio.lowlevel.checkpoint()
+
+    def drop_backlog(self) -> None:
+        pass  # it is never backlogged

@@ -17,7 +17,7 @@ from typing import Protocol
 import trio
 from h2.connection import H2Connection
 
-from trioetcd.wire.errors import EtcdError, Status
+from trioetcd.wire.errors import ClientStalled, EtcdError, Status
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
 from trioetcd.wire.grpc.metadata import status_headers
 from trioetcd.wire.grpc.server.handlers import wait_unless_stalled
@@ -325,6 +325,15 @@ class Responses:
     async def _wait_until_drained(self) -> None:
         while self.is_backlogged:
             await self._drained.park()
+
+    def drop_backlog(self) -> None:
+        """See `Responder.drop_backlog`."""
+        for stream_id, response in list(self.queued.items()):
+            self.close(stream_id)
+            content_type = None if response.begun else GRPC
+            self.put_status(stream_id, ClientStalled.status, ClientStalled.text, content_type)
+        if self.is_idle:
+            self.transport.flush_soon()
 
     def backlog_shrunk(self) -> None:
         """The backlog has shrunk: the socket has accepted output, or some need not be sent."""

@@ -62,6 +62,10 @@ class Responder(Protocol):
         """
         ...
 
+    def drop_backlog(self) -> None:
+        """Drop the unsent responses of a stalled client; their calls fail with unknown outcome."""
+        ...
+
     def cork(self) -> None:
         """Delay output until `uncork`: several answers follow in this step of the task."""
         ...

@@ -18,7 +18,7 @@ from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.gateway import responses
 from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.server.api.pipeline import clients as module
-from trioetcd.server.api.pipeline import dispatcher, reads, write_queues
+from trioetcd.server.api.pipeline import dispatcher, primary_lessor, reads, write_queues
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.pipeline.permissions import NotYetApplied
@@ -35,6 +35,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 
 PUT = "/etcdserverpb.KV/Put"
 GRANT, REVOKE = "/etcdserverpb.Lease/LeaseGrant", "/etcdserverpb.Lease/LeaseRevoke"
+TIME_TO_LIVE = "/etcdserverpb.Lease/LeaseTimeToLive"
 KEEP_ALIVE = "/etcdserverpb.Lease/LeaseKeepAlive"
 SORTED = pb.RangeRequest(key=b"k", range_end=b"l", limit=1, sort_order=2, sort_target=3)
 WIDE = pb.TxnRequest(
@@ -224,10 +225,38 @@ async def test_calls_that_wait_for_their_token_do_not_get_others_refused(
         raise NotYetApplied(1 << 40)
 
     monkeypatch.setitem(node.parts.dispatcher._handlers, RANGE, early)
+    monkeypatch.setattr(module, "RESERVE_CALLS", 3)
     greedy, modest = Greedy(node), Greedy(node)
-    await greedy.flood(RANGE, SORTED, dispatcher.MAX_DEFERRED + 5)
+    await greedy.flood(RANGE, SORTED, dispatcher.MAX_DEFERRED + 3 + 5)
     await modest.flood(RANGE, SORTED, 2)
     assert (greedy.errors, modest.errors) == ([TooManyRequests.text] * 5, [])
+
+
+@pytest.mark.parametrize(
+    ("path", "asked"),
+    [(RANGE, pb.RangeRequest(key=b"a")), (TIME_TO_LIVE, pb.LeaseTimeToLiveRequest(ID=7))],
+    ids=["reads", "lease queries"],
+)
+async def test_calls_that_wait_for_an_election_do_not_get_others_refused(
+    path, asked, monkeypatch, autojump_clock
+):
+    monkeypatch.setattr(dispatcher, "WAITING_READS", 10)
+    monkeypatch.setattr(primary_lessor, "OPEN_QUERIES", 10)
+    monkeypatch.setattr(module, "RESERVE_CALLS", 3)
+    async with open_cluster(3) as cluster:
+        leader = await cluster.wait_leader()
+        follower = next(node for node in cluster if node is not leader)
+        cluster.partition(follower)
+        greedy, modest = Greedy(follower), Greedy(follower)
+        for _ in range(10 + 3 + 5):
+            await greedy.flood(path, asked, 1)
+        await modest.flood(path, asked, 2)
+        assert (greedy.errors, modest.errors) == ([TooManyRequests.text] * 5, [])
+        cluster.heal()
+        await trio.sleep(10)
+        assert (greedy.errors[5:], modest.errors) == ([""] * 13, [""] * 2)
+        assert greedy.client.refused == 5
+        assert greedy.client.is_idle
 
 
 @pytest.mark.parametrize("place", [0, 1], ids=["leader", "follower"])
@@ -291,7 +320,7 @@ async def test_the_writes_of_a_lone_client_are_one_proposal(node, monkeypatch, a
     await trio.sleep(module.ACTIVE_SECONDS)
     pending, costs = node.parts.dispatcher.pending, []
     add = pending.add
-    monkeypatch.setattr(pending, "add", lambda *given: costs.append(given[-1]) or add(*given))
+    monkeypatch.setattr(pending, "add", lambda *given: costs.append(given[3]) or add(*given))
     await Greedy(node).flood(PUT, pb.PutRequest(key=b"g", value=b"v"), 2000)
     [cost] = costs
     assert cost > WRITE_WINDOW
@@ -374,6 +403,28 @@ async def test_only_calls_at_another_member_slow_a_flood(flooded, other, call, a
         assert greedy.errors == [""] * 3600
 
 
+@pytest.mark.parametrize(
+    ("members", "since_other_call", "pauses"), [(1, 0, False), (3, 0, True), (3, 1, False)]
+)
+async def test_small_writes_pause_only_in_a_cluster_next_to_frequent_calls(
+    members, since_other_call, pauses, monkeypatch, autojump_clock
+):
+    paused = []
+
+    async def pause(client, seconds) -> None:
+        paused.append(seconds)
+
+    monkeypatch.setattr(module.Client, "pause", pause)
+    async with open_cluster(members) as cluster:
+        leader = await cluster.wait_leader()
+        await Caller(leader).put(b"a")
+        await trio.sleep(since_other_call)
+        greedy = Greedy(leader)
+        await greedy.flood(PUT, SMALL, 400)
+        await trio.sleep(1)
+        assert (greedy.errors, bool(paused)) == ([""] * 400, pauses)
+
+
 async def test_a_lost_proposal_only_pauses_the_next_writes(node, autojump_clock):
     await Caller(node).put(b"a")
     greedy = Greedy(node)
@@ -419,6 +470,21 @@ def test_a_client_is_a_user_or_else_a_connection():
     assert clients.named("", one, 0) is clients.named("", one, 0) is not clients.named("", other, 0)
     by_certificate = clients.named("", Peer(common_name="ann"), 0)
     assert clients.named("ann", one, 0) is clients.named("ann", other, 0) is by_certificate
+
+
+async def test_a_user_whose_reads_wait_for_a_read_index_is_one_client(autojump_clock):
+    async with open_cluster(3) as cluster:
+        leader = await cluster.wait_leader()
+        async with leader.client() as admin:
+            await admin.auth.add_user("root", "secret")
+            await admin.auth.grant_role("root", "root")
+            await admin.auth.enable()
+        login = pb.AuthenticateRequest(name="root", password="secret")
+        path = "/etcdserverpb.Auth/Authenticate"
+        token = (await Caller(leader).call(path, login, pb.AuthenticateResponse)).token
+        await trio.sleep(2 * module.ACTIVE_SECONDS)
+        assert (await Caller(leader, {"token": (token.encode(),)}).get(b"a")).header.revision
+        assert not leader.parts.clients.is_contended(trio.current_time())
 
 
 def test_idle_clients_are_forgotten_and_busy_ones_kept():

@@ -8,6 +8,7 @@ Source: grpc-gateway runtime (handler.go, errors.go, context.go); grpc-websocket
 
 from __future__ import annotations
 
+import sys
 from dataclasses import replace
 from functools import partial
 
@@ -29,8 +30,9 @@ from trioetcd.server.api.gateway.responses import (
 from trioetcd.server.api.gateway.routes import ROUTES, Route
 from trioetcd.server.api.pipeline import sliced_work
 from trioetcd.server.api.pipeline.admission import wants_leader
-from trioetcd.server.api.pipeline.clients import Clients
+from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.local_calls import SharedBatch, call_unary
+from trioetcd.server.api.pipeline.reads import LISTS_AT_ONCE
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import too_large
 from trioetcd.wire.grpc.server.service import DEFAULT_MESSAGE_BYTES, Context, Method, Registry
@@ -59,6 +61,7 @@ class Gateway:
         self._registry = registry
         self._message_bytes = message_bytes
         self._batch = SharedBatch()
+        self._encoders = FairLimiter(sys.maxsize, LISTS_AT_ONCE)  # each copies its response
 
     async def handle(self, request: HTTPRequest) -> HTTPResponse:
         path = request.path
@@ -95,7 +98,7 @@ class Gateway:
             if route.waits:
                 waiting = WaitingCall(method, route, context, in_turns, payload)
                 return HTTPResponse(stream_body=waiting.respond, long_lived=True, stop=waiting.stop)
-            answer = await call_unary(method, context, payload, self._batch.submit)
+            answer = await call_unary(method, context, payload, self._batch.submit, request.backlog)
         except BadJSON as error:
             return refusal(Refused(Status.INVALID_ARGUMENT, str(error)))
         except EtcdError as error:
@@ -106,7 +109,9 @@ class Gateway:
             return refusal(self._registry.unreadable_response())
 
     async def _in_turns(self, context: Context, work: Slices[None]) -> None:
-        await sliced_work.in_turns(work, self._clients.of(context))
+        client = self._clients.of(context)
+        async with self._encoders.slot(client):
+            await sliced_work.in_turns(work, client)
 
     def refuse_body(self, limit: int) -> HTTPResponse:
         """The response to a request whose body is longer than `limit` bytes."""

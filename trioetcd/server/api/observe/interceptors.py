@@ -203,6 +203,7 @@ class _ObservedResponder:
         self.cork = connection.cork
         self.uncork = connection.uncork
         self.wait_for_backlog = connection.wait_for_backlog
+        self.drop_backlog = connection.drop_backlog
 
     @property
     def is_backlogged(self) -> bool:

@@ -21,11 +21,14 @@ from itertools import islice
 import trio
 
 from trioetcd.actors.raft.status import RaftStatus
-from trioetcd.wire.grpc.server.service import Context
+from trioetcd.server.api.pipeline.response_memory import ResponseMemory
+from trioetcd.wire.errors import TooManyRequests
+from trioetcd.wire.grpc.server.service import Context, UnaryCall
 from trioetcd.wire.net.network import Peer
 
 MAX_CLIENTS = 4096  # that are remembered; beyond it, idle ones are forgotten, the oldest first
 ACTIVE_SECONDS = 5.0  # after its last call, for which others leave capacity for a client
+RESERVE_CALLS = 4096  # of a client, beyond the limits that all clients share
 MAX_PAUSE = 0.1  # seconds, of `Client.pause_while`
 # Passes of the loop between two slices.  A short call may need as many, and would otherwise wait
 # for a slice in each.
@@ -36,6 +39,8 @@ POLL_SECONDS, MAX_POLL_SECONDS = 0.001, 0.003  # while they wait for other membe
 # Of short reads from one chunk; the remaining ones take turns like long lists.
 SHARED_READ_SECONDS, LONE_READ_SECONDS = 0.002, 0.02
 
+Release = Callable[[], None]
+
 
 class Client:
     """One client's use of this member.  The counters start when the client is first seen."""
@@ -45,6 +50,8 @@ class Client:
         "_paused",
         "bytes",
         "calls",
+        "in_reserve",
+        "list_responses",
         "lists",
         "peer",
         "queued",
@@ -57,6 +64,7 @@ class Client:
         "waiting",
         "waiting_since",
         "watch_streams",
+        "write_responses",
         "writing",
     )
 
@@ -73,6 +81,9 @@ class Client:
         self.lists = 0  # open ones
         self.writing = 0  # cost of the writes that are proposed and not answered
         self.queued = 0  # bytes of memory, of the writes that are not proposed yet
+        self.in_reserve = 0  # calls; see `Clients.use_reserve`
+        self.list_responses = ResponseMemory()
+        self.write_responses = ResponseMemory()  # apart, so that a long list delays no update
         self.watch_streams = 0  # open ones
         self.waiting = 0  # tasks
         self.waiting_since = 0.0
@@ -81,7 +92,9 @@ class Client:
 
     @property
     def is_idle(self) -> bool:
-        return not (self.lists or self.writing or self.queued or self.watch_streams or self.waiting)
+        work = self.lists or self.writing or self.queued or self.watch_streams or self.waiting
+        memory = self.in_reserve or self.list_responses.bytes or self.write_responses.bytes
+        return not (work or memory)
 
     async def turn(self) -> None:
         """Wait until the caller may do one slice of long work, before its next `await`."""
@@ -134,9 +147,9 @@ class Client:
         if self._paused:
             self.progressed()
 
-    def note_refusal(self) -> None:
-        self.refused += 1
-        self._clients.refused += 1
+    def note_refusal(self, calls: int = 1) -> None:
+        self.refused += calls
+        self._clients.refused += calls
 
     def begin_wait(self) -> None:
         if not self.waiting:
@@ -197,9 +210,28 @@ class Clients:
         client = known[user or id(peer)] = Client(self, user, peer)
         return client
 
-    def is_contended(self, now: float) -> bool:
-        """Whether more than one client has called lately, or any at another member."""
-        return now - max(self._other_seen_at, self._status.others_called_at) < ACTIVE_SECONDS
+    def use_reserve(self, calls: list[UnaryCall]) -> Release | None:
+        """Admit a client's calls although a limit for all clients is reached.
+
+        Returns the function to call when they are over.  If the client has RESERVE_CALLS already,
+        they are refused instead.  So only a client that has a share in the overload is refused.
+        """
+        client, count = self.of(calls[-1].context), len(calls)
+        if client.in_reserve >= RESERVE_CALLS:
+            client.note_refusal(count)
+            for call in calls:
+                call.refuse(TooManyRequests())
+            return None
+        client.in_reserve += count
+
+        def release() -> None:
+            client.in_reserve -= count
+
+        return release
+
+    def is_contended(self, now: float, seconds: float = ACTIVE_SECONDS) -> bool:
+        """Whether more than one client has called in these seconds, or any at another member."""
+        return now - max(self._other_seen_at, self._status.others_called_at) < seconds
 
     async def let_short_calls_pass(self, client: Client) -> None:
         """Pause between two slices of `client` while calls of others are under way."""

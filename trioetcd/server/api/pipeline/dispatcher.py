@@ -7,7 +7,6 @@ index, or sends to an actor.  Rare methods, and those that wait several times, a
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from typing import Any, TypeVar
@@ -22,19 +21,21 @@ from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, ReadIndexWait
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
 from trioetcd.server.api.pipeline.admission import CallFilter, Quota
-from trioetcd.server.api.pipeline.clients import Client
+from trioetcd.server.api.pipeline.clients import Client, Release
 from trioetcd.server.api.pipeline.permissions import RULES, NotYetApplied, Permissions, Rule
 from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, refuse_all
 from trioetcd.server.api.pipeline.reads import MANY_LISTS, Reads
+from trioetcd.server.api.pipeline.response_memory import MAX_RESPONSE_BYTES, VALUE_BYTES
 from trioetcd.server.api.pipeline.write_costs import BYTES_PER_COST
 from trioetcd.server.api.pipeline.write_queues import WRITE_WINDOW, WriteQueues
-from trioetcd.wire.errors import EtcdError, NoSpace, TooManyRequests
+from trioetcd.wire.errors import EtcdError, NoSpace, Stopped
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import Registry, Rest, UnaryCall, finish
 from trioetcd.wire.support.invariant import invariant
 
+# Limits for all clients together; see `Clients.use_reserve`.
+WAITING_READS = 65_536  # chunks that wait for a read index, as during an election
 MAX_DEFERRED = 1024  # calls with a token that the local log does not have yet
-ASSURED_DEFERRED = 16  # of a connection, even if others have used up MAX_DEFERRED
 SLICE_CALLS = 256  # served in one step while other clients are active: 1 to 3 ms
 
 T = TypeVar("T")
@@ -58,6 +59,7 @@ class Batch:
         "is_spent",
         "key_reads",
         "latest_user",
+        "reserved",
         "sent_bytes",
         "waited",
         "writers",
@@ -70,6 +72,7 @@ class Batch:
         self.entries: list[bytes] = []
         self.writers: list[UnaryCall] = []
         self.cost = 0  # of `entries`, in the unit of WRITE_WINDOW
+        self.reserved: dict[UnaryCall, int] = {}  # see `may_return`
         self.sent_bytes = 0  # of responses to lists
         self.is_spent = False  # its reads have had their time; further ones wait for turns
         self.key_reads = 0  # answered reads of one key, which are timed together
@@ -92,6 +95,11 @@ class Batch:
     def known_user(self, call: UnaryCall) -> Identity:
         """Like `user`, but raises EtcdError if authentication is on and there is none."""
         return self._permissions.known(self.user(call)) if self.auth_enabled else ANONYMOUS
+
+    def may_return(self, call: UnaryCall, values: int) -> None:
+        """Have memory reserved for the response to a write, before it is proposed."""
+        if values:
+            self.reserved[call] = min(values * VALUE_BYTES, MAX_RESPONSE_BYTES)
 
     def shared(self, make: Callable[[], bytes]) -> bytes:
         """A response that depends only on the member's state, made once for a run of calls."""
@@ -119,7 +127,7 @@ class Dispatcher:
         slow: SlowRequestLog,
     ) -> None:
         self.pending = PendingProposals(
-            proposals, write_header, slow, reads.apply_actor.applier.times
+            proposals, write_header, slow, reads.apply_actor.applier.times, self._left_unsent
         )
         self._proposals = proposals
         self._reads = reads
@@ -134,7 +142,6 @@ class Dispatcher:
         self._handlers: dict[str, Handler] = {}
         self._run_handlers: dict[str, Callable[[list[UnaryCall], Batch], None]] = {}
         self._deferred = 0
-        self._deferred_of: Counter[int] = Counter()  # by the identity of the connection's `Peer`
         self._nursery: trio.Nursery | None = None  # while it runs
         self._queues = WriteQueues(self.pending, self.clients, status, proposals.timeout)
 
@@ -157,7 +164,16 @@ class Dispatcher:
         async with trio.open_nursery() as self._nursery:
             await self._nursery.start(self._queues.run)
             task_status.started()
-            await self.pending.run()
+            try:
+                await self.pending.run()
+            finally:
+                self._nursery = None
+
+    def _left_unsent(self, call: UnaryCall, size: int) -> None:
+        if self._nursery is not None:
+            client = self.clients.of(call.context)
+            memory = client.write_responses
+            memory.add_unsent(call.connection, size, self._nursery, client.progressed)
 
     # -- One chunk's calls
 
@@ -215,7 +231,10 @@ class Dispatcher:
         took = now - batch.began
         if batch.key_reads:
             self._times.note_reads(RANGE, batch.waited, took / calls, True, batch.key_reads)
-        client = self.clients.named(batch.latest_user.username, last.context.peer, now)
+        user = batch.latest_user.username
+        if batch.auth_enabled and not user:  # a read that waits for a read index, for example
+            user = self._permissions.name_of(last.context)
+        client = self.clients.named(user, last.context.peer, now)
         client.used += took
         client.bytes += batch.sent_bytes
         return client
@@ -224,8 +243,10 @@ class Dispatcher:
         rest: Rest | None
         if not batch.entries:
             rest = None
-        elif client.queued or client.writing + batch.cost > WRITE_WINDOW:
-            rest = self._queues.add(batch.entries, batch.writers, client, batch.cost)
+        elif client.queued or batch.reserved or client.writing + batch.cost > WRITE_WINDOW:
+            rest = self._queues.add(
+                batch.entries, batch.writers, client, batch.cost, batch.reserved
+            )
         else:
             rest = self.pending.add(batch.entries, batch.writers, client, batch.cost)
         if batch.gathered:
@@ -241,19 +262,17 @@ class Dispatcher:
             call.refuse(error)
         elif isinstance(error, DatabaseDamaged):
             call.refuse(self._filter.unreadable_row())
-        elif self._nursery is None or not self._may_defer(id(call.context.peer)):
-            call.refuse(TooManyRequests())
-        else:
+        elif self._nursery is None:
+            call.refuse(Stopped())
+        elif self._deferred < MAX_DEFERRED:
             self._deferred += 1
-            self._deferred_of[id(call.context.peer)] += 1
-            self._nursery.start_soon(self._resubmit, call, error.index)
+            self._nursery.start_soon(self._resubmit, call, error.index, None)
+        elif release := self.clients.use_reserve([call]):
+            self._deferred += 1
+            self._nursery.start_soon(self._resubmit, call, error.index, release)
 
-    def _may_defer(self, connection: int) -> bool:
-        return self._deferred < MAX_DEFERRED or self._deferred_of[connection] < ASSURED_DEFERRED
-
-    async def _resubmit(self, call: UnaryCall, index: int) -> None:
+    async def _resubmit(self, call: UnaryCall, index: int, release: Release | None) -> None:
         """Submit a call again once the log has been applied as far as its token needs."""
-        connection = id(call.context.peer)
         try:
             await self._permissions.reached(index)
             await finish(self.submit([call]))
@@ -261,9 +280,8 @@ class Dispatcher:
             call.refuse(refusal)
         finally:
             self._deferred -= 1
-            self._deferred_of[connection] -= 1
-            if not self._deferred_of[connection]:
-                del self._deferred_of[connection]
+            if release:
+                release()
 
     def unapplied_bytes(self) -> int:
         """At least the size of the writes that were admitted and have no result yet."""
@@ -293,8 +311,14 @@ class Dispatcher:
     def _wait_for_read_index(self, waiting: list[tuple[UnaryCall, Handler]]) -> None:
         """Request one read index for all reads of the chunk, and answer them once it is applied."""
         began, calls = self._now(), [call for call, _ in waiting]
+        release = None
+        is_full = self._reads.inbox.unanswered >= WAITING_READS
+        if is_full and not (release := self.clients.use_reserve(calls)):
+            return
 
         def end_wait() -> float:
+            if release:
+                release()
             took = self._now() - began
             if took > self._slow.request_seconds:
                 self._slow.waited(calls, took)

@@ -17,20 +17,25 @@ from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import MessageReader
 from trioetcd.wire.grpc.server.handlers import Submit, run_unary, submit_alone
 from trioetcd.wire.grpc.server.service import BatchHandler, Context, Method, Registry, UnaryCall
+from trioetcd.wire.http import Backlog
 
 MESSAGE_BYTES = (1 << 31) - 1  # of a response; gRPC's own limit
 UNSENT_BYTES = 256 * 1024  # unread bytes at which `send` waits
 
 
 async def call_unary(
-    method: Method, context: Context, request: bytes, submit: Submit = submit_alone
+    method: Method,
+    context: Context,
+    request: bytes,
+    submit: Submit = submit_alone,
+    backlog: Backlog | None = None,
 ) -> bytes:
     """Make a unary call and return the response's bytes.  Raises EtcdError."""
     arrivals = method.counts.of(context.metadata)
     arrivals.started += 1
     arrivals.received += 1
     try:
-        message = await _call(method, context, request, submit)
+        message = await _call(method, context, request, submit, backlog)
     except EtcdError as error:
         method.counts.end(error.status)
         raise
@@ -39,12 +44,12 @@ async def call_unary(
 
 
 async def _call(
-    method: Method, context: Context, request: bytes, submit: Submit = submit_alone
+    method: Method, context: Context, request: bytes, submit: Submit, backlog: Backlog | None = None
 ) -> bytes:
     if context.timeout is None:
-        return await run_unary(method, context, request, None, submit)
+        return await run_unary(method, context, request, None, submit, backlog)
     with trio.move_on_after(context.timeout) as scope:
-        return await run_unary(method, context, request, scope.deadline, submit)
+        return await run_unary(method, context, request, scope.deadline, submit, backlog)
     raise DeadlineExceeded
 
 

@@ -47,14 +47,14 @@ from trioetcd.wire.errors import (
     RequestTimeout,
     Status,
     Stopped,
-    TooManyRequests,
 )
 from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unavailable
+from trioetcd.wire.grpc.server.service import UnaryCall
 from trioetcd.wire.pb import etcdserverpb
 
 RETRY_SECONDS = 0.05  # between attempts without a reachable leader; etcd's
 BATCH_QUERIES = 1024  # in one RPC: a step of a few milliseconds at the leader
-OPEN_QUERIES = 131_072  # without a response, about 1 KB each; further ones are refused
+OPEN_QUERIES = 131_072  # without a response, about 1 KB each; see `Clients.use_reserve`
 SINGLE_RPCS = 512  # under way at a time; each one to an etcd leader takes a connection
 
 # LEASE_QUERIES is a sequence of records each way.  A granted TTL is positive, so other values of it
@@ -64,6 +64,7 @@ _RESULT = struct.Struct(">qq")  # seconds left, granted TTL
 _NOT_FOUND, _SEND_ALONE = 0, -1
 
 M = TypeVar("M", bound=Message)
+Respond = Callable[[TimeLeft | EtcdError], None]
 
 
 class _Open:
@@ -72,11 +73,7 @@ class _Open:
     __slots__ = ("_primary", "kind", "lease_id", "respond")
 
     def __init__(
-        self,
-        primary: PrimaryLessor,
-        lease_id: LeaseID,
-        kind: int,
-        respond: Callable[[TimeLeft | EtcdError], None],
+        self, primary: PrimaryLessor, lease_id: LeaseID, kind: int, respond: Respond
     ) -> None:
         self._primary = primary
         self.lease_id = lease_id
@@ -97,7 +94,6 @@ class PrimaryLessor:
         self, local: Lessor, status: RaftStatus, reads: Reads, links: Links, timeout: float
     ) -> None:
         self.local = local
-        self.query = partial(_Open, self)  # (lease, kind, respond) -> a query for `ask`
         self._status = status
         self._reads = reads
         self._clients = reads.clients
@@ -131,11 +127,27 @@ class PrimaryLessor:
             query.respond(RequestTimeout())
         self._clients.awaits_lessor = bool(self._deadlines)
 
+    def query(
+        self, call: UnaryCall, lease_id: LeaseID, kind: int, respond: Respond
+    ) -> _Open | None:
+        """Make a query for `ask`; None if the call is refused, because its client has too many."""
+        if len(self._deadlines) < OPEN_QUERIES:
+            return _Open(self, lease_id, kind, respond)
+        release = self._clients.use_reserve([call])
+        if release is None:
+            return None
+
+        def release_and_respond(result: TimeLeft | EtcdError) -> None:
+            release()
+            respond(result)
+
+        return _Open(self, lease_id, kind, release_and_respond)
+
     def ask(self, queries: list[_Open]) -> None:
         """Start queries.  Never waits; a sole voter usually responds before this returns."""
-        if self._nursery is None or len(self._deadlines) >= OPEN_QUERIES:
+        if self._nursery is None:
             for query in queries:
-                query.respond(Stopped() if self._nursery is None else TooManyRequests())
+                query.respond(Stopped())
             return
         self._deadlines.update(dict.fromkeys(queries, trio.current_time() + self._timeout))
         self._clients.awaits_lessor = True

@@ -34,7 +34,10 @@ from trioetcd.wire.pb.varint import encode_length
 DEFAULT_MAX_REQUEST_BYTES = 1_572_864
 REQUEST_OVERHEAD_BYTES = 512 * 1024  # that gRPC accepts above the request limit
 
-_Charge = tuple[Client, int, int]  # the cost and the number of a client's writes in one batch
+SMALL_RESPONSE_BYTES = 1024  # as much as an open call takes anyway; not counted while unsent
+
+# Of a client's writes in one batch: their cost, their number, and the bytes reserved for responses.
+_Charge = tuple[Client, int, int, int]
 
 
 class Proposals:
@@ -155,7 +158,10 @@ class PendingProposals:
         write_header: Callable[[int], bytes],
         slow: SlowRequestLog,
         apply_times: ApplyTimes,
+        left_unsent: Callable[[UnaryCall, int], None],
     ) -> None:
+        """`left_unsent` gets the size of a response whose connection has a backlog."""
+        self._left_unsent = left_unsent
         self._apply_times = apply_times
         self._proposals = proposals
         self._raft = proposals.raft
@@ -176,16 +182,26 @@ class PendingProposals:
     def cost(self) -> int:
         """The cost of the writes that wait for their results."""
         batches = (self._charges, *(charges for _, charges in self._open.values()))
-        return sum(cost for charges in batches for _, cost, _ in charges)
+        return sum(cost for charges in batches for _, cost, _, _ in charges)
 
-    def add(self, entries: list[bytes], calls: list[UnaryCall], client: Client, cost: int) -> Rest:
+    def add(
+        self,
+        entries: list[bytes],
+        calls: list[UnaryCall],
+        client: Client,
+        cost: int,
+        reserved: int = 0,
+    ) -> Rest:
         """Add one connection's writes to the next batch; returns the function that proposes it."""
         client.proposes(cost)
+        if reserved:
+            client.write_responses.bytes += reserved
+        charge = client, cost, len(calls), reserved
         if not self._raft.inbox.has_capacity:  # each connection then waits for its own batch
-            return partial(self._propose, entries, calls, [(client, cost, len(calls))])
+            return partial(self._propose, entries, calls, [charge])
         self._entries += entries
         self._calls += calls
-        self._charges.append((client, cost, len(calls)))
+        self._charges.append(charge)
         return self._propose_next
 
     def _propose_next(self) -> Awaitable[None] | None:
@@ -218,7 +234,9 @@ class PendingProposals:
         if timing not in self._open:
             return []
         calls, charges = self._open.pop(timing)
-        for client, cost, count in charges:
+        for client, cost, count, reserved in charges:
+            if reserved:
+                client.write_responses.bytes -= reserved
             client.wrote(cost, count * entry_seconds)
         return calls
 
@@ -236,8 +254,14 @@ class PendingProposals:
                 connection.cork()
             if isinstance(answer, EtcdError):
                 call.refuse(answer)
-            else:
+            elif not answer[1]:
+                call.reply(header(answer[0]))
+            elif len(answer[1]) <= SMALL_RESPONSE_BYTES:
                 call.reply(header(answer[0]) + answer[1])
+            elif not call.closed:
+                call.reply_in_pieces((header(answer[0]), answer[1]))
+                if connection.is_backlogged:
+                    self._left_unsent(call, len(answer[1]))
         connection.uncork()
         self._times.responding = None
         self._record(calls, results, timing)

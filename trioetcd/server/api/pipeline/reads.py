@@ -1,6 +1,6 @@
 """Two actors: `reads` waits for read indexes, and `long-reads` reads long lists in slices.
 
-Inbox     65,536 reads and 16,384 lists, 4096 of these per client; more are rejected.
+Inbox     reads, which the dispatcher limits by client; 16,384 lists, 4096 of these per client.
 Waits on  raft, for a read index; mvcc, until that index is applied.
 Restarts  yes: waiting reads fail.
 
@@ -11,7 +11,7 @@ A request may be lost, so it is repeated, but it may as well be slow, so it is n
 response to any attempt serves all reads that arrived before that attempt was sent.
 
 Long lists are read in their clients' turns, each at its own revision.  A list is not read while its
-connection has a backlog of unsent responses; other lists are read meanwhile.
+connection has a backlog of unsent responses, or its client has too many on all connections.
 Source: Raft thesis §6.4; etcd server/etcdserver/v3_server.go (linearizableReadLoop).
 """
 
@@ -43,7 +43,7 @@ from trioetcd.wire.go import show_duration
 from trioetcd.wire.grpc.server.service import Responder, UnaryCall
 from trioetcd.wire.support.log import Log
 
-INBOX_CALLS = 65_536  # thousands a second, for the seconds of an election
+INBOX_CALLS = 65_536  # reads that arrive between two steps
 LONG_READS = 256  # lists that are read concurrently; others wait
 LISTS_AT_ONCE = 4  # of LONG_READS, for one client: each holds its response in memory
 OPEN_LISTS = 16_384  # lists that are read or wait; a waiting one takes about 5 KB
@@ -96,7 +96,7 @@ class LongRead(Call[None]):
     cursor: Cursor
     call: UnaryCall
     client: Client
-    finish: Callable[[UnaryCall, Cursor], None]
+    finish: Callable[[UnaryCall, Cursor], int]  # responds; returns the response's size
 
 
 class Reads:
@@ -140,8 +140,7 @@ class Reads:
 
     def ask(self, reply: Reply[None]) -> None:
         """Like `current`, with a reply instead of waiting.  The reply may be given at once."""
-        is_full = self.inbox.unanswered >= INBOX_CALLS
-        if is_full or not self.inbox.try_send(CurrentRead(reply=reply), inline=True):
+        if not self.inbox.try_send(CurrentRead(reply=reply), inline=True):
             reply.refuse(Stopped() if self.inbox.closed else TooManyRequests())
 
     async def leader_applied(self) -> None:
@@ -168,7 +167,7 @@ class Reads:
         return index <= self.apply_actor.applier.store.backend.applied_index
 
     def read(
-        self, cursor: Cursor, call: UnaryCall, finish: Callable[[UnaryCall, Cursor], None]
+        self, cursor: Cursor, call: UnaryCall, finish: Callable[[UnaryCall, Cursor], int]
     ) -> None:
         """Queue a long list; `finish` gets it when it is complete.  Never waits.
 
@@ -406,11 +405,16 @@ class _LongReader:
         """Read a list and send it.  It occupies no slot while its connection has a backlog."""
         cursor, call, reply = read.cursor, read.call, read.reply
         await call.connection.wait_for_backlog()
-        async with self._slots.slot(read.client):
+        client, memory = read.client, read.client.list_responses
+        async with self._slots.slot(client):
+            while memory.is_full and not call.closed:
+                await client.pause_while(lambda: memory.is_full)
             began = trio.current_time()
-            await read_through(lambda: not call.closed and cursor.step(), read.client)
+            await read_through(lambda: not call.closed and cursor.step(), client)
             self._finished(call, cursor, trio.current_time() - began)
             if not call.closed:
-                read.finish(call, cursor)
+                size = read.finish(call, cursor)
+                if call.connection.is_backlogged:
+                    memory.add_unsent(call.connection, size, self._nursery, client.progressed)
         if not reply.done:
             reply.answer(None)

@@ -52,6 +52,9 @@ from trioetcd.server.api.pipeline.write_costs import (
     cost_of_flat_txn,
     cost_of_range,
     cost_of_txn,
+    values_of,
+    values_of_flat_txn,
+    values_of_txn,
 )
 from trioetcd.server.api.services.range_stream import RangeStream
 from trioetcd.wire.errors import EtcdError, NoSpace, RequestTooLarge
@@ -115,11 +118,13 @@ class KVService:
 
     def _put(self, call: UnaryCall, batch: Batch) -> None:
         cost = cost_of_plain_put(call.payload)
-        if cost is None:
-            request = parse_flat(etcdserverpb.PutRequest, call)
-            check_put(request)
-            cost = cost_of_put(request)
-        self._dispatcher.propose(PUT, call.payload, cost, call, batch)
+        if cost is not None:
+            self._dispatcher.propose(PUT, call.payload, cost, call, batch)
+            return
+        request = parse_flat(etcdserverpb.PutRequest, call)
+        check_put(request)
+        self._dispatcher.propose(PUT, call.payload, cost_of_put(request), call, batch)
+        batch.may_return(call, values_of(self._store.index, request))
 
     def _accept_put_run(self, calls: list[UnaryCall], batch: Batch) -> None:
         """Like `_put`, for the run of plain puts at the start of `calls`, unless one is refused."""
@@ -140,6 +145,8 @@ class KVService:
         self._dispatcher.propose(DELETE, call.payload, 0, call, batch)
         if request.range_end:
             batch.cost += cost_of_range(self._store.index, request)
+        if request.prev_kv:
+            batch.may_return(call, values_of(self._store.index, request))
 
     # -- Transactions
 
@@ -154,6 +161,7 @@ class KVService:
             else:
                 self._dispatcher.propose(TXN, call.payload, cost, call, batch)
                 batch.cost += cost_of_flat_txn(self._store.index, flat)
+                batch.may_return(call, values_of_flat_txn(self._store.index, flat))
                 if self._status.leading_term:  # a leader will apply this very object
                     self._checked_txns.keep(batch.entries[-1], flat)
             return
@@ -194,13 +202,13 @@ class KVService:
         else:
             self._dispatcher.propose(TXN, call.payload, cost, call, batch)
             batch.cost += cost_of_txn(self._store.index, request)
+            batch.may_return(call, values_of_txn(self._store.index, request))
 
     def _answer_flat_txn(self, txn: FlatTxn, call: UnaryCall, batch: Batch) -> Cursor | None:
         """Answer a flat transaction that only reads."""
         if batch.auth_enabled:
             self._permissions.checks.flat_txn(batch.user(call), txn)
-        must_wait = self._store.has_unpublished or batch.is_spent
-        answer = None if must_wait else run_flat_txn(self._store, txn)
+        answer = None if self._must_wait(call, batch) else run_flat_txn(self._store, txn)
         if answer is None:
             return self._answer_txn(_TxnRequest.FromString(call.payload), call, batch)
         call.reply(self._header(answer[0]) + answer[1])
@@ -212,13 +220,16 @@ class KVService:
             self._permissions.checks.txn(batch.user(call), request)
         store = self._store
         try:
-            if not store.has_unpublished and not batch.is_spent:
+            if not self._must_wait(call, batch):
                 revision, body = apply_txn(store, request)
                 call.reply(self._header(revision) + body)
                 return None
         except NeedsIncrementalRun:
             pass
         return TxnCursor(store, request)
+
+    def _must_wait(self, call: UnaryCall, batch: Batch) -> bool:
+        return self._store.has_unpublished or batch.is_spent or call.connection.is_backlogged
 
     # -- Ranges
 
@@ -293,17 +304,18 @@ class KVService:
 
     def _finish_range(
         self, user: Identity, note: Callable[[bool], None], call: UnaryCall, cursor: Cursor
-    ) -> None:
+    ) -> int:
         """Answer a long range, unless the user's permissions changed while it was read."""
         try:
             self._permissions.recheck(user)
         except EtcdError as refusal:
             note(False)
             call.refuse(refusal)
-        else:
-            note(True)
-            client = self._reads.clients.named(user.username, call.context.peer, self._now())
-            client.bytes += self._send_range(call, cursor)
+            return 0
+        note(True)
+        size = self._send_range(call, cursor)
+        self._reads.clients.named(user.username, call.context.peer, self._now()).bytes += size
+        return size
 
     def _send_range(self, call: UnaryCall, cursor: Cursor) -> int:
         """Respond with a complete cursor; return the response's length."""

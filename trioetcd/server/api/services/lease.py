@@ -86,11 +86,12 @@ class LeaseService:
         if request.keys:
             self._permissions.checks.lease_read(user, [lease_id])
             respond = partial(self._answer_keys, call, lease_id, user, self._auth.revision)
-            query = self._lessors.query(lease_id, KEYS, respond)
+            query = self._lessors.query(call, lease_id, KEYS, respond)
         else:
             respond = partial(self._answer_time_left, call, lease_id)
-            query = self._lessors.query(lease_id, TIME_LEFT, respond)
-        batch.gather(self._lessors.ask, query)
+            query = self._lessors.query(call, lease_id, TIME_LEFT, respond)
+        if query:
+            batch.gather(self._lessors.ask, query)
 
     def _answer_keys(
         self,
@@ -159,7 +160,8 @@ class LeaseService:
         # with that revision must not carry a TTL.
         header = self._header(self._revision())
         respond = partial(self._answer_renewal, call, lease_id, user, header)
-        batch.gather(self._lessors.ask, self._lessors.query(lease_id, RENEW, respond))
+        if query := self._lessors.query(call, lease_id, RENEW, respond):
+            batch.gather(self._lessors.ask, query)
 
     def _answer_renewal(
         self,
