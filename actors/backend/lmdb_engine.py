@@ -18,7 +18,7 @@ import errno
 import mmap
 import os
 from collections.abc import Generator, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import lmdb
@@ -295,7 +295,8 @@ class LMDBEngine:
         """Counted once for each commit, because every Status call needs it."""
         state = self._opened, self._environment.info()["last_txnid"]
         if state != self._in_use[0]:
-            self._in_use = state, self._count_bytes_in_use()
+            with suppress(lmdb.Error):  # a damaged page, which the scrub or a commit reports
+                self._in_use = state, self._count_bytes_in_use()
         return self._in_use[1]
 
     _in_use: tuple[object, int] = None, 0

@@ -247,3 +247,14 @@ def test_a_database_that_was_set_aside_stays_damaged_until_another_is_adopted(tm
     LMDBEngine(tmp_path).close()
     assert sorted(os.listdir(tmp_path)) == ["db.lmdb", "db.lmdb-lock", "db.lmdb.damaged"]
     assert (tmp_path / "db.lmdb.damaged").read_bytes() == damaged
+
+
+def test_the_size_in_use_survives_a_damaged_main_tree(tmp_path):
+    with closing(filled(tmp_path)) as engine:
+        before = engine.size_in_use()
+        commit(engine, LEASE, [(b"lease 0", b"ttl 9.")])
+        with (tmp_path / FILE_NAME).open("r+b") as file:
+            os.pwrite(file.fileno(), bytes(engine.size() - 2 * PAGE), 2 * PAGE)
+        assert engine.size_in_use() == before
+        with pytest.raises(DatabaseDamaged):
+            list(engine.scrub())
