@@ -77,7 +77,7 @@ def test_a_repair_is_shown_while_it_lasts_and_afterwards():
     assert finding.startswith("CRITICAL the database of m3 is damaged")
     assert "member remove" not in finding
     repaired = member(3, GOOD + "trioetcd_database_repairs_total 2")
-    assert said_of(cluster(repaired)).startswith("WARNING m3 has repaired its damaged database")
+    assert said_of(cluster(repaired)).startswith("WARNING m3 has repaired a damaged database")
 
 
 def test_a_healthy_cluster_has_no_findings():

@@ -118,7 +118,7 @@ def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
         elif one.metrics and (repairs := one.metrics.number("trioetcd_database_repairs_total")):
             yield Finding(
                 Severity.WARNING,
-                f"{name_of(one)} has repaired its damaged database",
+                f"{name_of(one)} has repaired a damaged database",
                 f"repairs since its start: {repairs:.0f}",
                 (check_disk, "# then delete member/snap/db.lmdb.damaged in its data directory"),
             )
@@ -134,7 +134,7 @@ def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
                 (
                     "# start members until more than half of them run, and reach each other",
                     "# if most are lost permanently: start one that has its data with "
-                    "--force-new-cluster, once, and add the others anew",
+                    "--force-new-cluster, once, and the others with --join",
                     "# a configuration file makes flags void: there it is `force-new-cluster: "
                     "true`, to be taken out after that start",
                 ),
