@@ -19,6 +19,7 @@ from tests.sim.test_scenarios import library
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node import join_request
 from trioetcd.server.node import node as node_module
 from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.testing.network import Route
@@ -432,12 +433,50 @@ def by_hand(cluster: Cluster) -> NodeSettings:
     return joining("new", join=(), joins=True, initial_cluster=listed)
 
 
+def test_a_plain_learner_with_data_stays_one_when_it_restarts_with_join():
+    async def play(cluster: Cluster) -> None:
+        async with library(cluster, *cluster.members) as client:
+            await client.cluster.add("http://new:2380", learner=True)
+        member = cluster.add(by_hand(cluster))
+        assert await outcome(member) == ""
+        await kill(member)
+        member.settings = joining("new")
+        assert await outcome(member) == ""
+        await trio.sleep(3)
+        assert await roles(cluster) == ["m1", "new*"]
+
+    run_scenario(16, play, members=1)
+
+
+def test_a_learner_that_etcd_has_added_for_a_join_is_promoted_after_a_restart(monkeypatch):
+    async def add_unmarked(self) -> int:
+        return (await self._client.cluster.add(*self._own.peer_urls, learner=True)).id
+
+    async def not_yet(*_) -> None:
+        pass
+
+    async def play(cluster: Cluster) -> None:
+        member = cluster.add(joining("new"))
+        with monkeypatch.context() as patch:
+            patch.setattr(node_module, "promote_if_due", not_yet)
+            assert await outcome(member) == ""
+        member.lose_power()
+        await member.ended()
+        assert await roles(cluster) == ["m1", "new*"]
+        member.settings = joining("new", join=(), joinable=True)
+        assert await outcome(member) == ""
+        assert await roles(cluster) == ["m1", "new"]
+
+    monkeypatch.setattr(join_request._JoinRequest, "_add", add_unmarked)
+    run_scenario(17, play, members=1)
+
+
 @pytest.mark.parametrize("auto_promote", [False, True])
 @pytest.mark.parametrize("promotes_itself", [False, True])
 def test_only_marked_learners_are_promoted_also_after_restarts(
     monkeypatch, auto_promote, promotes_itself
 ):
-    async def as_in_etcd(parts, log) -> None:
+    async def as_in_etcd(*_) -> None:
         pass
 
     async def play(cluster: Cluster) -> None:

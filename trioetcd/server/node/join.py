@@ -14,7 +14,7 @@ from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
-from trioetcd.server.node.storage.recovery import StartError, first_members
+from trioetcd.server.node.storage.recovery import StartError, first_members, has_joined
 from trioetcd.server.peer.join import CannotJoin, Joining, ask_members, find_cluster
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError
@@ -152,7 +152,7 @@ async def publish(parts: Components, log: Log) -> None:
     )
 
 
-async def promote_if_due(parts: Components, log: Log) -> None:
+async def promote_if_due(parts: Components, seams: Seams, log: Log) -> None:
     """Make this member a voter, if it is a learner from `join` or `--auto-promote`.
 
     It proposes the change itself, which needs no credentials and works under any leader.  It has
@@ -162,8 +162,9 @@ async def promote_if_due(parts: Components, log: Log) -> None:
     settings = parts.settings
     while True:
         own = parts.membership.members.get(parts.member_id)
-        # etcd and earlier releases do not mark the learners that they add for `join`.
-        if own is None or not own.is_learner or not (own.is_auto_promoted or settings.join):
+        if own is None or not own.is_learner:
+            return
+        if not (own.is_auto_promoted or has_joined(settings, seams.disk, own.id)):
             return
         began = trio.current_time()
         try:

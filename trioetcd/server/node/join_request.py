@@ -158,6 +158,8 @@ class _JoinRequest:
             self._log.info("removed the member that this one replaces", id=f"{member.id:x}")
         added = await self._add_learner(reports)
         self._log.info("added this member as a learner", id=f"{added:x}")
+        if self._settings.replace and not leaving:  # it may have been removed by an earlier attempt
+            self._log.warning("found no member of this name to replace", name=self._own.name)
         return Joining(cluster_id, added)
 
     async def _list_members(self, *, linearizable: bool) -> tuple[int, list[Member]]:

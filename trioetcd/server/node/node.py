@@ -40,7 +40,13 @@ from trioetcd.server.node.join import (
 )
 from trioetcd.server.node.ports import PeerTLS, Transport, open_peer_ports
 from trioetcd.server.node.seams import open_engine, real_seams
-from trioetcd.server.node.storage.recovery import StartError, Storage, has_log, open_storage
+from trioetcd.server.node.storage.recovery import (
+    StartError,
+    Storage,
+    has_log,
+    open_storage,
+    record_join,
+)
 from trioetcd.server.node.tree import build_tree
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
 from trioetcd.server.peer.protocol import Removed
@@ -260,6 +266,8 @@ async def start_node(
         is_joining = bool(settings.join) and storage.is_blank
         if is_joining and joining is None:  # the URLs may have been corrected since
             storage.rejoin(await request_place(settings, seams, log, storage.member_id))
+        if is_joining:
+            record_join(settings, seams.disk, storage.member_id)
         log = log.bind(local_member_id=f"{storage.member_id:x}")
         try:
             node = Node(Components(settings, storage, seams, log), log, tls.client)
@@ -301,7 +309,7 @@ async def _enter_cluster(node: Node, seams: Seams, is_joining: bool) -> None:
         if is_joining:
             await require_contact(parts, seams, log)
         await publish(parts, log)
-        await promote_if_due(parts, log)
+        await promote_if_due(parts, seams, log)
     parts.begin_revision_times()  # it has caught up
 
 

@@ -15,7 +15,13 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, FINISHED_COMPACTION, META
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.errors import DatabaseDamaged, UnusableDatabase
-from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_from_json, member_id
+from trioetcd.actors.cluster.member import (
+    Member,
+    auto_promoted_id,
+    cluster_id,
+    conf_state_from_json,
+    member_id,
+)
 from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.core.configuration import Configuration
@@ -31,7 +37,7 @@ from trioetcd.actors.raft.types import (
     conf_change_of,
 )
 from trioetcd.actors.snapshot.recovery import Recovered, reach_back, recover
-from trioetcd.actors.wal.disk import DataDirLocked, Disk, Lock
+from trioetcd.actors.wal.disk import DataDirLocked, Disk, Lock, write_file
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.actors.wal.writer import LogWriter
@@ -44,6 +50,7 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
 MOVING = ".moving"  # suffix of a directory that will replace another; see `util migrate`
+JOINED = "%x.joined"  # an empty file in `member`, after the id; see `record_join`
 
 
 class StartError(Exception):
@@ -111,6 +118,24 @@ def has_log(settings: NodeSettings, disk: Disk) -> bool:
         return any(name.endswith(".wal") for name in disk.list(_wal_directory(settings)))
     except OSError as error:
         raise StartError(f"cannot access data directory: {_describe(error)}") from error
+
+
+def record_join(settings: NodeSettings, disk: Disk, member_id: int) -> None:
+    """Record that `join` has added this learner, unless its id says so.  Raises StartError.
+
+    etcd and earlier releases do not mark the id, and a restart has to tell it from other learners.
+    """
+    if member_id != auto_promoted_id(member_id):
+        path = f"{settings.data_dir or ''}/member/{JOINED % member_id}"
+        try:
+            write_file(disk, path, f"{path}.tmp", [])
+        except OSError as error:
+            raise StartError(_describe(error)) from error
+
+
+def has_joined(settings: NodeSettings, disk: Disk, member_id: int) -> bool:
+    """Whether `record_join` has recorded this id."""
+    return JOINED % member_id in disk.list(f"{settings.data_dir or ''}/member")
 
 
 def _wal_directory(settings: NodeSettings) -> str:
