@@ -11,6 +11,7 @@ from contextlib import suppress
 
 import trio
 
+from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.core.ready import Status
 from trioetcd.server.api.services.cluster import ClusterService
@@ -19,6 +20,7 @@ from trioetcd.server.peer.protocol import VERSION
 from trioetcd.wire.errors import EtcdError
 
 CHECK_SECONDS = 1.0  # between checks; a learner that lags by less has caught up
+IDLE_SECONDS = 10.0  # between looks at the members while there is no such learner
 
 
 async def promote_learners(
@@ -28,14 +30,15 @@ async def promote_learners(
     cluster: ClusterService,
     term: int,
 ) -> None:
+    def learners() -> list[Member]:
+        return [one for one in membership.all if one.is_learner and one.is_auto_promoted]
+
     while True:
         commit = raft_status().commit
-        await trio.sleep(CHECK_SECONDS)
-        for member in membership.all:
-            if not (member.is_learner and member.is_auto_promoted and member.is_started):
-                continue
+        await trio.sleep(CHECK_SECONDS if learners() else IDLE_SECONDS)
+        for member in learners():
             progress, channel = raft_status().peers.get(member.id), links.channel(member.id)
-            if progress is None or progress.match < commit or channel is None:
+            if not (member.is_started and progress and progress.match >= commit and channel):
                 continue
             with suppress(EtcdError):  # `promote` counts and logs refusals
                 # A connection outlasts its machine by seconds; a dead voter may cost the quorum.
