@@ -44,6 +44,7 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
     ),
     "notices, counts and times": (
         "actors/apply/applier.py",
+        "actors/backup/",
         "actors/snapshot/",
         "actors/watch/",
         "server/api/observe/",
