@@ -6,6 +6,7 @@ Source: Go's packages flag, strconv and time (ParseDuration).
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 
 
 class BadValue(ValueError):
@@ -83,6 +84,15 @@ def parse_duration(text: str) -> float:
         return read_duration(text)
     except BadValue:
         raise BadValue("parse error") from None
+
+
+def parse_days(text: str) -> float:
+    """Like `parse_duration`, but unsigned, and with days, which Go lacks: `7d` or `1d12h`."""
+    found = re.fullmatch(r"(?:([0-9]{1,5}(?:\.[0-9]+)?)d)?([0-9.].*)?", text.strip())
+    with suppress(BadValue):
+        if found and found[0]:
+            return float(found[1] or 0) * 86400 + parse_duration(found[2] or "0")
+    raise BadValue("must be a duration with its unit, such as 7d or 168h")
 
 
 def read_duration(text: str) -> float:

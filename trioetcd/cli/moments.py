@@ -1,7 +1,7 @@
 """Moments of the past as people type them, and the messages when one cannot be found.
 
 1234                  a revision
-5m-ago, 1h30m-ago     a duration before the present
+5m-ago, 1d12h-ago     a duration before the present
 2026-01-02T03:04:05Z  a time with its zone, and with a fraction of a second if needed
 """
 
@@ -13,9 +13,9 @@ from dataclasses import dataclass
 
 from trioetcd.actors.mvcc.revision_times import AmbiguousTime, UnknownTime
 from trioetcd.cli.errors import CommandFailed, Misused
-from trioetcd.wire.go import BadValue, parse_duration
+from trioetcd.wire.go import BadValue, parse_days
 
-AGO = "-ago"
+_AGO = re.compile(r"(.*)[- ]ago\s*", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
@@ -31,16 +31,16 @@ class At:
 def parse_time(text: str) -> Ago | At:
     """Raises Misused."""
     try:
-        if text.endswith(AGO):
-            return Ago(parse_duration(text.removesuffix(AGO)))
-        when = datetime.datetime.fromisoformat(re.sub("z$", "Z", text))
-    except (BadValue, ValueError) as error:
+        if found := _AGO.fullmatch(text):
+            return Ago(parse_days(found[1].lower()))
+        when = datetime.datetime.fromisoformat(re.sub(" ?(Z|UTC)$", "Z", text.strip().upper()))
+        if when.tzinfo is not None:
+            return At(when.astimezone(datetime.UTC).timestamp())
+    except (BadValue, ValueError, OverflowError) as error:
         raise Misused(
             f"{text!r} is no revision, no time such as 2026-01-02T03:04:05Z, and not 5m-ago"
         ) from error
-    if when.tzinfo is None:
-        raise Misused(f"{text}: a time needs its zone, as in {when.isoformat()}Z")
-    return At(when.timestamp())
+    raise Misused(f"{text}: a time needs its zone, as in {when.isoformat()}Z")
 
 
 def format_time(unix_seconds: float) -> str:
@@ -56,7 +56,7 @@ def not_found(text: str, error: UnknownTime | AmbiguousTime) -> CommandFailed:
         return CommandFailed(f"{text}: revisions are not known before {since}")
     found = " or ".join(map(str, error.revisions))
     other = " or an unknown one" if len(error.revisions) == 1 else ""
-    instead = "a revision" if text.endswith(AGO) else "a revision, or a duration such as 10m-ago"
+    instead = "a revision" if _AGO.fullmatch(text) else "a revision, or a duration such as 10m-ago"
     return CommandFailed(
         f"{text} is ambiguous: a clock was set, or clocks differ, which leaves "
         f"{error.seconds:.0f} s of doubt; it may be revision {found}{other}; give {instead}"

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -139,15 +138,6 @@ def parse_release(text: str) -> str:
     if not re.fullmatch(r"3\.[4-7]\.[0-9]{1,2}", text):
         raise BadValue("must be a release of etcd from 3.4.0 to 3.7.99")
     return text
-
-
-def parse_days(text: str) -> float:
-    """A duration that may begin with days, such as `7d` or `1d12h`; seconds."""
-    found = re.fullmatch(r"(?:([0-9]{1,5}(?:\.[0-9]+)?)d)?([0-9.].*)?", text.strip())
-    with suppress(BadValue):
-        if found and found[0]:
-            return float(found[1] or 0) * 86400 + parse_duration(found[2] or "0")
-    raise BadValue("must be a duration with its unit, such as 7d or 168h")
 
 
 def parse_text(text: str) -> str:

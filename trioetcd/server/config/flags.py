@@ -16,7 +16,6 @@ from trioetcd.server.config.flag import (
     integer,
     parse_anything,
     parse_choice,
-    parse_days,
     parse_endpoints,
     parse_origins,
     parse_release,
@@ -29,7 +28,7 @@ from trioetcd.server.config.flag import (
     urls,
     words,
 )
-from trioetcd.wire.go import parse_bool, parse_duration, parse_uint, parse_uint32
+from trioetcd.wire.go import parse_bool, parse_days, parse_duration, parse_uint, parse_uint32
 from trioetcd.wire.version import ETCD_VERSION
 
 MEMBER = section(
