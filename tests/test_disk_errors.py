@@ -35,7 +35,9 @@ from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backend import lmdb_engine
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
+from trioetcd.actors.backup import own_histories
 from trioetcd.actors.backup.destination import DestinationError, Directory
+from trioetcd.actors.backup.layout import History
 from trioetcd.actors.raft.types import (
     ConfState,
     Entry,
@@ -390,6 +392,12 @@ OPERATIONS = {
     "backup: a small file": Operation(with_file("history/file"), archive_small, ARCHIVED, "dRf"),
     "backup: a file in parts": Operation(
         with_file("history/file"), archive_large, ARCHIVED, "ddRf"
+    ),
+    "backup: own histories": Operation(
+        with_file(own_histories.FILE_NAME),
+        lambda root: own_histories.write_own_histories(DISK, str(root), {History(1, "0" * 8, "")}),
+        contents_of(own_histories.FILE_NAME),
+        "dRf",
     ),
     "snapshot save": Operation(with_file("backup"), save_backup, contents_of("backup"), "fRf"),
     "audit log": Operation(with_file("audit"), write_audit_line, contents_of("audit"), "d"),

@@ -6,8 +6,9 @@ Restarts  yes: like a new leader, it finds out from the archive where to continu
 
 Nothing waits for it.  After any failure it drops its backlog and *attaches* again: it lists the
 archive, finds the history whose last position is in its own log, and ships what follows from the
-log on disk.  If the log has moved on, it records a gap and takes a snapshot.  If no history is its
-own, it begins one.  Followers only check that they can reach the destination.
+log on disk.  If the log has moved on, it continues a history that it has found there before, with a
+gap and a snapshot.  If no history is its own, it begins one.  Followers check that they can reach
+the destination, and note which history is theirs.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ from trioetcd.actors.backup.layout import (
     request_digest,
     snapshot_at,
 )
+from trioetcd.actors.backup.own_histories import read_own_histories, write_own_histories
 from trioetcd.actors.backup.records import Frame, Header, pack, record_frames, snapshot_frames
 from trioetcd.actors.backup.state_hash import state_hash
 from trioetcd.actors.kernel import ActorStopped, Worker
@@ -122,6 +124,7 @@ class Shipper:
         self.is_stopping = False
         self._worker = worker
         self._is_prepared = False
+        self.own_histories = read_own_histories(source.disk, source.wal_directory)
 
     async def lead(self, term: int) -> None:
         """A leader's duty.  The actor does the work, which outlasts the leadership a little."""
@@ -160,12 +163,27 @@ class Shipper:
                 term, interval, due = self.source.current_term(), SHIP_INTERVAL, -math.inf
             if trio.current_time() >= due:
                 try:
-                    await self.list_histories()
+                    for history in await self.list_histories():
+                        if history not in self.own_histories and await self._is_in_log(history):
+                            await self.note_own(history)
                     self.succeeded("listing")
                 except DestinationError as error:
                     self.failed("listing", error)
                 interval = min(2 * interval, CHECK_INTERVAL)
                 due = trio.current_time() + interval
+
+    async def _is_in_log(self, history: History) -> bool:
+        """Whether this member's log has the end of a history.  Raises DestinationError."""
+        source, head = self.source, (await self.read_chain(history)).head
+        if not self.backlog.may_follow(head):
+            return False
+        end = Point(head.index, head.term, head.revision, None)
+        try:
+            for _ in entries_after(source.disk, source.wal_directory, head, end):
+                await trio.lowlevel.checkpoint()
+        except (OtherLog, LogMovedOn):
+            return False
+        return True
 
     # For the actor's tasks
 
@@ -186,6 +204,20 @@ class Shipper:
         self.status.listed = [one for one in found if one.cluster_id == self.source.cluster_id]
         self.status.listed_at = began
         return self.status.listed
+
+    async def read_chain(self, history: History) -> Chain:
+        return await self.call(read_chain, self.archive.destination, history)
+
+    async def note_own(self, history: History) -> None:
+        """Remember a history as this cluster's, also beyond a restart if the disk allows it."""
+        if history in self.own_histories:
+            return
+        source = self.source
+        own = self.own_histories = self.own_histories | {history}
+        try:
+            await self.call(write_own_histories, source.disk, source.wal_directory, own)
+        except OSError as error:
+            self.log.warning("failed to note the backup's history", error=str(error))
 
     def failed(self, activity: str, error: Exception) -> None:
         """Count a failure, and log it unless it repeats the previous one."""
@@ -276,6 +308,8 @@ class _Leader:
         if not self._backlog.is_complete:
             if self._shipper.is_stopping or not self._resigned.is_set():
                 await self._attach()
+                if self._backlog.is_complete:
+                    await self._shipper.note_own(self._history)
         elif self._is_snapshot_due():
             await self._ship_snapshot()
         elif self._backlog.latest.index > self._tip.index:
@@ -290,7 +324,7 @@ class _Leader:
     async def _attach(self) -> None:
         """Continue this cluster's history, or begin one."""
         histories = await self._shipper.list_histories()
-        chains = [await self._read_chain(history) for history in histories]
+        chains = [await self._shipper.read_chain(history) for history in histories]
         # After the listing: whatever an earlier leader has stored is then applied here.
         await self._source.wait_current()
         if self._backlog.latest.request is None:  # a member that starts is about to publish itself
@@ -303,7 +337,8 @@ class _Leader:
             except OtherLog:
                 pass
             except LogMovedOn:
-                moved_on.append(chain)
+                if chain.history in self._shipper.own_histories:
+                    moved_on.append(chain)
         self._backlog.stop()
         if self._uploading is not None:
             return  # let it finish, or a slow destination would never get a whole snapshot
@@ -312,19 +347,9 @@ class _Leader:
         else:
             await self._begin_history(chains)
 
-    async def _read_chain(self, history: History) -> Chain:
-        return await self._shipper.call(read_chain, self._destination, history)
-
     def _candidates(self, chains: list[Chain]) -> list[Chain]:
         """The histories that may be this cluster's and have its key, the likeliest first."""
-        index, term, revision, _ = self._backlog.latest
-        found = [
-            chain
-            for chain in chains
-            if 0 < chain.head.index <= index
-            and chain.head.term <= term
-            and chain.head.revision <= revision
-        ]
+        found = [chain for chain in chains if self._backlog.may_follow(chain.head)]
         own = self._status.history
         found.sort(key=lambda one: (one.history == own, one.head.revision), reverse=True)
         if found and found[0].history.key_id and self._archive.key is None:
@@ -510,7 +535,7 @@ class _Leader:
         self._written = {self._tip, self._next}
         snapshot, uploading, began = self._snapshot, self._uploading, trio.current_time()
         try:
-            chain = await self._read_chain(history)
+            chain = await self._shipper.read_chain(history)
         except DestinationError:
             self._backlog.stop()  # so that an idle member reports the failure, too
             raise

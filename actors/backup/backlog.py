@@ -45,6 +45,12 @@ class Backlog:
     def latest(self) -> Point:
         return Point(*self._applied, self._request)
 
+    def may_follow(self, position: Position) -> bool:
+        """Whether the latest point has no lower index, term or revision than a position."""
+        index, term, revision = self._applied
+        is_later = position.term <= term and position.revision <= revision
+        return is_later and 0 < position.index <= index
+
     def applied(self, index: int, term: int, revision: int, entries: list[Entry]) -> None:
         """Note a slice, or without entries a leader's snapshot.  It is on the write path."""
         self._applied = index, term, revision

@@ -273,6 +273,49 @@ def test_a_second_cluster_with_the_same_ids_and_requests_gets_its_own_history(wo
     assert world.state_at(4, first.history.id) == (4, states[4])
 
 
+def test_a_second_cluster_whose_log_has_moved_on_neither_removes_nor_hides_the_first(world):
+    world.run(10, lambda world: world.write(5), members=1)
+    contents = {path: path.read_bytes() for path in world.files}
+
+    async def play(world):
+        await world.write(100, size=2000)
+        world.worker.state = "up"
+        await world.write(10, pause=2)
+
+    world.worker.state = "down"
+    world.run(11, play, members=1, retention=SHORT_LOG, backup_retention=2.0)
+    assert {path: path.read_bytes() for path in contents} == contents
+    with pytest.raises(CommandFailed, match="choose a history with --history"):
+        world.state_at(None)
+
+
+@pytest.mark.parametrize("members", [1, 3])
+def test_a_leader_that_begins_during_a_long_outage_continues_the_history(world, members):
+    async def play(world):
+        cluster = world.cluster
+        await world.write(5, pause=1)
+        world.worker.state = "down"
+        await world.write(100, size=2000)
+        first = await cluster.leader()
+        for member in cluster.members:
+            member.lose_power()
+            await member.ended()
+        for member in cluster.members:
+            if member is not first or members == 1:
+                member.boot()
+        await trio.sleep(10)
+        world.worker.state = "up"
+        await trio.sleep(10)
+        await world.write(5)
+        if members > 1:
+            first.boot()
+
+    world.run(4, play, members=members, retention=SHORT_LOG)
+    first, second = world.chain.stretches
+    assert second.gap.start == first.end
+    assert world.state_at(None)[0] == 111
+
+
 def test_a_member_without_the_key_writes_nothing_next_to_an_encrypted_archive(tmp_path):
     (tmp_path / "key").write_text("k" * 32)
     world = World(tmp_path / "archive", str(tmp_path / "key"))
