@@ -162,6 +162,23 @@ def test_a_time_in_a_damaged_last_file_is_not_answered_with_older_data(world, re
     assert str(path) in restore(f"--at={format_time(world.chain.head.time)}")
 
 
+def test_verify_reads_every_log_to_its_end(run, world):
+    [stretch] = world.chain.stretches
+    paths = [path_of(world, log) for log in stretch.logs if log.end == stretch.snapshots[1].end]
+    paths.append(path_of(world, stretch.logs[-1]))
+    for path in paths:
+        path.write_bytes(path.read_bytes() + b"more")
+    error = run("backup", "verify", world.directory).err
+    assert [error.count(f"{path} is damaged") for path in paths] == [1, 1]
+
+
+def test_a_missing_first_snapshot_is_named_for_the_points_that_need_it(world, restore):
+    path = path_of(world, world.chain.stretches[0].snapshots[0])
+    path.unlink()
+    assert f"{path} is missing" in restore("--revision=3")
+    assert restore() == LAST
+
+
 def test_a_later_snapshot_bridges_a_missing_log(run, world, restore):
     path = path_of(world, world.chain.stretches[0].logs[1])
     path.unlink()
@@ -212,6 +229,7 @@ def test_an_earlier_snapshot_replaces_a_damaged_one(run, world, restore):
         (["--at=2999-01-01T00:00:00+02:00"], "in the future"),
         (["--at=2023-11-14 22:13:25"], "needs its zone"),
         (["--at=5"], "give --revision 5"),
+        (["--at=1767355200"], "for Unix seconds, --at 2026-01-02T12:00:00Z"),
         (["--at="], "no time such as"),
         (["--at=1m-ago", "--revision=3"], "not both"),
         (["--history=nope"], "there is no history 'nope', only:"),

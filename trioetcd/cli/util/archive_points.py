@@ -172,10 +172,14 @@ def _succeeds(chain: Chain, other: Chain) -> bool:
     A second cluster is no successor, nor is one that was started without data by mistake.
     """
     first, end = _first(chain), other.head
-    is_same_cluster = chain.history.cluster_id == other.history.cluster_id
-    # A cluster that was restored to a point before an earlier restore has lower revisions.
-    lowest = end.revision if is_same_cluster else BUMP // 2
-    return first.time + AGREE_SECONDS >= end.time and first.revision >= lowest
+    if first.time + AGREE_SECONDS < end.time:
+        return False
+    if chain.history.cluster_id != other.history.cluster_id:
+        # A cluster that was restored to a point before an earlier restore has lower revisions.
+        return first.revision >= BUMP // 2
+    is_restored = first.revision > first.index  # an entry makes one revision at most
+    has_new_key = chain.history.key_id != other.history.key_id
+    return first.revision >= end.revision and (is_restored or has_new_key)
 
 
 def _may_have(chain: Chain, moment: Moment) -> bool:
@@ -199,7 +203,7 @@ def _find(archive: Archive, chain: Chain, moment: Moment) -> tuple[Chain, Stretc
     if moment is None:
         last = chain.stretches[-1]
         if not last.snapshots:
-            raise _unavailable(archive, chain, last, "the latest point")
+            raise _unavailable(archive, chain, last, "the latest point", is_within=True)
         return chain, last, Target(chain.head.index)
     if isinstance(moment, int):
         return chain, *_at_revision(archive, chain, moment)
@@ -225,7 +229,8 @@ def _find(archive: Archive, chain: Chain, moment: Moment) -> tuple[Chain, Stretc
             if stretch.snapshots and stretch.snapshots[0].end.index <= index:
                 return chain, stretch, Target(index)
             break
-    raise _unavailable(archive, chain, stretch, shown)
+    is_within = index is not None and stretch.start.index <= index
+    raise _unavailable(archive, chain, stretch, shown, is_within=is_within)
 
 
 def _at_revision(archive: Archive, chain: Chain, revision: int) -> tuple[Stretch, Target]:
@@ -237,7 +242,8 @@ def _at_revision(archive: Archive, chain: Chain, revision: int) -> tuple[Stretch
             ends = (stretch.snapshots[0].end, *(log.end for log in stretch.logs))
             index = next(end.index for end in ends if end.revision >= revision)
             return stretch, Target(index, revision)
-    raise _unavailable(archive, chain, later[0], f"revision {revision}")
+    is_within = later[0].start.revision <= revision
+    raise _unavailable(archive, chain, later[0], f"revision {revision}", is_within=is_within)
 
 
 def _index_at(archive: Archive, chain: Chain, moment: At | Ago, unread: list[Unread]) -> int | None:
@@ -264,10 +270,12 @@ def _index_at(archive: Archive, chain: Chain, moment: At | Ago, unread: list[Unr
         return None
 
 
-def _unavailable(archive: Archive, chain: Chain, stretch: Stretch, point: str) -> BackupError:
-    """The error for a point before the first snapshot of a stretch."""
+def _unavailable(
+    archive: Archive, chain: Chain, stretch: Stretch, point: str, *, is_within: bool
+) -> BackupError:
+    """The error for a point before the first snapshot of a stretch, within it or before it."""
     last = chain.last_point_before(stretch)
-    if stretch.missing or not stretch.snapshots:
+    if stretch.missing or not stretch.snapshots or (stretch.gap and is_within):
         file = stretch.missing or snapshot_at(stretch.start)
         return Broken(BadFile(archive, chain.history, file), last)
     first = _shown(stretch.snapshots[0].end)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os.path
+import re
 import sys
 import time
 from collections.abc import Iterator
@@ -250,9 +251,13 @@ def _moment(parsed: Parsed) -> Moment:
         raise Misused("give --at or --revision, not both")
     if "revision" in parsed.given:
         return parsed.number("revision")
-    if parsed.text("at").isdecimal():
-        raise Misused(f"--at takes a time; for a revision, give --revision {parsed.text('at')}")
-    return parse_time(parsed.text("at")) if "at" in parsed.given else None
+    text = parsed.text("at")
+    if re.fullmatch("[0-9]{1,11}", text):
+        raise Misused(
+            f"--at takes a time; for a revision, give --revision {text}; for Unix seconds, --at "
+            f"{format_time(int(text))}"
+        )
+    return parse_time(text) if "at" in parsed.given else None
 
 
 def _bump(parsed: Parsed) -> int:

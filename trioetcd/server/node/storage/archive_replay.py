@@ -242,6 +242,9 @@ class Replay:
                 expected = None
                 self._apply(file.end, Target(end.index))
                 verdict.entries += end.index - file.end.index
+                for log in stretch.logs:
+                    if log.end == end != file.end:  # the replay has stopped before its last bytes
+                        self._verify_checksums(log, verdict)
                 expected = None if file == stretch.snapshots[-1] else self._summary()
             except BadFile as error:
                 expected = None
