@@ -248,6 +248,11 @@ class MemberDamaged(NoAnswer):
     status, text = Status.UNAVAILABLE, "etcdserver: the database of this member is damaged"
 
 
+def damaged_midway() -> EtcdError:
+    """Return the error for a call that has met damage after it may have proposed a write."""
+    return Unanswered(Status.UNAVAILABLE, f"{MemberDamaged.text}; a write may have been applied")
+
+
 class NotCapable(EtcdError):
     status, text = Status.FAILED_PRECONDITION, "etcdserver: not capable"
 

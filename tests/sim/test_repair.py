@@ -19,7 +19,7 @@ from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, MemberDamaged
 from trioetcd.server.api.gateway.handler import Gateway
 from trioetcd.wire.http import HTTPRequest
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb import etcdserverpb, v3lockpb
 
 SCRUB = 2.0  # seconds between passes
 PATIENCE = 60.0
@@ -310,17 +310,58 @@ def test_a_row_that_a_request_cannot_read_is_damage(fault: str, request_name: st
     scenario(play, scrub_interval=0)
 
 
-def test_a_row_that_the_gateway_cannot_convert_is_damage():
+class Body:
+    """A `BodySender` that keeps what it is sent."""
+
+    data = b""
+
+    async def begin(self, status: int, headers) -> None:
+        pass
+
+    async def send(self, data: bytes) -> None:
+        self.data += data
+
+
+@pytest.mark.parametrize(
+    ("path", "body"),
+    [
+        ("kv/range", b'{"key": "ay8wMA=="}'),
+        ("kv/put", b'{"key": "ay8wMA==", "prev_kv": true}'),
+        ("watch", b'{"create_request": {"key": "ay8wMA==", "start_revision": 1}}'),
+        ("election/leader", b'{"name": "aw=="}'),
+    ],
+)
+def test_a_row_that_cannot_be_converted_is_damage_and_denies_no_write(path: str, body: bytes):
     async def play(cluster: Cluster) -> None:
         member = cluster.members[0]
         rows = member.node.parts.rows.engine._buckets[KEY]
-        rows[rows.keys()[0]] = b"\x0a\xff"
-        request = HTTPRequest("POST", "/v3/kv/range", body=b'{"key": "ay8wMA=="}')
+        rows[rows.keys()[0]] = rows.values()[0].replace(b"\x0bamount", b"\x4bamount")
+        request, sent = HTTPRequest("POST", f"/v3/{path}", body=body), Body()
         response = await Gateway(member.node.registry).handle(request)
-        assert (response.status, MemberDamaged.text in response.body.decode()) == (503, True)
+        if response.stream_body is not None:
+            with trio.fail_after(PATIENCE):
+                await response.stream_body(sent)
+        text = (response.body + sent.data).decode()
+        assert f"{MemberDamaged.text}; a write may have been applied" in text
         await until(lambda: repairs(member))
 
     scenario(play, scrub_interval=0)
+
+
+@pytest.mark.parametrize("path", ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"])
+def test_a_call_that_waits_with_its_key_is_not_refused_as_unapplied(path: str):
+    async def play(cluster: Cluster) -> None:
+        member = cluster.members[0]
+        async with library(cluster, member) as client:
+            request = v3lockpb.LockRequest(name=b"k")  # also a CampaignRequest; behind all KEYS
+            assert member.flip_bit(KEY)
+            with (
+                pytest.raises(EtcdError, match="a write may have been applied"),
+                trio.fail_after(PATIENCE),
+            ):
+                await client.cluster.call(path, request, v3lockpb.LockResponse, is_write=True)
+
+    scenario(play, scrub_interval=4)
 
 
 @pytest.mark.parametrize("reader", ["watch", "hash"])

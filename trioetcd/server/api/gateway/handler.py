@@ -78,35 +78,38 @@ class Gateway:
         try:
             is_websocket = request.asks_for_websocket
             context = context_of(_without_websocket(request) if is_websocket else request, route)
-            in_turns = partial(self._in_turns, context)
+            convert = partial(self._to_json, route, context)
             if is_websocket:
                 # Imported on demand: slow to load and rarely used.
                 from trioetcd.server.api.gateway.websocket_calls import WebSocketCall
 
-                talk = WebSocketCall(method, route, context, in_turns, self._encoded)
+                talk = WebSocketCall(method, route, context, convert, self._encoded)
                 return HTTPResponse(websocket=talk.run, long_lived=True, stop=talk.stop)
             if route.is_client_streaming:
                 requests = self._requests_in(route, request.body)
                 if len(requests) == 1 and self._needs_no_stream(method, context):
-                    return await answer_one_message(method, route, context, in_turns, requests[0])
-                player = StreamedCall(method, route, context, in_turns, requests)
+                    return await answer_one_message(method, context, convert, requests[0])
+                player = StreamedCall(method, context, convert, requests)
                 return _streamed_response(method, player)
             payload = self._encoded(route, read_first(request.body))
             if route.streams:
-                player = StreamedCall(method, route, context, in_turns, [payload])
+                player = StreamedCall(method, context, convert, [payload])
                 return _streamed_response(method, player)
             if route.waits:
-                waiting = WaitingCall(method, route, context, in_turns, payload)
+                waiting = WaitingCall(method, context, convert, payload)
                 return HTTPResponse(stream_body=waiting.respond, long_lived=True, stop=waiting.stop)
             answer = await call_unary(method, context, payload, self._batch.submit, request.backlog)
+            return HTTPResponse(200, await convert(answer), [JSON, GRPC])
         except BadJSON as error:
             return refusal(Refused(Status.INVALID_ARGUMENT, str(error)))
         except EtcdError as error:
             return refusal(error)
+
+    async def _to_json(self, route: Route, context: Context, response: bytes) -> bytes:
         try:
-            return HTTPResponse(200, await encode_response(route, answer, in_turns), [JSON, GRPC])
-        except DecodeError:  # stored rows are joined without being parsed
-            return refusal(self._registry.unreadable_response())
+            return await encode_response(route, response, partial(self._in_turns, context))
+        except DecodeError as error:  # stored rows are joined without being parsed
+            raise self._registry.unreadable_response() from error
 
     async def _in_turns(self, context: Context, work: Slices[None]) -> None:
         client = self._clients.of(context)

@@ -51,6 +51,9 @@ STOPPING = Refused(Status.UNAVAILABLE, "error reading from server: EOF")
 InTurns = Callable[[Slices[None]], Awaitable[None]]
 """Runs long work in the turns of a call's client."""
 
+ToJSON = Callable[[bytes], Awaitable[bytes]]
+"""Converts a response of one call.  Raises EtcdError if it has a damaged row."""
+
 
 class GatewayStream(LocalStream):
     """A call's stream that the server can close from outside the handler."""
@@ -98,16 +101,14 @@ class StreamedCall:
     def __init__(
         self,
         method: Method,
-        route: Route,
         context: Context,
-        in_turns: InTurns,
+        convert: ToJSON,
         requests: Sequence[bytes] = (),
         stream: GatewayStream | None = None,
     ) -> None:
         """`requests` are all that the client sends, unless it has a `stream` of its own."""
         self._method = method
-        self._route = route
-        self._in_turns = in_turns
+        self._convert = convert
         self._stream = stream or GatewayStream(context, requests)
 
     def stop(self) -> None:
@@ -133,27 +134,32 @@ class StreamedCall:
         """Write the handler's messages; return whether there was any."""
         begun = False
         while (message := await self._stream.next()) is not None:
+            try:
+                line = await _result_line(message, self._convert)
+            except EtcdError as error:
+                self._stream.end(error)
+                break
             self._method.counts.sent += 1
             if not begun:
                 await sender.begin(200, [JSON, GRPC])
                 begun = True
-            await sender.send(await _result_line(self._route, message, self._in_turns))
+            await sender.send(line)
         return begun
 
 
 async def answer_one_message(
-    method: Method, route: Route, context: Context, in_turns: InTurns, request: bytes
+    method: Method, context: Context, convert: ToJSON, request: bytes
 ) -> HTTPResponse:
     """Like `StreamedCall`, for a stream that `each_message` answers and that has one request."""
     try:
         answer = await call_unary(method, context, request)
     except EtcdError as error:
         return HTTPResponse(HTTP_STATUS[error.status], _first_error(error), [JSON])
-    return HTTPResponse(200, await _result_line(route, answer, in_turns), [JSON, GRPC])
+    return HTTPResponse(200, await _result_line(answer, convert), [JSON, GRPC])
 
 
-async def _result_line(route: Route, message: bytes, in_turns: InTurns) -> bytes:
-    return b'{"result":%b}\n' % await encode_response(route, message, in_turns)
+async def _result_line(message: bytes, convert: ToJSON) -> bytes:
+    return b'{"result":%b}\n' % await convert(message)
 
 
 def _first_error(error: EtcdError) -> bytes:
@@ -164,12 +170,9 @@ def _first_error(error: EtcdError) -> bytes:
 class WaitingCall:
     """A unary call that may wait for other clients, as Lock does.  It fails at shutdown."""
 
-    def __init__(
-        self, method: Method, route: Route, context: Context, in_turns: InTurns, request: bytes
-    ) -> None:
-        self._in_turns = in_turns
+    def __init__(self, method: Method, context: Context, convert: ToJSON, request: bytes) -> None:
+        self._convert = convert
         self._method = method
-        self._route = route
         self._context = context
         self._request = request
         self._scope = trio.CancelScope()
@@ -182,9 +185,7 @@ class WaitingCall:
         with self._scope:
             try:
                 answer = await call_unary(self._method, self._context, self._request)
-                response = HTTPResponse(
-                    200, await encode_response(self._route, answer, self._in_turns), [JSON, GRPC]
-                )
+                response = HTTPResponse(200, await self._convert(answer), [JSON, GRPC])
             except EtcdError as error:
                 response = refusal(error)
         length = (b"content-length", b"%d" % len(response.body))

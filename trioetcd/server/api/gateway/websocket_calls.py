@@ -14,13 +14,7 @@ from typing import Any
 import trio
 
 from trioetcd.server.api.gateway.json_text import BadJSON, Document, read_document
-from trioetcd.server.api.gateway.responses import (
-    GatewayStream,
-    InTurns,
-    StreamedCall,
-    encode_response,
-    error_json,
-)
+from trioetcd.server.api.gateway.responses import GatewayStream, StreamedCall, ToJSON, error_json
 from trioetcd.server.api.gateway.routes import Route
 from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.wire.errors import EtcdError, Refused, Status
@@ -38,15 +32,15 @@ class WebSocketCall:
     """The call of one WebSocket."""
 
     def __init__(
-        self, method: Method, route: Route, context: Context, in_turns: InTurns, encode: Encode
+        self, method: Method, route: Route, context: Context, convert: ToJSON, encode: Encode
     ) -> None:
         self._method = method
         self._route = route
         self._context = context
-        self._in_turns = in_turns
+        self._convert = convert
         self._encode = encode
         self._stream = LiveStream(context)
-        self._player = StreamedCall(method, route, context, in_turns, stream=self._stream)
+        self._player = StreamedCall(method, context, convert, stream=self._stream)
 
     def stop(self) -> None:
         """Close the connection at shutdown; a call in progress gets an error first."""
@@ -73,10 +67,10 @@ class WebSocketCall:
         request = await self._stream.receive()
         try:
             answer = await call_unary(self._method, self._context, request or b"")
+            document = await self._convert(answer)
         except EtcdError as error:
-            await socket.send(error_json(error).decode())
-        else:
-            await socket.send((await encode_response(self._route, answer, self._in_turns)).decode())
+            document = error_json(error)
+        await socket.send(document.decode())
 
     async def _read_requests(self, socket: WebSocket, everything: trio.CancelScope) -> None:
         """Read requests until the client disconnects, or sends a malformed document."""

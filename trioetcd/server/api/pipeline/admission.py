@@ -20,7 +20,14 @@ from trioetcd.actors.mvcc.checks import DEFAULT_BYTES
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.request_parser import parse_flat
-from trioetcd.wire.errors import EtcdError, MemberDamaged, NoLeader, NoSpace, NotSupportedForLearner
+from trioetcd.wire.errors import (
+    EtcdError,
+    MemberDamaged,
+    NoLeader,
+    NoSpace,
+    NotSupportedForLearner,
+    damaged_midway,
+)
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import (
     BatchHandler,
@@ -213,7 +220,8 @@ class FilteredRegistry(Registry):
         self._gate.release(abort)
 
     def unreadable_response(self) -> EtcdError:
-        return self._gate.unreadable_row()
+        self._gate.unreadable_row()
+        return damaged_midway()
 
 
 def wants_leader(metadata: Metadata) -> bool:

@@ -9,11 +9,19 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from typing import TypeVar
 
 import trio
-from google.protobuf.message import Message
+from google.protobuf.message import DecodeError, Message
 
-from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
+from trioetcd.wire.errors import (
+    DeadlineExceeded,
+    EtcdError,
+    MemberDamaged,
+    Refused,
+    Status,
+    damaged_midway,
+)
 from trioetcd.wire.grpc.framing import MessageReader
 from trioetcd.wire.grpc.server.handlers import Submit, run_unary, submit_alone
 from trioetcd.wire.grpc.server.service import BatchHandler, Context, Method, Registry, UnaryCall
@@ -21,6 +29,8 @@ from trioetcd.wire.http import Backlog
 
 MESSAGE_BYTES = (1 << 31) - 1  # of a response; gRPC's own limit
 UNSENT_BYTES = 256 * 1024  # unread bytes at which `send` waits
+
+M = TypeVar("M", bound=Message)
 
 
 async def call_unary(
@@ -80,7 +90,8 @@ class SharedBatch:
 class Caller:
     """Makes calls on behalf of the client of another call, with its metadata and address.
 
-    They are part of that call, so metrics do not count them.
+    They are part of that call, so metrics do not count them.  That call may have written already,
+    so none of them raises MemberDamaged, which tells a client that nothing was proposed.
     """
 
     def __init__(self, registry: Registry, context: Context, submit: Submit = submit_alone) -> None:
@@ -101,7 +112,16 @@ class Caller:
         try:
             return await _call(method, context, request.SerializeToString(), self._submit)
         except EtcdError as refusal:
+            if str(refusal) == MemberDamaged.text:  # a batch handler's error has lost its class
+                raise damaged_midway() from refusal
             raise Refused(Status.UNKNOWN, str(refusal)) from refusal
+
+    def parse(self, kind: type[M], response: bytes) -> M:
+        """Parse a response that has stored rows.  Raises EtcdError if one is damaged."""
+        try:
+            return kind.FromString(response)
+        except DecodeError as error:
+            raise self._registry.unreadable_response() from error
 
     @asynccontextmanager
     async def stream(self, path: str, *requests: Message) -> AsyncIterator[LocalStream]:
@@ -117,7 +137,7 @@ class Caller:
                 refusal = error
             nursery.cancel_scope.cancel()
         if refusal is not None:
-            raise refusal
+            raise damaged_midway() if isinstance(refusal, MemberDamaged) else refusal
 
 
 class LocalStream:

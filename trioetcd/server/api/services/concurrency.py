@@ -56,11 +56,11 @@ def created_first(prefix: bytes) -> Range:
 
 
 async def read(caller: Caller, request: Range) -> etcdserverpb.RangeResponse:
-    return etcdserverpb.RangeResponse.FromString(await caller.unary(f"{_KV}/Range", request))
+    return caller.parse(etcdserverpb.RangeResponse, await caller.unary(f"{_KV}/Range", request))
 
 
 async def commit(caller: Caller, request: etcdserverpb.TxnRequest) -> etcdserverpb.TxnResponse:
-    return etcdserverpb.TxnResponse.FromString(await caller.unary(f"{_KV}/Txn", request))
+    return caller.parse(etcdserverpb.TxnResponse, await caller.unary(f"{_KV}/Txn", request))
 
 
 async def delete(caller: Caller, key: bytes) -> etcdserverpb.DeleteRangeResponse:
@@ -107,11 +107,12 @@ async def watch(
     create = etcdserverpb.WatchCreateRequest(key=key, range_end=range_end, start_revision=revision)
     request = etcdserverpb.WatchRequest(create_request=create)
     async with caller.stream("/etcdserverpb.Watch/Watch", request) as stream:
-        yield WatchResponses(stream)
+        yield WatchResponses(caller, stream)
 
 
 class WatchResponses:
-    def __init__(self, stream: LocalStream) -> None:
+    def __init__(self, caller: Caller, stream: LocalStream) -> None:
+        self._caller = caller
         self._stream = stream
 
     def __aiter__(self) -> WatchResponses:
@@ -119,7 +120,7 @@ class WatchResponses:
 
     async def __anext__(self) -> etcdserverpb.WatchResponse:
         while (message := await self._stream.next()) is not None:
-            response = etcdserverpb.WatchResponse.FromString(message)
+            response = self._caller.parse(etcdserverpb.WatchResponse, message)
             if response.canceled:
                 if response.compact_revision:
                     raise Compacted
