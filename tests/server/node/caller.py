@@ -51,6 +51,9 @@ class Caller:
     async def wait_for_backlog(self) -> None:
         await trio.lowlevel.checkpoint()
 
+    def drop_backlog(self) -> None:
+        pass
+
     async def call(self, path: str, request, response):
         """The response, or the error's words."""
         self._number += 1
@@ -123,6 +126,8 @@ class Nobody:
     def uncork(self) -> None: ...
 
     async def wait_for_backlog(self) -> None: ...
+
+    def drop_backlog(self) -> None: ...
 
 
 def call_of(payload: bytes, path: str = "/etcdserverpb.Any/Any") -> UnaryCall:

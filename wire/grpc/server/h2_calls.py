@@ -12,7 +12,7 @@ import trio
 from h2.settings import SettingCodes
 
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.grpc.server.plain_http import HTTPCall, UnsentResponses
+from trioetcd.wire.grpc.server.plain_http import HTTPCall
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.http import BodyRefusal, HTTPHandler, HTTPResponse
 from trioetcd.wire.http2.frames import Code
@@ -50,7 +50,7 @@ class H2Calls:
         self.h2 = protocol.h2
         self.send_queue = protocol.send_queue
         self.admission = protocol.requests.admission
-        self.unsent_responses = UnsentResponses()
+        self.backlog = protocol.responses.stream_backlog
         self._connection = connection
         self._protocol = protocol
         self._peer = peer

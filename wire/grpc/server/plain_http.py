@@ -10,8 +10,8 @@ import h2.connection
 import h2.exceptions
 import trio
 
-from trioetcd.wire.grpc.server.handlers import wait_unless_stalled
 from trioetcd.wire.grpc.server.request_admission import RequestAdmission
+from trioetcd.wire.grpc.server.responses import StreamBacklog
 from trioetcd.wire.grpc.server.streaming_call import StreamOutput
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.headers import Headers
@@ -23,16 +23,6 @@ UNSENT_BYTES = 256 * 1024  # of a streamed response; with as many, `send` waits
 LINGER_SECONDS = 0.5  # for a client that is still sending to read why it was refused
 
 
-class UnsentResponses:
-    """The responses of one connection that handlers have counted with `add_backlog`."""
-
-    def __init__(self) -> None:
-        self.sizes: dict[HTTPCall, int] = {}
-        self.bytes = 0  # the sum of `sizes`
-        self.sent_bytes = 0  # shows that the client reads
-        self.shrunk = trio.lowlevel.ParkingLot()
-
-
 class HTTPConnection(Protocol):
     """What a request needs of its connection."""
 
@@ -41,7 +31,7 @@ class HTTPConnection(Protocol):
 
     send_queue: SendQueue
     admission: RequestAdmission
-    unsent_responses: UnsentResponses
+    backlog: StreamBacklog
 
     def flush_soon(self) -> None: ...
 
@@ -56,13 +46,12 @@ class HTTPCall(StreamOutput):
     def __init__(
         self, connection: HTTPConnection, stream_id: int, headers: Headers, limits: Limits
     ) -> None:
-        super().__init__(connection.send_queue, stream_id)
+        super().__init__(connection.send_queue, connection.backlog, stream_id)
         self.response_headers: Headers = ()
         self.is_running = False
         self.long_lived = False  # see `HTTPResponse`
         self._stop: Callable[[], None] | None = None
         self._connection = connection
-        self._backlog = connection.unsent_responses
         self._h2_stream = connection.h2.streams[stream_id]
         self._headers = headers
         self._limits = limits
@@ -185,14 +174,14 @@ class HTTPCall(StreamOutput):
     def cancel(self) -> None:
         self._scope.cancel()
 
+    def give_up(self) -> None:
+        self.cancel()
+
     def close(self) -> None:
         """Release the buffers of a call that has finished."""
         self.discard()
         self._drop_body()
-        if self in self._backlog.sizes:
-            self._backlog.bytes -= self._backlog.sizes.pop(self)
-            if not self.is_backlogged:
-                self._backlog.shrunk.unpark_all()
+        self._backlog.remove(self.stream_id)
 
     def _drop_body(self) -> None:
         self._connection.admission.buffered_bytes -= len(self._body)
@@ -214,27 +203,6 @@ class HTTPCall(StreamOutput):
             peer,
             backlog=self,
         )
-
-    # -- `Backlog`
-
-    def add_backlog(self, size: int) -> None:
-        self._backlog.sizes[self] = size
-        self._backlog.bytes += size
-
-    @property
-    def is_backlogged(self) -> bool:
-        return self._backlog.bytes > self._limits.output_bytes
-
-    async def wait_for_backlog(self) -> None:
-        async def wait() -> None:
-            while self.is_backlogged:
-                await self._backlog.shrunk.park()
-
-        await wait_unless_stalled(wait, lambda: self._backlog.sent_bytes)
-
-    def drop_backlog(self) -> None:
-        for http_call in self._backlog.sizes:
-            http_call.cancel()
 
     # -- Output.  DATA bypasses h2, whose `send_data` copies it; see `QueuedStream`.
 

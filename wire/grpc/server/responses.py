@@ -102,6 +102,44 @@ class QueuedResponse:
             self.responses.forget_window(self.stream_id)
 
 
+class StreamBacklog:
+    """The unsent responses of a connection's unary calls that are served as streams or as HTTP."""
+
+    def __init__(self, max_bytes: int) -> None:
+        self.sent_bytes = 0  # shows that the client reads
+        self._max_bytes = max_bytes
+        self._bytes = 0
+        self._responses: dict[int, tuple[int, Callable[[], None]]] = {}  # by stream
+        self._shrunk = trio.lowlevel.ParkingLot()
+
+    @property
+    def is_full(self) -> bool:
+        return self._bytes > self._max_bytes
+
+    def add(self, stream_id: int, size: int, give_up: Callable[[], None]) -> None:
+        self._responses[stream_id] = size, give_up
+        self._bytes += size
+
+    def remove(self, stream_id: int) -> None:
+        """A stream has closed."""
+        if stream_id in self._responses:
+            self._bytes -= self._responses.pop(stream_id)[0]
+            if not self.is_full:
+                self._shrunk.unpark_all()
+
+    async def wait(self) -> None:
+        """Wait until it is not full.  Raises ClientStalled."""
+        await wait_unless_stalled(self._wait_until_shrunk, lambda: self.sent_bytes)
+
+    async def _wait_until_shrunk(self) -> None:
+        while self.is_full:
+            await self._shrunk.park()
+
+    def drop(self) -> None:
+        for _, give_up in list(self._responses.values()):
+            give_up()
+
+
 class Transport(BatchHandler, Protocol):
     """What the protocol needs of its connection.  `submit` runs methods that are coroutines."""
 
@@ -156,6 +194,7 @@ class Responses:
         self.open: dict[int, UnaryCall] = {}
         self.encoder = encoder
         self.send_queue = send_queue
+        self.stream_backlog = StreamBacklog(output_bytes)
         self.output_bytes = 0  # in `_output`
         # Two counters that the connection reads and resets: for budgets and for metrics.
         self.answers = 0  # responses, and DATA frames from the send queue

@@ -7,6 +7,7 @@ Source: RFC 9113 §5.1, §6.9; grpc/doc/PROTOCOL-HTTP2.md.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -14,13 +15,13 @@ from typing import Protocol
 
 import trio
 
-from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.errors import ClientStalled, EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader, frame
 from trioetcd.wire.grpc.server.handlers import run_unary
 from trioetcd.wire.grpc.server.message_calls import MessageCalls
 from trioetcd.wire.grpc.server.request_admission import BUFFER_FULL, RequestAdmission
 from trioetcd.wire.grpc.server.request_headers import CallBatch, CallHeaders
-from trioetcd.wire.grpc.server.responses import Responses
+from trioetcd.wire.grpc.server.responses import Responses, StreamBacklog
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http2.frames import window_update
 from trioetcd.wire.http2.send_queue import Piece, SendQueue
@@ -42,15 +43,16 @@ class StreamConnection(Protocol):
     def stream_closed(self, call: StreamingCall, *, stop_client: bool) -> None: ...
 
 
-class StreamOutput:
+class StreamOutput(ABC):
     """One stream's unsent bytes; subclasses complete it to a `QueuedStream`."""
 
-    def __init__(self, send_queue: SendQueue, stream_id: int) -> None:
+    def __init__(self, send_queue: SendQueue, backlog: StreamBacklog, stream_id: int) -> None:
         self.stream_id = stream_id
         self.pieces: deque[Piece] = deque()
         self.size = 0
         self.headers_sent = False
         self._send_queue = send_queue
+        self._backlog = backlog
         self._drained: trio.lowlevel.ParkingLot | None = None  # most streams never wait
 
     async def drained(self, below: int) -> None:
@@ -70,6 +72,25 @@ class StreamOutput:
         if self._drained:
             self._drained.unpark_all()
 
+    # -- The `Backlog` of a stream that has one response
+
+    def add_backlog(self, size: int) -> None:
+        self._backlog.add(self.stream_id, size, self.give_up)
+
+    @property
+    def is_backlogged(self) -> bool:
+        return self._backlog.is_full
+
+    async def wait_for_backlog(self) -> None:
+        await self._backlog.wait()
+
+    def drop_backlog(self) -> None:
+        self._backlog.drop()
+
+    @abstractmethod
+    def give_up(self) -> None:
+        """Close the stream without the rest of its response."""
+
 
 class StreamingCall(StreamOutput):
     """One call; its handler sees it as a `ServerStream`.
@@ -86,7 +107,8 @@ class StreamingCall(StreamOutput):
         window: int,
         message_bytes: int,
     ) -> None:
-        super().__init__(connection.responses.send_queue, stream_id)
+        responses = connection.responses
+        super().__init__(responses.send_queue, responses.stream_backlog, stream_id)
         self.head = head
         self.method = head.method
         self.context = head.context
@@ -95,7 +117,7 @@ class StreamingCall(StreamOutput):
         self.receive_window = window  # bytes that the client may still send
         self.received = 0  # bytes of DATA without padding
         self._connection = connection
-        self._responses = connection.responses
+        self._responses = responses
         self._reader = MessageReader(message_bytes, head.context.encoding)
         self._messages: deque[tuple[bytes, int, int]] = deque()  # message, kept and owed bytes
         self._unanswered = 0  # messages received, less those sent
@@ -148,7 +170,15 @@ class StreamingCall(StreamOutput):
         message = await self.receive()
         if message is None:
             raise Refused(Status.UNKNOWN, "EOF")
-        await self.send(await run_unary(self.method, self.context, message, self.deadline))
+        response = await run_unary(self.method, self.context, message, self.deadline, backlog=self)
+        await self.send(response)
+
+    def add_backlog(self, size: int) -> None:
+        if not self._is_closed:  # else the handler's cancellation is under way
+            super().add_backlog(size)
+
+    def give_up(self) -> None:
+        self.abort(ClientStalled())
 
     def _submit(self, calls: MessageCalls) -> None:
         """Add the messages to the connection's batch; start a task if the stream must wait."""
@@ -188,6 +218,7 @@ class StreamingCall(StreamOutput):
     def close(self, status: Status = Status.CANCELLED, *, stop_client: bool = False) -> None:
         """Cancel the handler and release the buffers, because the stream has closed."""
         self._is_closed = True
+        self._backlog.remove(self.stream_id)
         self.method.counts.end(status)
         if self._scope is not None:
             self._scope.cancel()
@@ -300,6 +331,7 @@ class StreamingCall(StreamOutput):
             self._responses.put_head(self.stream_id, self.head.content_type)
 
     def sent(self, count: int, output: list[Piece]) -> None:
+        self._backlog.sent_bytes += count
         self._wake_senders()
         if self._status is not None and not self.size:
             self._send_status(*self._status)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tracemalloc
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 
@@ -12,7 +13,17 @@ from google.protobuf.json_format import MessageToJson
 
 from tests.server.api.pipeline.test_reads import EVERYTHING, KEYS, RANGE, fill
 from tests.server.node.caller import Caller
-from tests.wire.hostile.peer import RawPeer, attacked, block, call, data, raw, window_update
+from tests.wire.hostile.peer import (
+    RawPeer,
+    attacked,
+    block,
+    call,
+    data,
+    message,
+    raw,
+    request_fields,
+    window_update,
+)
 from trioetcd.actors.apply import actor as apply_actor
 from trioetcd.actors.mvcc import incremental_txn
 from trioetcd.client.errors import MaybeApplied
@@ -31,6 +42,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 VALUE = 20_000  # all limits are scaled to this size of a value
 LIMIT, CALLS = 16 * VALUE, 240
 INITIAL_WINDOW = 4
+PROTOCOLS = ["grpc", "grpc+proto", "json"]  # the second is served as streams
 GET = pb.RangeRequest(key=b"big")
 LIST = pb.RangeRequest(key=b"big", range_end=b"bih")
 SMALL_PUT = pb.RequestOp(request_put=pb.PutRequest(key=b"small"))
@@ -68,19 +80,16 @@ async def not_reading(node: Node) -> AsyncIterator[RawPeer]:
         yield peer
 
 
-async def send(peer: RawPeer, kind: str, count: int, *, as_json: bool = False) -> range:
+async def send(peer: RawPeer, kind: str, count: int, protocol: str = "grpc") -> range:
     method, request = REQUESTS[kind]
     streams = range(1, 2 * count, 2)
-    if as_json:
-        path = f"/v3/kv/{method.lower()}".encode()
-        head = block(
-            [(b":method", b"POST"), (b":scheme", b"http"), (b":path", path), (b":authority", b"a")]
-        )
-        body = MessageToJson(request).encode()
-        await peer.send(*(raw(1, 4, stream, head) + data(stream, body) for stream in streams))
+    if protocol == "json":
+        path, body = f"/v3/kv/{method.lower()}", MessageToJson(request).encode()
     else:
-        path, body = f"/etcdserverpb.KV/{method}", request.SerializeToString()
-        await peer.send(*(call(stream, body, path) for stream in streams))
+        path, body = f"/etcdserverpb.KV/{method}", message(request.SerializeToString())
+    fields = dict(request_fields(path)) | {b"content-type": b"application/" + protocol.encode()}
+    head = block(list(fields.items()))
+    await peer.send(*(raw(1, 4, stream, head) + data(stream, body) for stream in streams))
     return streams
 
 
@@ -94,15 +103,15 @@ def large_objects() -> int:
     )
 
 
-@pytest.mark.parametrize("as_json", [False, True], ids=["gRPC", "JSON"])
+@pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize(("kind", "connections"), [*((k, 1) for k in REQUESTS), ("put and get", 8)])
-async def test_unread_responses_are_bounded(node, kind, connections, as_json, autojump_clock):
+async def test_unread_responses_are_bounded(node, kind, connections, protocol, autojump_clock):
     async with AsyncExitStack() as stack:
         peers = [await stack.enter_async_context(not_reading(node)) for _ in range(connections)]
         tracemalloc.start()
         stack.callback(tracemalloc.stop)
         for peer in peers:
-            await send(peer, kind, CALLS // connections, as_json=as_json)
+            await send(peer, kind, CALLS // connections, protocol)
             await trio.sleep(0.2)
         assert VALUE <= large_objects() < 3 * LIMIT
     await trio.sleep(1)
@@ -122,34 +131,34 @@ async def test_the_lists_of_all_connections_of_a_user_are_bounded(node, autojump
     assert node.parts.clients.named("ann", Peer(), 0).is_idle
 
 
-@pytest.mark.parametrize("as_json", [False, True], ids=["gRPC", "JSON"])
+@pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize("kind", ["put and get", "get"])
-async def test_a_client_that_reads_late_gets_every_response(node, kind, as_json, autojump_clock):
+async def test_a_client_that_reads_late_gets_every_response(node, kind, protocol, autojump_clock):
     async with not_reading(node) as peer:
-        streams = await send(peer, kind, 60, as_json=as_json)
+        streams = await send(peer, kind, 60, protocol)
         await trio.sleep(3)
         await peer.send(*(window_update(stream, 1 << 30) for stream in (0, *streams)))
         for stream in streams:
             assert len((await peer.response(stream)).body) > VALUE
 
 
-@pytest.mark.parametrize("as_json", [False, True], ids=["gRPC", "JSON"])
+@pytest.mark.parametrize("protocol", PROTOCOLS)
 async def test_a_frozen_connection_blocks_its_user_only_until_it_counts_as_stalled(
-    node, as_json, autojump_clock
+    node, protocol, autojump_clock
 ):
     before, other = node.parts.store.revision, Caller(node, peer=Peer(common_name="ann"))
     async with not_reading(node) as peer:
-        streams = await send(peer, "put and get", 60, as_json=as_json)
+        streams = await send(peer, "put and get", 60, protocol)
         await trio.sleep(1)
         assert (await Caller(node).put(b"a", prev_kv=True)).header.revision == before + 16 + 1
         await trio.sleep(STALL_SECONDS + CHECK_SECONDS)
         assert (await other.put(b"a", prev_kv=True)).header.revision == before + 16 + 2
-        if as_json:
+        if protocol == "json":
             await peer.settled()
             assert sum(response.reset is not None for response in peer.responses.values()) == 16
         else:  # both errors leave open whether a write was applied
             errors = [(await peer.response(stream)).text for stream in streams]
-            assert errors == [ClientStalled.text] * 16 + [RequestTimeout.text] * 44
+            assert Counter(errors) == {ClientStalled.text: 16, RequestTimeout.text: 44}
 
 
 async def test_the_results_of_one_slice_are_bounded_at_every_member(monkeypatch, autojump_clock):
