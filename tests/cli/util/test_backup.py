@@ -1,8 +1,11 @@
 """`trioetcd util backup`, on the archive of a simulated member."""
 
 import json
+import os
 import shutil
+import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -245,6 +248,29 @@ def test_mistakes_are_named(restore, flags, message):
 def test_a_data_directory_in_use_is_refused_before_the_replay(run, world):
     done = run("backup", "restore", world.directory, f"--data-dir={world.directory}")
     assert done.err == f'Error: data-dir "{world.directory}" not empty or could not be read\n'
+
+
+@pytest.mark.parametrize(
+    ("command", "number"),
+    [
+        (["verify"], signal.SIGINT),
+        (["restore", "--data-dir=data"], signal.SIGTERM),
+        (["restore", "--output=out.db"], signal.SIGINT),
+    ],
+)
+def test_an_interrupted_command_leaves_no_copy_of_the_data(world, tmp_path, command, number):
+    script = (
+        "import signal\n"
+        "from trioetcd.cli.main import main\n"
+        "from trioetcd.server.node.storage.archive_replay import Replay\n"
+        "signal.signal(signal.SIGINT, signal.SIG_DFL)\n"
+        f"Replay._apply = lambda *_: signal.raise_signal({number:d})\n"
+        "main()\n"
+    )
+    (empty := tmp_path / "empty").mkdir()
+    words = [sys.executable, "-c", script, "util", "backup", *command, world.directory]
+    done = subprocess.run(words, cwd=empty, env=os.environ | {"TMPDIR": str(empty)})
+    assert (done.returncode, list(empty.iterdir())) == (-number, [])
 
 
 def test_places_without_an_archive_are_named(run, world, tmp_path):

@@ -19,6 +19,7 @@ from trioetcd.actors.mvcc.ranges import NO_LIMIT
 from trioetcd.actors.mvcc.revision_times import AGREE_SECONDS, AmbiguousTime, UnknownTime
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import Ago, At, format_time, not_found
+from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.server.node.storage.archive_replay import Broken, Progress, Target, open_replay
 from trioetcd.server.node.storage.replica import Replica
 from trioetcd.wire.pb import etcdserverpb, mvccpb
@@ -72,7 +73,7 @@ def restored(
     request: PointRequest, note: Callable[[str], None], progress: Progress
 ) -> Iterator[Restored]:
     """Yield the state at a point; `note` gets lines to show.  Blocks.  Raises CommandFailed."""
-    with explained():
+    with unwinding_on_signals(), explained():
         archive = open_archive(request.url, request.key_file)
         chains = archive.chains(skip_newer=bool(request.history))
         chain = choose_history(chains, request.history, request.moment)

@@ -34,6 +34,7 @@ from trioetcd.cli.util.archive_points import (
 )
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.snapshot import RESTORE, checked_task, restore_file
+from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.cli.util.read_progress import REST_OF_LINE
 from trioetcd.server.node.storage.archive_replay import open_replay
 from trioetcd.wire.go import show_size
@@ -175,7 +176,7 @@ def _lines(history: dict[str, Any]) -> Iterator[str]:
 def run_verify(invocation: Invocation) -> None:
     url, parsed = _url(invocation, "verify", ("simple", "json")), invocation.parsed
     results: list[dict[str, Any]] = []
-    with explained(), closing(_Progress()) as progress:
+    with unwinding_on_signals(), explained(), closing(_Progress()) as progress:
         archive = open_archive(url, parsed.text("backup-key-file"))
         chains = _chains(archive, parsed)
         for chain in chains:
@@ -217,7 +218,7 @@ def run_restore(invocation: Invocation) -> None:
         _restore_to_file(invocation, request)
         return
     task = checked_task(invocation, _bump(parsed))
-    with TemporaryDirectory(prefix="trioetcd-") as directory:
+    with unwinding_on_signals(), TemporaryDirectory(prefix="trioetcd-") as directory:
         file = f"{directory}/snapshot.db"
         with closing(_Progress()) as progress, restored(request, progress.note, progress) as found:
             revision = _write_snapshot(found, RealDisk(fsync=False), file, progress)

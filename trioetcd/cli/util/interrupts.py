@@ -1,0 +1,39 @@
+"""Lets a command remove its temporary files before SIGINT or SIGTERM ends it."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+
+class _Interrupted(BaseException):
+    """Its argument is the signal's number."""
+
+
+@contextmanager
+def unwinding_on_signals() -> Iterator[None]:
+    """A signal that would end the process first unwinds the block, which must not await."""
+    taken: list[int] = []
+
+    def restore() -> None:
+        for number in taken:
+            signal.signal(number, signal.SIG_DFL)
+
+    def interrupt(number: int, frame: object) -> None:
+        restore()  # a second signal ends the process at once
+        raise _Interrupted(number)
+
+    try:
+        with suppress(ValueError):  # only the main thread can handle signals
+            for number in (signal.SIGINT, signal.SIGTERM):
+                if signal.getsignal(number) is signal.SIG_DFL:
+                    signal.signal(number, interrupt)
+                    taken.append(number)
+        yield
+    except _Interrupted as interrupted:
+        if taken:  # otherwise an enclosing block has yet to unwind
+            signal.raise_signal(interrupted.args[0])
+        raise
+    finally:
+        restore()
