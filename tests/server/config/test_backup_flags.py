@@ -1,5 +1,7 @@
 """The flags of the continuous backup."""
 
+import math
+
 import pytest
 
 from trioetcd import NodeSettings, open_node
@@ -32,6 +34,22 @@ def test_the_environment_and_the_file_set_them_too():
     assert (settings().backup_to, settings().backup_retention) == (None, 7 * DAY)
     assert settings(ETCD_BACKUP_TO="s3://b/p").backup_to == "s3://b/p"
     assert settings("--config-file=f").backup_retention == 2 * DAY
+
+
+def test_a_number_in_the_file_is_read_like_the_flag():
+    def retention(text):
+        return load(["--config-file=f"], {}, lambda _: f"backup-retention: {text}").node
+
+    assert retention("0").backup_retention == 0
+    with pytest.raises(ConfigError, match="such as 7d or 168h"):
+        retention("7")
+
+
+@pytest.mark.parametrize("retention", ["7d", -1, math.nan])
+async def test_a_member_does_not_start_with_a_retention_that_is_no_seconds(tmp_path, retention):
+    with pytest.raises(StartError, match="backup_retention is a number of seconds"):
+        async with open_node(NodeSettings(backup_to=tmp_path, backup_retention=retention)):
+            pass
 
 
 def test_a_url_with_a_secret_is_refused_before_anything_is_logged():

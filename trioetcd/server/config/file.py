@@ -21,6 +21,7 @@ from trioetcd.server.config.sources import ConfigError, Given, Names, Remark
 from trioetcd.wire.go import (
     BadValue,
     parse_bool,
+    parse_days,
     parse_duration,
     parse_int,
     parse_uint,
@@ -173,8 +174,8 @@ def _convert(name: str, value: Any, where: str) -> Any:
             return switch
         if parse in _LISTS and isinstance(value, list):
             return tuple(str(item) for item in value)
-        if isinstance(value, str):
-            return parse(value)
+        if isinstance(value, str) or parse is parse_days:  # YAML reads its 0 as a number
+            return parse(str(value))
         raise BadValue("must be a text")
     except BadValue as error:
         raise ConfigError(f"cannot parse {where}: {value!r}: {error}") from error

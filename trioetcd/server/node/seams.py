@@ -76,6 +76,10 @@ def _backup(settings: NodeSettings) -> tuple[Archive, Worker] | None:
     from trioetcd.actors.backup.archive import open_archive  # only for members with a backup
     from trioetcd.actors.backup.destination import BackupError
 
+    retention = settings.backup_retention
+    if not (isinstance(retention, int | float) and retention >= 0):
+        why = f"backup_retention is a number of seconds, or 0 for ever, not {retention!r}"
+        raise StartError(f"cannot back up: {why}")
     try:
         archive = open_archive(str(settings.backup_to), settings.backup_key_file)
     except BackupError as error:
