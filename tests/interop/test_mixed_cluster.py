@@ -12,6 +12,7 @@ from itertools import pairwise
 from pathlib import Path
 from urllib.request import urlopen
 
+import lmdb
 import pytest
 import trio
 
@@ -21,6 +22,7 @@ from tests.interop.etcd_process import EtcdFailed
 from tests.interop.moving_cluster import LOOK_SECONDS, MovingCluster, moving_cluster
 from tests.interop.peer_cut import PeerCut
 from tests.interop.processes import GO, READY_SECONDS, Server
+from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
 from trioetcd.blocking import open_client
 from trioetcd.cli.ctl.doctor import mixed_cluster
 from trioetcd.errors import EtcdError
@@ -70,7 +72,10 @@ def test_corruption_is_detected_by_either_kind(
 
 
 def change(server: Server, old: bytes, new: bytes) -> None:
-    """Other bytes of the same length in a stopped member's database: no page has a checksum."""
+    """Other bytes of the same length in a stopped member's database, which it cannot notice.
+
+    etcd has no checksums, and ours are computed anew after a commit by a release without them.
+    """
     changed = 0
     for path in server.data_dir.glob("member/snap/**/*"):
         data = path.read_bytes() if path.is_file() else b""
@@ -78,6 +83,11 @@ def change(server: Server, old: bytes, new: bytes) -> None:
             path.write_bytes(data.replace(old, new))
             changed += 1
     assert changed
+    for path in server.data_dir.glob("member/snap/db.lmdb"):
+        with lmdb.open(str(path), subdir=False, max_dbs=1, lib_version=LIB_VERSION) as database:
+            meta = database.open_db(b"meta")
+            with database.begin(meta, write=True) as commit:
+                commit.put(b"term", commit.get(b"term"))
 
 
 async def test_mixed_operation_is_reported_only_at_a_terminal(
