@@ -46,7 +46,8 @@ class HTTPCall(StreamOutput):
     def __init__(
         self, connection: HTTPConnection, stream_id: int, headers: Headers, limits: Limits
     ) -> None:
-        super().__init__(connection.send_queue, connection.backlog, stream_id)
+        super().__init__(connection.send_queue, stream_id)
+        self._backlog = connection.backlog
         self.response_headers: Headers = ()
         self.is_running = False
         self.long_lived = False  # see `HTTPResponse`
@@ -173,6 +174,20 @@ class HTTPCall(StreamOutput):
 
     def cancel(self) -> None:
         self._scope.cancel()
+
+    def add_backlog(self, size: int) -> None:
+        """Count the response while it is unsent; see `Backlog`."""
+        self._backlog.add(self.stream_id, size, self.give_up)
+
+    @property
+    def is_backlogged(self) -> bool:
+        return self._backlog.is_full
+
+    async def wait_for_backlog(self) -> None:
+        await self._backlog.wait()
+
+    def drop_backlog(self) -> None:
+        self._backlog.drop()
 
     def give_up(self) -> None:
         self.cancel()

@@ -10,11 +10,13 @@ Source: RFC 9113 §8.2, §8.3; grpc/doc/PROTOCOL-HTTP2.md; golang.org/x/net http
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from operator import itemgetter
 
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import metadata_of, parse_timeout
 from trioetcd.wire.grpc.server.service import (
+    GRPC,
     ArrivalCounts,
     BatchHandler,
     Context,
@@ -28,7 +30,6 @@ from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Peer
 
 TOO_SHORT = 20e-6  # seconds; a call with less time is answered with DeadlineExceeded at once
-GRPC = b"application/grpc"
 KNOWN_HEADS = 64  # cached per connection; a client with more different headers gains little
 
 _TIMEOUT = b"grpc-timeout"
@@ -51,11 +52,9 @@ class CallHeaders:
     __slots__ = (
         "batch",
         "body_bytes",
-        "content_type",
         "context",
         "counts",
         "fault",
-        "is_streamed",
         "method",
         "timeout",
     )
@@ -66,7 +65,6 @@ class CallHeaders:
         context: Context,
         batch: CallBatch,
         body_bytes: int | None,
-        content_type: bytes,
         counts: ArrivalCounts | None = None,
     ) -> None:
         self.method = method
@@ -75,9 +73,6 @@ class CallHeaders:
         self.timeout = context.timeout
         self.batch = batch  # where its calls go
         self.body_bytes = body_bytes  # content-length
-        self.content_type = content_type  # which the response repeats
-        # Whether it is a `StreamingCall`; responses to other calls have constant headers.
-        self.is_streamed = method.stream is not None or content_type != GRPC
         self.fault: EtcdError | None = None  # if set, the call is answered with it
 
 
@@ -96,7 +91,7 @@ class ClassifiedHeaders:
     ) -> None:
         self.headers = headers
         self.call = call
-        self.fast_call = None if call is None or call.fault or call.is_streamed else call
+        self.fast_call = None if call is None or call.fault or call.method.stream else call
         self.refusal = refusal
 
 
@@ -142,13 +137,16 @@ class HeaderClassifier:
         self, headers: Headers, known: CallHeaders, timeout: bytes
     ) -> ClassifiedHeaders:
         context = known.context
-        call = CallHeaders(
-            known.method, context, known.batch, known.body_bytes, known.content_type, known.counts
-        )
+        call = CallHeaders(known.method, context, known.batch, known.body_bytes, known.counts)
         try:
             call.timeout = seconds_of(timeout)
             call.context = Context(
-                context.path, context.metadata, context.peer, call.timeout, context.encoding
+                context.path,
+                context.metadata,
+                context.peer,
+                call.timeout,
+                context.encoding,
+                context.content_type,
             )
         except EtcdError as fault:
             call.fault = fault
@@ -182,7 +180,9 @@ def classify(
         context = context_of(headers, found, peer)
     except EtcdError as error:
         fault = error
-    call = CallHeaders(method, context, batch(method), body_bytes, content_type)
+    if content_type != GRPC:
+        context = replace(context, content_type=content_type)
+    call = CallHeaders(method, context, batch(method), body_bytes)
     call.fault = fault
     return ClassifiedHeaders(headers, call)
 

@@ -88,7 +88,7 @@ class Requests:
         """Begin a call that the fast path did not handle."""
         head.counts.started += 1
         ended = bool(flags & _END_STREAM)
-        if head.is_streamed:
+        if head.method.stream is not None:
             self._open_stream(stream, head, now, ended=ended)
             return
         self.incomplete[stream] = head
@@ -276,7 +276,7 @@ class Requests:
         """Refuse a request that does not become a call; `ended`: the client has sent all of it."""
         self._forget(stream)
         head.method.counts.end(error.status)
-        self.responses.put_status(stream, error.status, str(error))
+        self.responses.put_status(stream, error.status, str(error), head.context.content_type)
         if not ended:
             self._resets.spend()
             self.responses.put(rst_stream(stream, Code.NO_ERROR))  # stop sending, RFC 9113 §8.1

@@ -21,8 +21,7 @@ from trioetcd.wire.errors import ClientStalled, EtcdError, Status
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
 from trioetcd.wire.grpc.metadata import status_headers
 from trioetcd.wire.grpc.server.handlers import wait_unless_stalled
-from trioetcd.wire.grpc.server.request_headers import GRPC
-from trioetcd.wire.grpc.server.service import BatchHandler, UnaryCall
+from trioetcd.wire.grpc.server.service import GRPC, BatchHandler, UnaryCall
 from trioetcd.wire.http2.frames import (
     HEADER,
     HEADER_BYTES,
@@ -63,20 +62,20 @@ def _around(size: int) -> tuple[bytes, bytes]:
     return _RESPONSE_BLOCK + header, PREFIX.pack(0, max(size - PREFIX_BYTES, 0))
 
 
+@lru_cache(maxsize=16)
 def _response_block(content_type: bytes) -> bytes:
-    if content_type == GRPC:
-        return _RESPONSE_BLOCK
     return encode([(b":status", b"200"), (b"content-type", content_type)])
 
 
 class QueuedResponse:
     """A successful response in the send queue: the `QueuedStream` of a unary call."""
 
-    __slots__ = ("begun", "pieces", "responses", "size", "stream_id")
+    __slots__ = ("begun", "content_type", "pieces", "responses", "size", "stream_id")
 
-    def __init__(self, responses: Responses, stream_id: int) -> None:
+    def __init__(self, responses: Responses, call: UnaryCall) -> None:
         self.responses = responses
-        self.stream_id = stream_id
+        self.stream_id = call.stream_id
+        self.content_type = call.context.content_type
         self.pieces: deque[Piece] = deque()
         self.size = 0
         self.begun = False
@@ -91,7 +90,7 @@ class QueuedResponse:
     def begin(self, output: list[Piece]) -> None:
         if not self.begun:
             self.begun = True
-            self.responses.put_head(self.stream_id, GRPC)
+            self.responses.put_head(self.stream_id, self.content_type)
 
     def sent(self, count: int, output: list[Piece]) -> None:
         self.responses.queued_bytes -= count
@@ -103,7 +102,7 @@ class QueuedResponse:
 
 
 class StreamBacklog:
-    """The unsent responses of a connection's unary calls that are served as streams or as HTTP."""
+    """The unsent responses of a connection's calls over plain HTTP."""
 
     def __init__(self, max_bytes: int) -> None:
         self.sent_bytes = 0  # shows that the client reads
@@ -229,8 +228,9 @@ class Responses:
             or size > connection.outbound_flow_control_window
             or self.send_queue.ready
             or self.encoder.owes_update
+            or call.context.content_type != GRPC
         ):
-            self._queue(stream_id, size, (PREFIX.pack(0, count), message))
+            self._queue(call, size, (PREFIX.pack(0, count), message))
         else:
             connection.outbound_flow_control_window -= size
             number = _pack_number(stream_id)
@@ -255,13 +255,13 @@ class Responses:
         call.method.counts.ok += 1
         self.message_bytes += count
         self.answers += 1
-        self._queue(call.stream_id, size, (PREFIX.pack(0, count), *pieces))
+        self._queue(call, size, (PREFIX.pack(0, count), *pieces))
         if self.is_idle:
             self.transport.flush_soon()
 
-    def _queue(self, stream_id: int, size: int, pieces: Iterable[bytes]) -> None:
+    def _queue(self, call: UnaryCall, size: int, pieces: Iterable[bytes]) -> None:
         """Put a response of `size` bytes, prefix and message, into the send queue."""
-        reply = self.queued[stream_id] = QueuedResponse(self, stream_id)
+        reply = self.queued[call.stream_id] = QueuedResponse(self, call)
         self.queued_bytes += size
         self.send_queue.add_all(reply, pieces, size)
 
@@ -280,7 +280,7 @@ class Responses:
         del self.open[call.stream_id]
         call.method.counts.end(status)
         self.answers += 1
-        self.put_status(call.stream_id, status, text)
+        self.put_status(call.stream_id, status, text, call.context.content_type)
         if self.is_idle:
             self.transport.flush_soon()
 
@@ -369,7 +369,7 @@ class Responses:
         """See `Responder.drop_backlog`."""
         for stream_id, response in list(self.queued.items()):
             self.close(stream_id)
-            content_type = None if response.begun else GRPC
+            content_type = None if response.begun else response.content_type
             self.put_status(stream_id, ClientStalled.status, ClientStalled.text, content_type)
         if self.is_idle:
             self.transport.flush_soon()

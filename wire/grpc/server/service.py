@@ -19,6 +19,7 @@ from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import Metadata, first
 from trioetcd.wire.net.network import Peer
 
+GRPC = b"application/grpc"
 CLIENT_VERSION, UNKNOWN_VERSION = "client-api-version", "unknown"  # metadata of etcd's clients
 KNOWN_VERSIONS, VERSION_LENGTH = 32, 32  # limits of the counters below; others count as unknown
 DEFAULT_MESSAGE_BYTES = 1_572_864 + 524_288  # etcd's request limit, and half a MiB
@@ -36,6 +37,7 @@ class Context:
     peer: Peer
     timeout: float | None = None  # seconds, from grpc-timeout
     encoding: bytes = b"identity"
+    content_type: bytes = GRPC  # which the response repeats
 
 
 class Responder(Protocol):

@@ -7,7 +7,6 @@ Source: RFC 9113 §5.1, §6.9; grpc/doc/PROTOCOL-HTTP2.md.
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -15,13 +14,12 @@ from typing import Protocol
 
 import trio
 
-from trioetcd.wire.errors import ClientStalled, EtcdError, Refused, Status
+from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader, frame
-from trioetcd.wire.grpc.server.handlers import run_unary
 from trioetcd.wire.grpc.server.message_calls import MessageCalls
 from trioetcd.wire.grpc.server.request_admission import BUFFER_FULL, RequestAdmission
 from trioetcd.wire.grpc.server.request_headers import CallBatch, CallHeaders
-from trioetcd.wire.grpc.server.responses import Responses, StreamBacklog
+from trioetcd.wire.grpc.server.responses import Responses
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http2.frames import window_update
 from trioetcd.wire.http2.send_queue import Piece, SendQueue
@@ -43,16 +41,15 @@ class StreamConnection(Protocol):
     def stream_closed(self, call: StreamingCall, *, stop_client: bool) -> None: ...
 
 
-class StreamOutput(ABC):
+class StreamOutput:
     """One stream's unsent bytes; subclasses complete it to a `QueuedStream`."""
 
-    def __init__(self, send_queue: SendQueue, backlog: StreamBacklog, stream_id: int) -> None:
+    def __init__(self, send_queue: SendQueue, stream_id: int) -> None:
         self.stream_id = stream_id
         self.pieces: deque[Piece] = deque()
         self.size = 0
         self.headers_sent = False
         self._send_queue = send_queue
-        self._backlog = backlog
         self._drained: trio.lowlevel.ParkingLot | None = None  # most streams never wait
 
     async def drained(self, below: int) -> None:
@@ -72,25 +69,6 @@ class StreamOutput(ABC):
         if self._drained:
             self._drained.unpark_all()
 
-    # -- The `Backlog` of a stream that has one response
-
-    def add_backlog(self, size: int) -> None:
-        self._backlog.add(self.stream_id, size, self.give_up)
-
-    @property
-    def is_backlogged(self) -> bool:
-        return self._backlog.is_full
-
-    async def wait_for_backlog(self) -> None:
-        await self._backlog.wait()
-
-    def drop_backlog(self) -> None:
-        self._backlog.drop()
-
-    @abstractmethod
-    def give_up(self) -> None:
-        """Close the stream without the rest of its response."""
-
 
 class StreamingCall(StreamOutput):
     """One call; its handler sees it as a `ServerStream`.
@@ -108,7 +86,7 @@ class StreamingCall(StreamOutput):
         message_bytes: int,
     ) -> None:
         responses = connection.responses
-        super().__init__(responses.send_queue, responses.stream_backlog, stream_id)
+        super().__init__(responses.send_queue, stream_id)
         self.head = head
         self.method = head.method
         self.context = head.context
@@ -125,11 +103,7 @@ class StreamingCall(StreamOutput):
         self._owed = 0  # window bytes to give back
         self._advanced = 0  # window bytes given back before their message was complete
         self._update = min(window // 2, UPDATE_BYTES)
-        self._is_unary = head.method.stream is None
-        # Streaming calls need no admission: they carry many messages, usually small ones.
-        self._is_admitted = not self._is_unary
         self._is_widened = False  # a smaller initial window has been compensated
-        self._message_bytes = message_bytes
         self._fault: EtcdError | None = None
         self._receiver: trio.lowlevel.Task | None = None
         self._consumer: Callable[[bytes], None] | None = None
@@ -148,7 +122,8 @@ class StreamingCall(StreamOutput):
         elif handler is not None and self._connection.registry.admit(self.context, self.abort):
             self._calls = MessageCalls(self, method, handler, self._finish_if_answered)
         else:
-            self._start_task(partial(method.stream, self) if method.stream else self._run_unary)
+            assert method.stream is not None
+            self._start_task(partial(method.stream, self))
 
     def _start_task(self, handler: Callable[[], Awaitable[None]]) -> None:
         self._scope = trio.CancelScope()
@@ -164,21 +139,6 @@ class StreamingCall(StreamOutput):
                 self.finish(self._responses.transport.error_response(self.method.path, error))
             else:
                 self.finish(None)
-
-    async def _run_unary(self) -> None:
-        """Handle a call of a unary method as a stream with one message each way."""
-        message = await self.receive()
-        if message is None:
-            raise Refused(Status.UNKNOWN, "EOF")
-        response = await run_unary(self.method, self.context, message, self.deadline, backlog=self)
-        await self.send(response)
-
-    def add_backlog(self, size: int) -> None:
-        if not self._is_closed:  # else the handler's cancellation is under way
-            super().add_backlog(size)
-
-    def give_up(self) -> None:
-        self.abort(ClientStalled())
 
     def _submit(self, calls: MessageCalls) -> None:
         """Add the messages to the connection's batch; start a task if the stream must wait."""
@@ -210,7 +170,7 @@ class StreamingCall(StreamOutput):
         self.finish(error)
 
     def _send_status(self, status: Status, text: str) -> None:
-        content_type = None if self.headers_sent else self.head.content_type
+        content_type = None if self.headers_sent else self.context.content_type
         self._responses.put_status(self.stream_id, status, text, content_type)
         self.close(status, stop_client=not self.ended)
         self._responses.transport.flush_soon()
@@ -218,7 +178,6 @@ class StreamingCall(StreamOutput):
     def close(self, status: Status = Status.CANCELLED, *, stop_client: bool = False) -> None:
         """Cancel the handler and release the buffers, because the stream has closed."""
         self._is_closed = True
-        self._backlog.remove(self.stream_id)
         self.method.counts.end(status)
         if self._scope is not None:
             self._scope.cancel()
@@ -227,8 +186,6 @@ class StreamingCall(StreamOutput):
             self._calls.close()
             self._calls = None
             self._connection.registry.release(self.abort)
-        if self._is_unary:
-            self._connection.admission.leave(self)
         self._release(self._kept)
         self._messages.clear()
         self.discard()
@@ -328,10 +285,9 @@ class StreamingCall(StreamOutput):
     def begin(self, output: list[Piece]) -> None:
         if not self.headers_sent:
             self.headers_sent = True
-            self._responses.put_head(self.stream_id, self.head.content_type)
+            self._responses.put_head(self.stream_id, self.context.content_type)
 
     def sent(self, count: int, output: list[Piece]) -> None:
-        self._backlog.sent_bytes += count
         self._wake_senders()
         if self._status is not None and not self.size:
             self._send_status(*self._status)
@@ -389,36 +345,21 @@ class StreamingCall(StreamOutput):
                 self._notify()
             else:
                 self._deliver(self._consumer)
-            if self._is_unary:
-                self._connection.admission.leave(self)
         self._advance()
 
     def _advance(self) -> None:
         """Give window back for an incomplete message: one longer than the window needs it."""
-        if self._messages:
-            return
-        more = self._reader.buffered - self._advanced
-        if self._is_admitted:
+        if not self._messages:  # streams need no admission: most of their messages are small
+            more = self._reader.buffered - self._advanced
             self._advanced += more
             self._give_back(more)
-        elif more >= self._update:
-            self._connection.admission.ask(self, self._message_bytes)
-
-    def open_window(self) -> None:
-        """Let the client send the rest of a unary call; see `WaitingRequest.open_window`."""
-        self._is_admitted = True
-        self._advance()
 
     def window_changed(self, before: int, size: int) -> None:
         """The initial window has become smaller, and this stream's with it.
 
-        A streaming call gets the difference back, since it may last long and never requests
-        admission.
+        It gets the difference back, since it may last long and never requests admission.
         """
-        if self._is_unary:
-            self._update = min(size // 2, UPDATE_BYTES)
-            self._advance()
-        elif not self._is_widened:
+        if not self._is_widened:
             self._is_widened = True
             self._update = min(before // 2, UPDATE_BYTES)
             self._open(before - size)

@@ -42,7 +42,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 VALUE = 20_000  # all limits are scaled to this size of a value
 LIMIT, CALLS = 16 * VALUE, 240
 INITIAL_WINDOW = 4
-PROTOCOLS = ["grpc", "grpc+proto", "json"]  # the second is served as streams
+PROTOCOLS = ["grpc", "grpc+proto", "json"]
 GET = pb.RangeRequest(key=b"big")
 LIST = pb.RangeRequest(key=b"big", range_end=b"bih")
 SMALL_PUT = pb.RequestOp(request_put=pb.PutRequest(key=b"small"))
