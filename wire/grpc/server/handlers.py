@@ -71,8 +71,8 @@ class UnaryTasks:
         return INTERNAL
 
 
-# -- Single calls whose caller waits for the response: those served as streams, and those that this
-# process makes itself.  Connections submit all other unary calls in batches.
+# -- Single calls whose caller waits for the response, which this process makes itself.
+# Connections submit their unary calls in batches.
 
 
 class ResponseSlot:
