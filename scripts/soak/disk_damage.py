@@ -3,10 +3,11 @@
 
     python scripts/soak/disk_damage.py --faults 1             # three members, all cases
     python scripts/soak/disk_damage.py --faults 2 --jobs 8
+    python scripts/soak/disk_damage.py --faults 2 --skip 6500 # continue an interrupted run
     python scripts/soak/disk_damage.py --members 5 --sample 1000
     python scripts/soak/disk_damage.py --faults 2 --case 4711 # one again, line by line
 
-Prints the cases that break a promise; exits 1 if there are any.
+Prints the cases that break a promise; exits 1 if there are any.  A case takes about a CPU second.
 """
 
 from __future__ import annotations
@@ -15,7 +16,8 @@ import argparse
 import multiprocessing
 import random
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
+from itertools import count
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
@@ -24,7 +26,7 @@ from tests.sim.damage import sweep
 from trioetcd.actors.kernel import describe
 from trioetcd.testing.trace import Trace
 
-REPORT_EVERY = 500  # cases
+REPORT_EVERY = 100  # cases
 
 
 def judge(numbered: tuple[int, sweep.Case]) -> str:
@@ -36,12 +38,24 @@ def judge(numbered: tuple[int, sweep.Case]) -> str:
         return "failed"
 
 
+def in_rounds(cases: list[sweep.Case], rng: random.Random) -> list[tuple[int, sweep.Case]]:
+    """The cases with their numbers, so that a short run covers much.
+
+    Each round has every combination of faults once, each with another order of starting.
+    """
+    numbered = list(enumerate(cases))
+    rng.shuffle(numbered)
+    rounds: defaultdict[tuple[sweep.Fault, ...], count[int]] = defaultdict(count)
+    return sorted(numbered, key=lambda one: next(rounds[one[1].faults]))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--members", type=int, default=3)
     parser.add_argument("--faults", type=int, default=1, choices=(1, 2))
     parser.add_argument("--sample", type=int, help="so many random cases instead of all")
     parser.add_argument("--case", type=int, help="only this one, with its trace")
+    parser.add_argument("--skip", type=int, default=0, help="cases that an earlier run has done")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     arguments = parser.parse_args()
     rng = random.Random(0)
@@ -52,13 +66,13 @@ def main() -> int:
     if arguments.case is not None:
         sweep.run(cases[arguments.case], Trace(print))
         return 0
-    numbered, outcomes = list(enumerate(cases)), Counter[str]()
-    rng.shuffle(numbered)  # so that an interrupted run is a fair sample
+    numbered, outcomes = in_rounds(cases, rng)[arguments.skip :], Counter[str]()
     with multiprocessing.Pool(arguments.jobs) as pool:
-        for outcome in pool.imap_unordered(judge, numbered, chunksize=10):
+        judged = pool.imap(judge, numbered, chunksize=10)
+        for done, outcome in enumerate(judged, arguments.skip + 1):
             outcomes[outcome] += 1
-            if outcomes.total() % REPORT_EVERY == 0 or outcomes.total() == len(cases):
-                print(f"{outcomes.total()} of {len(cases)}: {dict(outcomes)}", flush=True)
+            if done % REPORT_EVERY == 0 or done == len(cases):
+                print(f"{done} of {len(cases)}: {dict(outcomes)}", flush=True)
     return int("failed" in outcomes)
 
 
