@@ -168,6 +168,8 @@ TRANSFER = 1
 REPAIR = 1
 # `context` of a SNAPSHOT that an abstaining member has requested; `index` is that member's token
 HEALING = 2
+# `hint` of a replica's READ_INDEX to a follower, and of the reply, whose `index` is the log's last
+LAST_INDEX = 1
 
 
 @dataclass(slots=True)

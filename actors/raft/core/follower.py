@@ -7,7 +7,9 @@ from collections.abc import Sequence
 
 from trioetcd.actors.raft.core.context import RaftContext
 from trioetcd.actors.raft.core.errors import NoLeader, TransferRefused
+from trioetcd.actors.raft.core.replica_reads import ReplicaReads
 from trioetcd.actors.raft.types import (
+    LAST_INDEX,
     NO_NODE,
     NO_REPLY,
     AnyConfChange,
@@ -33,6 +35,7 @@ class Follower:
         self.election_at = now + self._timeout
         self._grace_given = False
         self._told_to_campaign = False
+        self.replica_reads = ReplicaReads(raft)
 
     # Time
 
@@ -89,6 +92,10 @@ class Follower:
         return 0
 
     def read_index(self, token: int) -> None:
+        if self._raft.configuration.is_replica(self._raft.id):
+            self._known_leader()
+            self.replica_reads.ask(token)
+            return
         # With the term the request is proof, too; see `LeaderReads.requested`.
         term = self._raft.term
         self._send_to_leader(Message(MessageType.READ_INDEX, NO_NODE, term=term, context=token))
@@ -139,7 +146,11 @@ class Follower:
                 if self.deadline <= now:
                     self.wake(now)
             case MessageType.READ_INDEX_REPLY:
-                self._raft.answer_read(message.context, message.index)
+                self.replica_reads.responded(message)
+                if message.hint != LAST_INDEX:
+                    self._raft.answer_read(message.context, message.index)
+            case MessageType.READ_INDEX if message.hint == LAST_INDEX:
+                self._tell_last_index(message)
             case MessageType.PROPOSE if message.context:
                 self._raft.decline(message)
             case MessageType.PROPOSE | MessageType.READ_INDEX | MessageType.TRANSFER_LEADER:
@@ -200,6 +211,13 @@ class Follower:
                 context=message.context,
             )
         )
+
+    def _tell_last_index(self, request: Message) -> None:
+        """Answer a replica in its own term: the index is valid in every term."""
+        reply = Message(MessageType.READ_INDEX_REPLY, request.sender, term=request.term)
+        reply.index, reply.hint = self._raft.log.last_index, LAST_INDEX
+        reply.context = request.context
+        self._raft.send(reply)
 
     def _restore(self, message: Message) -> None:
         """Install a snapshot that is newer than the log; etcd-io/raft `handleSnapshot`."""

@@ -325,6 +325,8 @@ class Raft:
         self.log.applied_to(index)
         if isinstance(self.role_state, Leader):
             self.role_state.applied()
+        elif isinstance(self.role_state, Follower):
+            self.role_state.replica_reads.applied()
         self._limit_applied_entries()
 
     def _limit_applied_entries(self) -> None:

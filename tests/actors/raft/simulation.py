@@ -9,7 +9,7 @@ is mended, and the cluster must come to an agreement again within a bounded time
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from tests.actors.raft.cluster import Cluster
@@ -35,13 +35,18 @@ class Schedule:
     """One run.  `log` keeps what was done, for the report of a failure."""
 
     def __init__(
-        self, seed: int, voters: int, *, trace: Callable[[str], None] | None = None
+        self,
+        seed: int,
+        voters: int,
+        *,
+        trace: Callable[[str], None] | None = None,
+        replicas: Sequence[NodeID] = (),
     ) -> None:
         self.seed, self.voters = seed, voters
         self.rng = rng = random.Random(f"{seed}/{voters}")
         self.cluster = Cluster(
             voters,
-            learners=[voters + 1] if rng.random() < 0.3 else [],
+            learners=[*([voters + 1] if rng.random() < 0.3 else []), *replicas],
             spares=[voters + 2, voters + 3],
             seed=seed,
             auto=False,
@@ -83,6 +88,7 @@ class Schedule:
             (2 * trouble[6], self._transfer),
             (1, self._report),
             (2, self._save),
+            *((6, partial(self._read_at, replica)) for replica in replicas),
         ]
 
     def run(self, steps: int = STEPS) -> None:
@@ -225,6 +231,10 @@ class Schedule:
 
     def _read(self) -> None:
         if node := self._leader_or_someone():
+            self._at(node, lambda: self.cluster.read(node))
+
+    def _read_at(self, node: NodeID) -> None:
+        if self.cluster.members[node].up is not None:
             self._at(node, lambda: self.cluster.read(node))
 
     def _transfer(self) -> None:

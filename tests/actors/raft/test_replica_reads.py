@@ -1,0 +1,71 @@
+"""A replica's read indexes, which come from a quorum of followers."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.actors.raft.cluster import Cluster
+from tests.actors.raft.simulation import Schedule
+from trioetcd.actors.raft.types import ConfChange, ConfChangeType
+from trioetcd.wire.replica_ids import replica_id
+
+REPLICA = replica_id(1)
+
+
+def warmed_up(**more) -> Cluster:
+    """Member 1 leads, and the followers have won the first race against it."""
+    cluster = Cluster(3, learners=[REPLICA], **more)
+    cluster.elect(1)
+    assert is_answered(cluster)
+    return cluster
+
+
+def is_answered(cluster: Cluster) -> bool:
+    """Read at the replica; the cluster checks that the index includes all that is committed."""
+    token = cluster.read(REPLICA)
+    cluster.settle()
+    return token in cluster.members[REPLICA].answered
+
+
+def test_the_leader_is_not_asked_while_the_followers_respond():
+    cluster = warmed_up()
+    cluster.partition([2, 3, REPLICA])
+    assert is_answered(cluster)
+
+
+def test_the_leader_is_asked_after_a_request_without_a_result():
+    cluster = warmed_up()
+    cluster.crash(3)
+    assert [is_answered(cluster) for _ in range(3)] == [False, True, True]
+
+
+def test_a_read_waits_for_an_entry_that_only_one_follower_has():
+    cluster = warmed_up()
+    cluster.cut = {(1, 3), (1, REPLICA)}
+    index = cluster.propose(1, b"a")
+    cluster.settle()
+    assert not is_answered(cluster)
+    cluster.heal()
+    cluster.run(0.5)
+    assert max(cluster.members[REPLICA].answered.values()) == index
+
+
+def test_former_voters_give_no_read_index():
+    cluster = warmed_up()
+    cluster.cut = {(1, REPLICA)}
+    for node in (2, 3):
+        cluster.propose_conf_change(1, ConfChange(ConfChangeType.REMOVE_NODE, node))
+        cluster.settle()
+    known = cluster[1].log.last_index
+    index = cluster.propose(1, b"a")
+    token = cluster.read(REPLICA)
+    cluster.settle()
+    cluster.heal()
+    cluster.run(0.5)
+    assert cluster.members[REPLICA].answered[token] == index > known
+
+
+@pytest.mark.parametrize("voters", [1, 3, 5])
+def test_every_promise_holds_in_random_schedules_with_replicas(voters: int):
+    for seed in range(25):
+        Schedule(seed, voters, replicas=[REPLICA, replica_id(2)]).run()
