@@ -31,7 +31,8 @@ def committed_entries(
     """Yield the entries from index `first` through the applied entry (`last`, `last_term`).
 
     Each list takes one step, and may be empty.  Entries that the log does not have are left out:
-    old segments are removed, and a leader's snapshot replaces entries.
+    old segments are removed, and a leader's snapshot replaces entries.  Without that entry, it
+    reads all that is committed.
 
     Raises:
         LogCorrupt, DecodeError, OSError: a segment is damaged, or was removed meanwhile.
@@ -63,6 +64,7 @@ def committed_entries(
                     pause_at = scan.offset + SLICE_BYTES
                     yield log.take(log.commit)
         chain = scan.crc
+    yield log.take(log.commit)
 
 
 class _Uncommitted:

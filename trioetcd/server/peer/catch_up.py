@@ -46,7 +46,7 @@ class CatchUp:
         limit = max(MIN_ENTRIES, core.config.snapshot_bytes() // ENTRY_BYTES)
         if not match or log.applied - match > limit or not core.status().peers[link.peer].has_room:
             return False
-        last = log.applied, log.term(log.applied) or 0
+        last = 0, 0  # no entry: the log grows meanwhile, and is read to its end
         with (
             suppress(LogCorrupt, DecodeError, OSError),  # a segment may be removed meanwhile
             closing(committed_entries(self._disk, self._directory, match, *last)) as slices,

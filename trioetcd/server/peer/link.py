@@ -498,12 +498,14 @@ class PeerLink(MemberLink):
             while self._snapshot is None:
                 self._snapshot_requested = trio.Event()
                 await self._snapshot_requested.wait()
+            sent = self.traffic.snapshots_sent.succeeded
             arrived = await self.transfer(self._snapshot)
+            is_snapshot = self.traffic.snapshots_sent.succeeded > sent  # or entries instead
             failures = 0 if arrived else failures + 1
             if failures:  # raft would try again at once
                 await trio.sleep(self._settings.pause(failures))
-            elif self._settings.is_replica(self.peer):  # its acknowledgement may be on the way
-                await trio.sleep(self.timeouts.election)
+            elif is_snapshot and self._settings.is_replica(self.peer):
+                await trio.sleep(self.timeouts.election)  # its acknowledgement is on the way
             self._snapshot = None
             self._settings.raft.snapshot_sent(self.peer, arrived=arrived)
 
