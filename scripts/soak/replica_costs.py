@@ -32,6 +32,7 @@ from trioetcd.wire.support.tasks import background_tasks
 SERVE = [sys.executable, "-m", "trioetcd", "serve"]
 ROUNDS, SECONDS = 3, 3.0
 PUTS_PER_SECOND = 1000
+UNBATCHED = 100  # puts per second; busy CPUs make larger batches, which hide a replica's cost
 STREAMS, WATCHES = 10, 1000  # on each stream; each has a key of its own, and each put an event
 READS = 5000
 
@@ -62,14 +63,16 @@ def leaders_cpu(*servers: Server) -> list[float]:
     return [processor_seconds(server.processes[server.leader].pid) for server in servers]
 
 
-async def cost_of_puts(cluster: Server, *others: Server) -> list[float]:
+async def cost_of_puts(
+    cluster: Server, *others: Server, rate: int = PUTS_PER_SECOND
+) -> list[float]:
     """Microseconds per put of the leader and of the others, at a steady rate."""
-    count = int(SECONDS * PUTS_PER_SECOND)
+    count = int(SECONDS * rate)
     async with channel_to(cluster) as channel:
         before, began = leaders_cpu(cluster, *others), trio.current_time()
         async with trio.open_nursery() as nursery:
             for number in range(count):
-                await trio.sleep_until(began + number / PUTS_PER_SECOND)
+                await trio.sleep_until(began + number / rate)
                 put = pb.PutRequest(key=b"key/%d" % number, value=bytes(100)).SerializeToString()
                 nursery.start_soon(channel.unary, "/etcdserverpb.KV/Put", put)
     after = leaders_cpu(cluster, *others)
@@ -132,8 +135,10 @@ def further(cluster: Server) -> None:
             while len(replicas) < count:
                 replica = replica_of(cluster, f"further{len(replicas)}")
                 replicas.append(stack.enter_context(running(replica)))
-            rounds = [trio.run(cost_of_puts, cluster, *replicas[:1]) for _ in range(ROUNDS)]
-            show(f"µs per put, {count} replicas", rounds, "leader", "replica")
+            for rate in (PUTS_PER_SECOND, UNBATCHED):
+                puts = partial(cost_of_puts, cluster, *replicas[:1], rate=rate)
+                rounds = [trio.run(puts) for _ in range(ROUNDS)]
+                show(f"µs per put, {rate} a second, {count} replicas", rounds, "leader", "replica")
 
 
 async def cost_of_reads(read: Callable[[], Awaitable[object]], server: Server) -> list[float]:

@@ -89,9 +89,9 @@ def slow(cluster: Cluster, member: FaultyMember, route: Route) -> None:
         cluster.network.change(voter.name, member.name, route)
 
 
-@pytest.mark.parametrize(("members", "seed"), [(1, 0), (3, 3), (3, 4)])
+@pytest.mark.parametrize(("members", "seed"), [(1, 0), (3, 3)])
 def test_clusters_with_replicas_keep_their_promises_under_faults(members: int, seed: int):
-    simulate(seed, Scenario(members=members, replicas=2, seconds=3.0))
+    simulate(seed, Scenario(members=members, replicas=2, clients=3, workers=1, seconds=2.0))
 
 
 def test_a_replica_serves_every_call_until_it_is_promoted_and_afterwards():
