@@ -35,6 +35,7 @@ class Follower:
         self.election_at = now + self._timeout
         self._grace_given = False
         self._told_to_campaign = False
+        self._is_log_checked = False  # by a heartbeat, which shows a loss of entries
         self.replica_reads = ReplicaReads(raft)
 
     # Time
@@ -150,7 +151,8 @@ class Follower:
                 if message.hint != LAST_INDEX:
                     self._raft.answer_read(message.context, message.index)
             case MessageType.READ_INDEX if message.hint == LAST_INDEX:
-                self._tell_last_index(message)
+                if self._is_log_checked:
+                    self._tell_last_index(message)
             case MessageType.PROPOSE if message.context:
                 self._raft.decline(message)
             case MessageType.PROPOSE | MessageType.READ_INDEX | MessageType.TRANSFER_LEADER:
@@ -199,6 +201,7 @@ class Follower:
             reason = f"it has acknowledged entry {message.commit}, but its log ends with {last}"
             self._raft.abstain(reason, now)
             return
+        self._is_log_checked = True
         self._raft.log.commit_to(message.commit)
         self._raft.send(
             Message(

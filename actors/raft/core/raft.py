@@ -191,6 +191,8 @@ class Raft:
         """Messages to `peer` were lost: the leader probes it until it responds."""
         if isinstance(self.role_state, Leader):
             self.role_state.replication.unreachable(peer)
+        elif isinstance(self.role_state, Follower):
+            self.role_state.replica_reads.unreachable()
 
     def report_snapshot(self, peer: NodeID, now: float, *, arrived: bool) -> None:
         """The snapshot for `peer` has arrived, or has failed and will be tried again."""

@@ -1,13 +1,8 @@
 """Read indexes of a replica, from a quorum of followers, so that its reads cost the leader nothing.
 
-Every committed entry is in the log of one member of each quorum.  So the highest last index that a
-quorum reports after a read has arrived is a read index, whoever leads.  That needs the quorum to be
-one of the cluster's current configuration.  If it is not, the next change of the configuration was
-committed by such a quorum, and so lies before the index: the replica applies it, and then asks the
-leader instead.
-
-Followers may be down, or slower than the leader.  So both are asked until the followers have
-responded first, and again after a request that had no result.
+The highest last index that a quorum reports after a read has arrived is a read index;
+ARCHITECTURE.md says why.  Followers may be down, or slower than the leader.  So both are asked
+until the followers have responded first, and again after a request that had no result.
 Source: Arora et al., "Leader or Majority: Why have one when you can have both?", HotCloud 2017.
 """
 
@@ -80,6 +75,12 @@ class ReplicaReads:
             raft.answer_read(request.token, request.index)
         else:
             self._ask_leader(request.token)
+
+    def unreachable(self) -> None:
+        """Leave the request to the leader: a member will not respond, or must not be believed."""
+        if self._request is not None and not self._needs_leader:
+            self._ask_leader(self._request.token)
+        self._request, self._needs_leader = None, True
 
     def _ask_leader(self, token: int) -> None:
         raft = self._raft

@@ -16,6 +16,7 @@ def warmed_up(**more) -> Cluster:
     """Member 1 leads, and the followers have won the first race against it."""
     cluster = Cluster(3, learners=[REPLICA], **more)
     cluster.elect(1)
+    cluster.run(0.2)
     assert is_answered(cluster)
     return cluster
 
@@ -37,6 +38,36 @@ def test_the_leader_is_asked_after_a_request_without_a_result():
     cluster = warmed_up()
     cluster.crash(3)
     assert [is_answered(cluster) for _ in range(3)] == [False, True, True]
+
+
+def test_the_leader_is_asked_at_once_if_a_follower_is_unreachable():
+    cluster = warmed_up()
+    cluster.crash(3)
+    assert not is_answered(cluster)
+    cluster.act(REPLICA, lambda raft: raft.report_unreachable(3))
+    cluster.settle()
+    assert len(cluster.members[REPLICA].answered) == 2
+
+
+def test_a_response_is_forgotten_when_its_sender_is_reported():
+    cluster = warmed_up()
+    cluster.cut = {(1, REPLICA)}
+    cluster.propose(1, b"a")
+    cluster.settle()
+    assert not is_answered(cluster)  # it has a quorum, and waits for the entry
+    cluster.act(REPLICA, lambda raft: raft.report_unreachable(3))
+    cluster.settle()
+    cluster.heal()
+    cluster.run(0.5)
+    assert len(cluster.members[REPLICA].answered) == 1
+
+
+def test_a_follower_whose_disk_may_be_an_older_copy_responds_only_after_a_heartbeat():
+    cluster = warmed_up()
+    cluster.partition([2, 3, REPLICA])
+    cluster.crash(3)
+    cluster.restart(3)
+    assert not is_answered(cluster)
 
 
 def test_a_read_waits_for_an_entry_that_only_one_follower_has():

@@ -42,3 +42,6 @@ def test_exactly_the_committed_entries_are_read_whatever_was_replaced(seed, monk
         slices = tail.committed_entries(disk, "/member/wal", first, end, log[end].term)
         expected = [entry for index, entry in sorted(log.items()) if first <= index <= end]
         assert [entry for entries in slices for entry in entries] == expected
+    slices = tail.committed_entries(disk, "/member/wal", first, 0, 0)
+    expected = [entry for index, entry in sorted(log.items()) if first <= index <= commit]
+    assert [entry for entries in slices for entry in entries] == expected

@@ -121,6 +121,7 @@ class PeerFilter:
                 self._healed_at[member] = index
                 self._links.reconnect(member)  # its URL may lead to another process now
                 self._links.introduce_again()
+                self._raft.unreachable(member)  # a replica forgets what the earlier one has said
         for member in [*filter(self._membership.is_removed, self._healed_at)]:
             del self._healed_at[member]
         if self._core.log.committed < healed_at.get(self._core.id, 0):
