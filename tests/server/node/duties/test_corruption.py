@@ -25,6 +25,11 @@ async def alarms(member: Member) -> list[tuple[int, int]]:
     return [(one.memberID, one.alarm) for one in answer.alarms]
 
 
+async def compact(member: Member, revision: int) -> None:
+    request = etcdserverpb.CompactionRequest(revision=revision)
+    await member.caller.call("/etcdserverpb.KV/Compact", request, etcdserverpb.CompactionResponse)
+
+
 @pytest.mark.parametrize("settings", [{"corrupt_check_interval": 10.0}])
 async def test_the_leader_finds_the_member_that_differs(settings, autojump_clock):
     async with three_members(**settings) as cluster:
@@ -151,6 +156,38 @@ async def test_a_member_that_was_not_reached_after_a_compaction_is_compared_late
             assert await alarms(leader) == []
         await trio.sleep(25)
         assert await alarms(leader) == [(follower.node.member_id, etcdserverpb.CORRUPT)]
+
+
+@pytest.mark.parametrize(
+    ("check", "is_repeated_within"),
+    [("corrupt_check_interval", 10), ("compact_hash_check_interval", 40)],
+)
+async def test_a_check_that_a_compaction_overtakes_is_repeated_without_a_warning(
+    check, is_repeated_within, autojump_clock
+):
+    async with three_members(**{check: 30.0}) as cluster:
+        leader = await cluster.leader()
+        await leader.caller.put(b"key", b"right")
+        await compact(leader, 2)
+        await cluster.settled()
+        follower = next(one for one in cluster.running if one is not leader)
+        falsify(follower)
+        checks = leader.node.services.corruption
+        local, overtaken = checks._local, trio.Event()
+
+        async def hash_after_a_compaction(request: bytes) -> bytes:
+            if etcdserverpb.HashKVRequest.FromString(request).revision and not overtaken.is_set():
+                await compact(leader, (await leader.caller.put(b"other", b"")).header.revision)
+                overtaken.set()
+            return await local(request)
+
+        checks._local = hash_after_a_compaction
+        await overtaken.wait()
+        await trio.sleep(is_repeated_within)
+        assert await alarms(leader) == [(follower.node.member_id, etcdserverpb.CORRUPT)]
+        logged = str(leader.log.lines)
+        assert "a compaction has overtaken" in logged
+        assert "failed to check for corruption" not in logged
 
 
 async def test_a_member_that_differs_does_not_begin_to_serve(autojump_clock):

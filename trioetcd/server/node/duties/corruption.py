@@ -37,7 +37,7 @@ from trioetcd.wire.support.log import Log
 
 HASH_SECONDS = 30.0  # for a member to compute its hash; the request timeout is added for the link
 VERIFY_SECONDS = 300.0  # for a member to verify its database before that
-RECHECK_SECONDS = 5.0  # between comparisons while an alarm is raised, at least
+RECHECK_SECONDS = 5.0  # at least, before a comparison is repeated: incomplete, or during an alarm
 RECHECK_FACTOR = 10  # that pause, in durations of the last comparison
 ALONE_SECONDS = 60.0  # the same for a sole member, which rests; it may have a removed one's alarm
 NO_MEMBER = 0  # in an alarm, as in etcd: no majority shows which member is corrupt
@@ -146,9 +146,12 @@ class CorruptionChecks:
         """A leader's duty: compare all members at their current revision."""
 
         async def duty(term: int) -> None:
+            pause = seconds
             while True:
-                await trio.sleep(seconds)
-                await self._guarded(self.check_now)
+                await trio.sleep(pause)
+                began = trio.current_time()
+                is_done = await self._guarded(self.check_now)
+                pause = seconds if is_done else min(seconds, _recheck_pause(began))
 
         return duty
 
@@ -163,10 +166,9 @@ class CorruptionChecks:
                     revision, hashes = self._store.finished_compaction, {}
                 self._log.info("starting compact hash check", timeout=show_duration(self._timeout))
                 is_new = revision > 0 and not {self._own, *self._others()} <= hashes.keys()
-                if is_new:
-                    await self._guarded(partial(self._check_at, revision, hashes))
+                is_done = is_new and await self._guarded(partial(self._check_at, revision, hashes))
                 self._log.info(
-                    "finished compaction hash check", number_of_hashes_checked=int(is_new)
+                    "finished compaction hash check", number_of_hashes_checked=int(is_done)
                 )
 
         return duty
@@ -179,13 +181,19 @@ class CorruptionChecks:
             began = trio.current_time()
             if self._alarms.corrupt:
                 await self._guarded(self.check_now)
-            pause = max(RECHECK_SECONDS, RECHECK_FACTOR * (trio.current_time() - began))
+            pause = _recheck_pause(began)
 
-    async def _guarded(self, check: Callable[[], Awaitable[None]]) -> None:
+    async def _guarded(self, check: Callable[[], Awaitable[None]]) -> bool:
+        """Run a check, and return whether it was completed."""
         try:
             await check()
+        except Compacted:
+            self._log.info("a compaction has overtaken the corruption check; it will be repeated")
         except (EtcdError, ActorStopped) as error:
             self._log.warning("failed to check for corruption", error=str(error))
+        else:
+            return True
+        return False
 
     async def check_now(self) -> None:
         """Raise an alarm for every member whose data or revision differs from the majority's.
@@ -429,3 +437,8 @@ class CorruptionChecks:
     ) -> None:
         request = etcdserverpb.AlarmRequest(action=action, memberID=member, alarm=CORRUPT)
         await self._proposals.propose("alarm", request.SerializeToString())
+
+
+def _recheck_pause(began: float) -> float:
+    """Seconds before a comparison that began at this time is repeated."""
+    return max(RECHECK_SECONDS, RECHECK_FACTOR * (trio.current_time() - began))
