@@ -71,10 +71,6 @@ def addition(member: Member) -> ConfChange:
     return ConfChange(kind, member.id, member.to_json())
 
 
-def removal(member_id: int, needed: Iterable[int] = ()) -> ConfChange:
-    return ConfChange.removal(member_id, needed)
-
-
 def update(member_id: int, peer_urls: Iterable[str]) -> ConfChange:
     """A change of a member's peer URLs. Like etcd, it does not validate them."""
     context = Member(member_id, tuple(peer_urls)).to_json()

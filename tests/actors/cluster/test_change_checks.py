@@ -15,7 +15,6 @@ from trioetcd.actors.cluster.change_checks import (
     check_remove,
     new_member,
     promotion,
-    removal,
     update,
 )
 from trioetcd.actors.cluster.member import Member, member_id
@@ -163,4 +162,4 @@ def test_changes_are_encoded_as_in_etcd():
     assert update(7, ["http://b:1"]) == ConfChange(
         ConfChangeType.UPDATE_NODE, 7, b'{"id":7,"peerURLs":["http://b:1"]}'
     )
-    assert removal(7) == ConfChange(ConfChangeType.REMOVE_NODE, 7)
+    assert ConfChange.removal(7) == ConfChange(ConfChangeType.REMOVE_NODE, 7)

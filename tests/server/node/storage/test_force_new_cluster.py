@@ -13,10 +13,11 @@ from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
 from tests.server.peer.test_membership import REMOVE, add_member
 from trioetcd.actors.apply.actor import SLICE_ENTRIES
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.actors.cluster.change_checks import addition, promotion, removal, update
+from trioetcd.actors.cluster.change_checks import addition, promotion, update
 from trioetcd.actors.cluster.member import Member as Named
 from trioetcd.actors.raft.types import (
     AnyConfChange,
+    ConfChange,
     ConfChangeSingle,
     ConfChangeTransition,
     ConfChangeType,
@@ -122,13 +123,13 @@ TAILS: dict[str, Changes] = {
     "none": lambda own, others: [],
     "another was added": lambda own, others: [addition(Named(7, ("http://x:1",)))],
     "a learner was added": lambda own, others: [addition(Named(7, ("http://x:1",), True))],
-    "another was removed": lambda own, others: [removal(others[0])],
+    "another was removed": lambda own, others: [ConfChange.removal(others[0])],
     "another was moved": lambda own, others: [update(others[0], ["http://x:1"])],
-    "it was removed": lambda own, others: [removal(own)],
+    "it was removed": lambda own, others: [ConfChange.removal(own)],
     "its successor has its URLs": lambda own, others: [
-        removal(own),
+        ConfChange.removal(own),
         addition(Named(TAKER, ("http://a:2380",))),
-        removal(others[0]),
+        ConfChange.removal(others[0]),
     ],
     "joint, stays": lambda own, others: [joint((GO, others[0]), (ADD, 7))],
     "joint, goes": lambda own, others: [joint((GO, own), (ADD, 7))],
@@ -167,9 +168,9 @@ async def test_a_learner_continues_alone(tail: str, autojump_clock):
             "promoted": [promotion(own)],
             "added anew, others removed": [
                 addition(Named(own, learner.settings.peer_urls)),
-                *map(removal, others),
+                *map(ConfChange.removal, others),
             ],
-            "removed": [removal(own)],
+            "removed": [ConfChange.removal(own)],
         }
         extend(learner, tails[tail], committed=tail != "promoted")
         await revive(learner)

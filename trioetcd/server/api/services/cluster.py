@@ -27,7 +27,6 @@ from trioetcd.actors.cluster.change_checks import (
     new_member,
     new_replica,
     promotion,
-    removal,
     update,
 )
 from trioetcd.actors.cluster.member import Member
@@ -193,7 +192,7 @@ class ClusterService:
         self.check_removal(member)
         if self._links.etcd_members:
             await self._transfer_leadership_from(member)
-        await self._change(removal(member, needed))
+        await self._change(ConfChange.removal(member, needed))
 
     def check_removal(self, member: NodeID) -> None:
         """Raise EtcdError if the others would have no quorum."""

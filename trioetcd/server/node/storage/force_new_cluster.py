@@ -17,13 +17,14 @@ from dataclasses import dataclass
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import MEMBERS, MEMBERS_REMOVED
-from trioetcd.actors.cluster.change_checks import addition, promotion, removal, update
+from trioetcd.actors.cluster.change_checks import addition, promotion, update
 from trioetcd.actors.cluster.member import Member, member_id
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.core.errors import ConfChangeRefused
 from trioetcd.actors.raft.types import (
     AnyConfChange,
+    ConfChange,
     ConfChangeSingle,
     ConfChangeType,
     ConfChangeV2,
@@ -165,7 +166,7 @@ def _changes(own: int, peer_urls: Sequence[str], future: _Future) -> Iterator[An
     if not future.configuration.is_voter(own):
         yield tried(_for_raft_alone(ConfChangeType.ADD_NODE, own))
     for other in sorted(membership.members.keys() - {own}):
-        yield tried(removal(other))
+        yield tried(ConfChange.removal(other))
     for other in future.configuration.members:
         if other != own:
             yield tried(_for_raft_alone(ConfChangeType.REMOVE_NODE, other))
