@@ -1,5 +1,6 @@
 """A parsed X.509 certificate.  It accepts and rejects the encodings that Go's crypto/x509 does.
 
+It is parsed with pyasn1, since `cryptography` rejects encodings that are in use.
 Source: RFC 5280 §4; Go crypto/x509 (ParseCertificate) in versions 1.16 and 1.25, which etcd 3.5.1
 and 3.6 are built with.
 """
