@@ -26,8 +26,11 @@ from trioetcd.client.errors import WatchCompacted as WatchCompacted
 from trioetcd.wire.errors import *  # noqa: F403
 from trioetcd.wire.grpc.client.errors import CallReset as CallReset
 from trioetcd.wire.grpc.client.errors import ChannelClosed as ChannelClosed
+from trioetcd.wire.grpc.client.errors import NotGRPC as NotGRPC
 from trioetcd.wire.grpc.client.errors import TimedOut as TimedOut
+from trioetcd.wire.grpc.client.errors import UnansweredNotGRPC as UnansweredNotGRPC
 from trioetcd.wire.grpc.client.errors import Unavailable as Unavailable
+from trioetcd.wire.grpc.client.errors import Unreachable as Unreachable
 from trioetcd.wire.grpc.client.errors import Unseen as Unseen
 from trioetcd.wire.net.network import BadURL as BadURL
 from trioetcd.wire.tls.factory import TLSError as TLSError
@@ -90,6 +93,7 @@ __all__ = [  # noqa: F405, RUF022
     "NotApplied",
     "NotCapable",
     "NotEnoughStartedMembers",
+    "NotGRPC",
     "NotLeader",
     "NotPrimaryLessor",
     "NotSupportedForLearner",
@@ -123,10 +127,12 @@ __all__ = [  # noqa: F405, RUF022
     "TooManyOperations",
     "TooManyRequests",
     "Unanswered",
+    "UnansweredNotGRPC",
     "Unavailable",
     "UnhealthyCluster",
     "UnknownHealthService",
     "UnknownMethod",
+    "Unreachable",
     "Unseen",
     "UserAlreadyExists",
     "UserEmpty",

@@ -9,6 +9,7 @@ lease is lost, the current or next call of the thread in the block raises the bl
 from __future__ import annotations
 
 import inspect
+import os
 import re
 from collections import deque
 from collections.abc import Callable, Iterator
@@ -42,6 +43,8 @@ from trioetcd.client.recipes.settings import Settings, open_settings
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
 from trioetcd.client.watch import Batch
+from trioetcd.wire.net.network import RealNetwork
+from trioetcd.wire.net.proxy import check_proxy, with_proxy
 from trioetcd.wire.support import portability
 
 READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
@@ -552,10 +555,13 @@ def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
     that is forked later gets connections of its own.
 
     Raises:
-        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`.
+        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`; or
+            `HTTPS_PROXY` is unusable, and all URLs need it.
     """
     user = User(options.get("user", ""), options.get("password", ""))
-    addresses_and_user(urls, user, has_tls=options.get("tls") is not None, allow_plain=allow_plain)
+    has_tls = options.get("tls") is not None
+    addresses, _ = addresses_and_user(urls, user, has_tls=has_tls, allow_plain=allow_plain)
+    check_proxy(options.get("network") or with_proxy(RealNetwork(), os.environ), addresses)
     opened = partial(trio_client.open_client, *urls, allow_plain=allow_plain, **options)
     trio_client.timeout_seconds(options.get("timeout"))
     opened()  # raises TypeError for a wrong argument

@@ -29,7 +29,7 @@ from trioetcd.client.values import Data, KeyValue, Value, to_bytes
 from trioetcd.wire.grpc.client.channel import Backoff, Channel, ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.net.network import Network, RealNetwork
-from trioetcd.wire.net.proxy import with_proxy
+from trioetcd.wire.net.proxy import check_proxy, with_proxy
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
@@ -385,7 +385,8 @@ async def open_client(
     An exception in the block propagates unchanged, not wrapped in an ExceptionGroup.
 
     Raises:
-        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`.
+        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`; or
+            `HTTPS_PROXY` is unusable, and all URLs need it.
         TLSError: the certificates cannot be used.
     """
     if not is_in_trio():
@@ -403,6 +404,7 @@ async def open_client(
     if network is None:  # what a simulation sends must follow from its seed
         options = with_process(options)
     network = network or with_proxy(RealNetwork(), os.environ)
+    check_proxy(network, addresses)
     channels = [Channel(network, a, rng, secure if a.secure else None, options) for a in addresses]
     credentials: Credentials | GivenToken | None = None
     if token or login.name:

@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import re
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 import trio
 
-from trioetcd.wire.net.network import Address, Network, NetworkError
+from trioetcd.wire.net.network import Address, BadURL, Network, NetworkError
 
 PROXY_VARIABLES = ("grpc_proxy", "HTTPS_PROXY", "https_proxy")  # the first that is not empty counts
 NO_PROXY_VARIABLES = ("no_grpc_proxy", "NO_PROXY", "no_proxy")
@@ -36,6 +37,33 @@ def with_proxy(network: Network, environ: Mapping[str, str]) -> Network:
     return ProxiedNetwork(network, variable, url, _first_set(environ, NO_PROXY_VARIABLES)[1])
 
 
+def check_proxy(network: Network, addresses: Iterable[Address]) -> None:
+    """Raise BadURL if all these addresses need a proxy whose URL is unusable."""
+    if isinstance(network, ProxiedNetwork) and not any(map(network.is_direct, addresses)):
+        network.proxy()
+
+
+def proxy_note(network: Network, address: Address) -> str:
+    """For an error: the proxy that leads to this address, and the way around it; or nothing.
+
+    A caller whose time limit has passed cannot tell whether the proxy or the server is silent.
+    """
+    if isinstance(network, ProxiedNetwork) and not network.is_direct(address):
+        with suppress(BadURL):  # `connect` reports that
+            return f"through {network.name()}; {_way_around(address)}"
+    return ""
+
+
+def with_proxy_note(text: str, network: Network, address: Address) -> str:
+    """The text of an error, followed by the `proxy_note` if there is one."""
+    note = proxy_note(network, address)
+    return f"{text} ({note})" if note else text
+
+
+def _way_around(address: Address) -> str:
+    return f"to connect directly, add {address.host} to NO_PROXY"
+
+
 def _first_set(environ: Mapping[str, str], names: tuple[str, ...]) -> tuple[str, str]:
     values = ((name, environ.get(name, "").strip()) for name in names)
     return next(((name, value) for name, value in values if value), ("", ""))
@@ -50,16 +78,29 @@ class ProxiedNetwork:
     url: str
     no_proxy: str
 
+    def is_direct(self, address: Address) -> bool:
+        return is_direct(address, self.no_proxy)
+
+    def proxy(self) -> tuple[Address, bytes]:
+        """The proxy's address, and `user:password` or nothing.  Raises BadURL."""
+        try:
+            return _parse_proxy(self.url)
+        except ValueError as error:
+            raise BadURL(f"{self.variable} cannot be used: {error}") from None
+
+    def name(self) -> str:
+        return f"proxy {self.proxy()[0]} of {self.variable}"
+
     async def listen(self, address: Address) -> list[trio.abc.Listener[trio.abc.Stream]]:
         return await self.network.listen(address)
 
     async def connect(self, address: Address) -> trio.abc.Stream:
-        if is_direct(address, self.no_proxy):
+        if self.is_direct(address):
             return await self.network.connect(address)
         try:
-            proxy, credentials = _parse_proxy(self.url)
-        except ValueError as error:
-            raise NetworkError(None, f"{self.variable} cannot be used: {error}") from None
+            proxy, credentials = self.proxy()
+        except BadURL as error:
+            raise NetworkError(None, str(error)) from None
         try:
             stream = await self.network.connect(proxy)
             try:
@@ -68,11 +109,8 @@ class ProxiedNetwork:
                 await trio.aclose_forcefully(stream)
                 raise
         except (OSError, trio.BrokenResourceError) as error:
-            raise NetworkError(
-                None,
-                f"proxy {proxy} of {self.variable}: {str(error) or 'the connection broke'}; "
-                f"to connect directly, add {address.host} to NO_PROXY",
-            ) from error
+            why = str(error) or "the connection broke"
+            raise NetworkError(None, f"{self.name()}: {why}; {_way_around(address)}") from error
         return stream
 
 

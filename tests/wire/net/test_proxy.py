@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import base64
+import traceback
 from contextlib import asynccontextmanager, suppress
 
 import pytest
 import trio
 
 from tests.cli.ctl.terminal import Terminal
-from trioetcd import open_client, open_node
+from trioetcd import NoAnswer, blocking, open_client, open_node
 from trioetcd.wire.net.memory_network import MemoryNetwork
-from trioetcd.wire.net.network import Address, NetworkError, parse_url
+from trioetcd.wire.net.network import Address, BadURL, NetworkError, parse_url
 from trioetcd.wire.net.proxy import MAX_HEAD_BYTES, VARIABLES, with_proxy
 
 ENDPOINT = "http://etcd.invalid:2379"  # only the test's proxy knows this name
@@ -141,6 +142,81 @@ async def test_a_refusal_names_the_proxy_and_the_way_around_it(response: bytes, 
             await network.connect(SERVER)
     assert all(word in str(failure.value) for word in ("proxy:3128", "HTTPS_PROXY", "NO_PROXY"))
     assert str(failure.value).isprintable()
+
+
+@asynccontextmanager
+async def hanging_proxy(response: bytes | None):
+    """Yield a network whose proxy is silent after this response; None: it never accepts."""
+
+    class Unanswering(MemoryNetwork):
+        async def connect(self, address: Address):
+            await trio.sleep_forever()
+
+    async def hang(stream: trio.abc.Stream) -> None:
+        with suppress(trio.BrokenResourceError):
+            await stream.send_all(response)
+        await trio.sleep_forever()
+
+    network = Unanswering() if response is None else MemoryNetwork()
+    async with trio.open_nursery() as nursery:
+        await nursery.start(trio.serve_listeners, hang, await network.listen(PROXY))
+        yield with_proxy(network, {"HTTPS_PROXY": "ann:secret@proxy:3128"})
+        nursery.cancel_scope.cancel()
+
+
+def names_the_proxy(text: str) -> bool:
+    words = "proxy:3128", "HTTPS_PROXY", "add etcd.invalid to NO_PROXY"
+    return all(word in text for word in words) and "secret" not in text
+
+
+HANGS = pytest.mark.parametrize("response", [None, b"", OK[:10], OK], ids=range(4))
+
+
+@HANGS
+@pytest.mark.parametrize("limit", [None, 1])
+async def test_the_client_names_a_proxy_that_hangs(autojump_clock, response, limit):
+    async with (
+        hanging_proxy(response) as network,
+        open_client(ENDPOINT, network=network, timeout=limit) as client,
+    ):
+
+        async def read_snapshot(_: str) -> None:
+            async with client.maintenance.snapshot() as chunks:
+                await anext(chunks)
+
+        for call in (client.get, client.delete, read_snapshot):
+            with pytest.raises(NoAnswer) as failure:
+                await call("a")
+            said = "".join(traceback.format_exception_only(failure.value))
+            assert names_the_proxy(said)
+            assert said.count("NO_PROXY") == 1
+
+
+@HANGS
+@pytest.mark.parametrize("command", ["get a", "endpoint health", "doctor", "actors"])
+async def test_ctl_names_a_proxy_that_hangs(autojump_clock, response, command: str):
+    async with hanging_proxy(response) as network:
+        printed = await Terminal(network).run("--endpoints", ENDPOINT, *command.split())
+    assert printed.status
+    assert names_the_proxy(" ".join((printed.out + printed.err).split()))
+
+
+async def test_an_unusable_proxy_is_reported_at_once(autojump_clock, monkeypatch):
+    for name in VARIABLES:
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("HTTPS_PROXY", "socks5://proxy:1")
+    with pytest.raises(BadURL, match="HTTPS_PROXY cannot be used"):
+        async with open_client(ENDPOINT):
+            pass
+    with pytest.raises(BadURL, match="HTTPS_PROXY cannot be used"):
+        blocking.open_client(ENDPOINT)
+    for command in ("get a", "watch a", "endpoint status", "doctor", "actors"):
+        printed = await Terminal(None).run("--endpoints", ENDPOINT, *command.split())
+        assert printed.status
+        assert "HTTPS_PROXY cannot be used" in printed.out + printed.err
+    assert trio.current_time() == 0
+    async with open_client(ENDPOINT, "http://127.0.0.1:1"):  # one endpoint needs no proxy
+        pass
 
 
 async def test_the_client_and_ctl_use_the_proxy(monkeypatch: pytest.MonkeyPatch):

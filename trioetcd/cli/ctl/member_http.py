@@ -12,7 +12,7 @@ import trio
 from trioetcd.cli.ctl.session import TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
-from trioetcd.wire.net.proxy import with_proxy
+from trioetcd.wire.net.proxy import with_proxy, with_proxy_note
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.errors import handshake_words
@@ -89,12 +89,12 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
     Returns within --dial-timeout, whereas a call keeps retrying.
     """
     limit = max(session.parsed.seconds("dial-timeout"), 0)
-    network = _network(session)
+    network, access = _network(session), access or session.access
     try:
         with trio.fail_after(limit):
-            await _get(network, access or session.access, endpoint, "/version", [("Accept", "*/*")])
+            await _get(network, access, endpoint, "/version", [("Accept", "*/*")])
     except trio.TooSlowError:
-        return TIMED_OUT
+        return with_proxy_note(TIMED_OUT, network, parse_url(access.url(endpoint)))
     except (BadURL, TLSError, CommandFailed) as error:
         return str(error)
     except OSError as error:
@@ -112,8 +112,8 @@ async def explain_unreachable(session: Session, said: str) -> None:
 
     async def ask(endpoint: str) -> None:
         why = await unreachable_reason(session, endpoint)
-        if why == TIMED_OUT:
-            why = "no answer"
+        if why.startswith(TIMED_OUT):
+            why = why.replace(TIMED_OUT, "no answer")
         elif why == "EOF" or "first record" in why:
             why += "; is it at http://?"
         elif why.startswith("remote error") and not session.access.tls.client_cert_file:

@@ -27,6 +27,7 @@ from trioetcd.wire.errors import (
     MEMBER_REFUSALS,
     AuthOldRevision,
     EtcdError,
+    NoAnswer,
     NoLeader,
     NotSupportedForLearner,
     Status,
@@ -140,7 +141,9 @@ class Endpoints:
         with trio.move_on_after(self.timeout) as scope:
             yield
         if scope.cancelled_caught:
-            raise CallTimeout(maybe_sent=True)
+            error = CallTimeout(maybe_sent=True)
+            self.advise(error)
+            raise error
 
     def _ready_channel(self) -> Channel | None:
         """The next channel whose server answers; the only channel is always chosen."""
@@ -278,6 +281,11 @@ class Endpoints:
     def advise(self, error: EtcdError) -> None:
         """Add a hint to an error that the program will see."""
         advise(error, "" if self._credentials is None else self._credentials.user)
+        if isinstance(error, NoAnswer) and not any(one.is_ready for one in self.channels):
+            notes = [one.proxy_note for one in self.channels if one.proxy_note]
+            said = " ".join([str(error), *getattr(error, "__notes__", ())])
+            if notes and "NO_PROXY" not in said:
+                error.add_note(f"The client connects {notes[0]}.")
 
     @property
     def has_credentials(self) -> bool:

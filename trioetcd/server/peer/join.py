@@ -19,7 +19,7 @@ from trioetcd.actors.cluster.urls import canonical_url
 from trioetcd.server.peer.protocol import CONNECTED, MEMBERS
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.grpc.client.errors import CallReset, TimedOut, Unavailable
+from trioetcd.wire.grpc.client.errors import CallReset, NotGRPC, TimedOut, Unavailable, Unreachable
 from trioetcd.wire.net.network import BadURL, Network, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import ClientTLS
@@ -169,10 +169,8 @@ async def passes_only_http1(
 
 def _lacks_grpc(error: Exception) -> bool:
     """Whether something has accepted the connection, and has not responded in gRPC."""
-    text = str(error)
-    if isinstance(error, Unavailable):
-        return "Error while dialing" not in text and "deadline exceeded" not in text
-    return isinstance(error, CallReset) or "unexpected HTTP status" in text or "trailers" in text
+    is_foreign = isinstance(error, Unavailable | CallReset | NotGRPC)
+    return is_foreign and not isinstance(error, Unreachable)
 
 
 async def _call(

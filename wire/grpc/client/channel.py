@@ -24,10 +24,18 @@ import trio
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.connection import TOO_MANY_PINGS, ChannelConnection, RequestHeaders
-from trioetcd.wire.grpc.client.errors import CLOSED, ChannelClosed, TimedOut, Unavailable, Unseen
+from trioetcd.wire.grpc.client.errors import (
+    CLOSED,
+    ChannelClosed,
+    TimedOut,
+    Unavailable,
+    Unreachable,
+    Unseen,
+)
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Address, Network
+from trioetcd.wire.net.proxy import proxy_note, with_proxy_note
 from trioetcd.wire.support.tasks import checkpoint_if_late
 from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS
@@ -115,6 +123,7 @@ class Channel:
         )
         self._connection: ChannelConnection | None = None
         self._failure = ""  # why the last attempt failed; empty after the pause
+        self._failure_kind: type[Unavailable] = Unreachable
         self._failures = 0  # in a row
         self._wanted = trio.Event()
         self._changed = trio.lowlevel.ParkingLot()  # calls that wait for a connection
@@ -130,6 +139,11 @@ class Channel:
         """Whether there is a connection that accepts calls, and its server is not silent."""
         connection = self._connection
         return connection is not None and connection.is_accepting and not connection.is_silent
+
+    @property
+    def proxy_note(self) -> str:
+        """For errors: the HTTP proxy through which it connects; empty if there is none."""
+        return proxy_note(self._network, self.address)
 
     def connect(self) -> None:
         """Start to connect, if there is no connection, without waiting for it."""
@@ -273,7 +287,7 @@ class Channel:
                     return connection
                 continue
             if self._failure and not wait_for_ready:
-                failure = Unavailable(self._failure, maybe_sent=False)
+                failure = self._failure_kind(self._failure, maybe_sent=False)
                 await trio.lowlevel.checkpoint()  # may end the pause, which clears `_failure`
                 raise failure
             self._wanted.set()
@@ -301,7 +315,8 @@ class Channel:
 
     async def _connect(self, connections: trio.Nursery) -> None:
         """Try to connect once; set `_connection`, or `_failure`."""
-        why = "context deadline exceeded"
+        why = with_proxy_note("context deadline exceeded", self._network, self.address)
+        kind: type[Unavailable] = Unreachable
         connection: ChannelConnection | None = None
         with trio.move_on_after(self._options.connect_seconds):
             try:
@@ -313,16 +328,18 @@ class Channel:
                 why = f"Error while dialing: {error}"
             except trio.BrokenResourceError as error:
                 why = f"authentication handshake failed: {handshake_words(error)}"
+                kind = Unavailable
             else:
                 connections.start_soon(self._run_connection, connection)
                 await connection.settled.wait()
-                why = connection.ended
+                why, kind = connection.ended, Unavailable
         if connection is not None and not why:
             self._connection, self._failures, self._failure = connection, 0, ""
             return
         if connection is not None:
             connection.close(why)
         self._failures += 1
+        self._failure_kind = kind
         self._failure = f'connection error: desc = "transport: {why}"'
 
     @trio.lowlevel.enable_ki_protection

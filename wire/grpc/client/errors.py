@@ -32,6 +32,10 @@ class Unavailable(Refused, NoAnswer):
         self.maybe_sent = maybe_sent  # the server may have acted on the request
 
 
+class Unreachable(Unavailable):
+    """No connection could be opened, or the server has not responded on a new one in time."""
+
+
 class Unseen(Unavailable):
     """The server has not processed the call and will not, so it may be repeated at once."""
 
@@ -51,6 +55,14 @@ class CallReset(Refused, NoAnswer):
     """The server, or a proxy in front of it, has reset the call without a status."""
 
     maybe_sent = True
+
+
+class NotGRPC(Refused):
+    """The response is HTTP, but not gRPC: it comes from a proxy, or another kind of server."""
+
+
+class UnansweredNotGRPC(NotGRPC, Unanswered):
+    """A response that is not gRPC and leaves the result open, such as status 502."""
 
 
 class ChannelClosed(Refused, NoAnswer):
@@ -89,7 +101,7 @@ class ResponseHeaders:
         """Return the error of a call that ends with this block; None if it has succeeded."""
         if self.status is None:
             text = "server closed the stream without sending trailers"
-            return self.fault or Unanswered(Status.INTERNAL, text)
+            return self.fault or UnansweredNotGRPC(Status.INTERNAL, text)
         if self.status is Status.OK:
             return None
         return from_status(self.status, self.text)
@@ -120,11 +132,12 @@ def _no_grpc(http_status: bytes, content_type: bytes) -> EtcdError | None:
     if http_status != b"200":
         status = _BY_HTTP_STATUS.get(http_status, Status.UNKNOWN)
         shown = _http_status_text(http_status.decode("ascii", "replace"))
-        return from_status(status, f"unexpected HTTP status code received from server: {shown}")
+        kind = UnansweredNotGRPC if status in (Status.UNAVAILABLE, Status.INTERNAL) else NotGRPC
+        return kind(status, f"unexpected HTTP status code received from server: {shown}")
     if not content_type.startswith(b"application/grpc"):
         shown = content_type.decode("ascii", "replace")
         text = f'unexpected HTTP status code received from server: 200 (OK); content-type "{shown}"'
-        return Refused(Status.UNKNOWN, text)
+        return NotGRPC(Status.UNKNOWN, text)
     return None
 
 

@@ -13,10 +13,12 @@ from trioetcd.wire.errors import (
     DeadlineExceeded,
     EtcdError,
     LeaseNotFound,
+    NoAnswer,
     Refused,
     Status,
 )
 from trioetcd.wire.grpc.client import connection
+from trioetcd.wire.grpc.client.errors import NotGRPC
 from trioetcd.wire.http2.frames import Code
 
 # -- Calls that go well
@@ -271,7 +273,8 @@ async def test_a_response_that_is_not_grpc_is_reported_with_its_status(
         server.h2.send_data(request.stream_id, b"<html>", end_stream=True)
         await server.flush()
         await play.settled()
-        assert isinstance(asked.error, Refused)
+        assert isinstance(asked.error, NotGRPC)
+        assert isinstance(asked.error, NoAnswer) is (http_status in ("400", "503"))
         assert asked.error.status == status
         assert str(asked.error).startswith("unexpected HTTP status code received from server: ")
 
@@ -303,7 +306,7 @@ async def test_an_answer_without_trailers_is_an_error():
         server.h2.send_data(request.stream_id, b"\0\0\0\0\x01x", end_stream=True)
         await server.flush()
         await play.settled()
-        assert isinstance(asked.error, Refused)
+        assert isinstance(asked.error, NotGRPC)
         assert str(asked.error) == "server closed the stream without sending trailers"
 
 
