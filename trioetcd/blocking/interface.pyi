@@ -987,5 +987,6 @@ def open_client(
     that is forked later gets connections of its own.
 
     Raises:
-        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`.
+        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`; or
+            `HTTPS_PROXY` is unusable, and all URLs need it.
     """
