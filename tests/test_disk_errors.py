@@ -56,6 +56,7 @@ from trioetcd.cli import log_output
 from trioetcd.cli.util.main import util
 from trioetcd.client.maintenance import SnapshotChunks, save
 from trioetcd.server.audit import AuditFile
+from trioetcd.server.healing import origins
 from trioetcd.wire.errors import EtcdError, Refused
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support import durable_files
@@ -469,7 +470,10 @@ def test_errors_inside_lmdb_fail_the_operation_and_keep_the_data(run, kind, numb
 
 
 @pytest.mark.parametrize("call", ["msync", "fsync", "replace"])
-async def test_a_member_refuses_a_failed_defragmentation_and_keeps_serving(call, tmp_path):
+async def test_a_member_refuses_a_failed_defragmentation_and_keeps_serving(
+    call, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(origins, "LOOK_SECONDS", 1000)  # or saving the origin may meet the failure
     async with open_node(NodeSettings(data_dir=tmp_path)) as node, node.client() as client:
         await client.put("key", bytes(200_000))
         with (
