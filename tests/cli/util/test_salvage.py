@@ -183,6 +183,11 @@ def test_a_member_with_peers_cannot_prove_that_it_has_the_last_writes(run, origi
     assert "the cluster has 2 members" in done.out
 
 
+def test_the_term_is_shown_since_a_deposed_leader_may_have_the_longest_log(run, original, tmp_path):
+    done = run("salvage", original / "whole", "--output", tmp_path / "saved.db")
+    assert " of term 3, as " in done.out  # the member has run twice
+
+
 def test_an_entry_that_a_lost_record_may_have_replaced_is_in_doubt(run, tmp_path: Path):
     def entry(term: int, index: int, value: bytes) -> Entry:
         request = etcdserverpb.InternalRaftRequest(put={"key": b"k", "value": value})

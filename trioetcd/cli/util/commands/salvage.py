@@ -89,9 +89,10 @@ def _report(invocation: Invocation, found: Salvaged, output: str) -> None:
     doubts = found.doubts
     if invocation.format == "json":
         shown = {"ok": not doubts, "revision": found.revision, "index": found.index}
-        invocation.print(json.dumps({**shown, "doubts": doubts}) + "\n")
+        invocation.print(json.dumps({**shown, "term": found.term, "doubts": doubts}) + "\n")
     else:
-        lines = [f"saved revision {found.revision}, at log entry {found.index}, as {output}"]
+        position = f"log entry {found.index} of term {found.term}"
+        lines = [f"saved revision {found.revision}, at {position}, as {output}"]
         lines += [f"in doubt: {doubt}" for doubt in doubts[:MAX_DOUBTS]] or ["nothing is in doubt"]
         if len(doubts) > MAX_DOUBTS:
             lines.append(f"in doubt: {len(doubts) - MAX_DOUBTS} more, which `-w json` shows")

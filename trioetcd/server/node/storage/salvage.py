@@ -64,6 +64,7 @@ class Salvaged:
     engine: Engine
     doubts: list[str] = field(default_factory=list)
     index: int = 0  # of its last log entry
+    term: int = 0  # of that entry
     revision: int = 0
     members: set[int] = field(default_factory=set)  # of the cluster at that entry
 
@@ -85,7 +86,8 @@ class Salvager:
         if len(found.members) > 1:
             found.doubts.append(
                 f"the cluster has {len(found.members)} members: others may have later writes, and "
-                "may have dropped this one's last; use the member with the highest log entry"
+                "may have dropped this one's last; use the member with the highest term, and of "
+                "those the one with the highest log entry"
             )
         return found
 
@@ -169,7 +171,8 @@ class Salvager:
             replica.state.alarms.deactivate(
                 etcdserverpb.AlarmMember.FromString(row).memberID, CORRUPT
             )
-        found.index, found.revision = rows.applied_index, replica.state.store.revision
+        found.index, found.term = rows.applied_index, rows.applied_term
+        found.revision = replica.state.store.revision
         replica.free_state()
         return found
 
