@@ -226,3 +226,24 @@ async def test_a_join_without_space_for_the_log_names_what_it_needs(tmp_path):
     with pytest.raises(StartError, match=r"to join: .* need at least [\d.]+ MB more"):
         async with preflight(settings, seams, lambda _: None, binds_peer_urls=False):
             pass
+
+
+@pytest.mark.parametrize("folder", ["data", "log"])
+async def test_a_join_is_refused_on_a_disk_with_inodes_for_too_few_files(folder, tmp_path):
+    disk = RealDisk(fsync=False)
+    create = disk.create
+
+    def create_if_an_inode_is_left(path, *more):
+        files = [one for one in (tmp_path / folder).rglob("*") if one.is_file()]
+        if path.startswith(str(tmp_path / folder)) and len(files) >= 3:
+            raise DiskFull(path)
+        return create(path, *more)
+
+    disk.create = create_if_an_inode_is_left
+    places = {"data_dir": tmp_path / "data", "wal_dir": tmp_path / "log/wal"}
+    settings = NodeSettings(**places, join=("http://member0:2379",))
+    seams = SimpleNamespace(disk=disk)
+    with pytest.raises(StartError, match="no space left on device"):
+        async with preflight(settings, seams, lambda _: None, binds_peer_urls=False):
+            pass
+    assert not list(tmp_path.rglob("probe*"))

@@ -29,6 +29,7 @@ from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import parse_url
 
 PROBE = "probe.tmp"  # a file that is written and removed again
+SPARE_FILES = 8  # that each disk must have inodes for; a startup creates fewer
 
 
 @asynccontextmanager
@@ -75,8 +76,7 @@ def _check_storage(
         raise StartError(f"no log in {wal}, but {others[0]}: a new log needs an empty directory")
     try:
         for directory in (member, snap):
-            write_file(disk, f"{directory}/{PROBE}", f"{directory}/{PROBE}.tmp", [b"\0"])
-            disk.unlink(f"{directory}/{PROBE}")
+            _try_files(disk, directory)
         _try_log_directory(disk, wal)
     except DiskFull as error:
         disk.mkdir(parent := os.path.dirname(wal) or ".")
@@ -93,6 +93,17 @@ def _check_storage(
         ) from error
 
 
+def _try_files(disk: Disk, directory: str) -> None:
+    """Write small files that exist together, and remove them."""
+    try:
+        for number in range(SPARE_FILES):
+            write_file(disk, f"{directory}/{PROBE}{number}", f"{directory}/{PROBE}", [b"\0"])
+    finally:
+        for name in disk.list(directory):
+            if name.startswith(PROBE):
+                disk.unlink(f"{directory}/{name}")
+
+
 def _try_log_directory(disk: Disk, wal: str) -> None:
     """Take the steps of `LogWriter.create`, but leave the directory empty.
 
@@ -102,6 +113,7 @@ def _try_log_directory(disk: Disk, wal: str) -> None:
     for name in disk.list(scratch):
         disk.unlink(f"{scratch}/{name}")
     disk.mkdir(scratch)
+    _try_files(disk, scratch)
     try:
         with closing(disk.create(f"{scratch}/{PROBE}", SEGMENT_BYTES)) as file:
             file.datasync()
