@@ -472,3 +472,29 @@ def test_a_first_member_that_the_others_have_never_seen_is_not_to_be_removed():
 def test_hashes_of_different_compactions_are_reported_as_not_compared():
     found = said_of(cluster(replace(member(3), hash=(5, 500, 9))))
     assert "could not be compared (m1, m2: revision 500, compacted at 3; m3: " in found
+
+
+def abstaining(number: int) -> MemberFacts:
+    return MemberFacts(f"http://m{number}", number, f"m{number}", error=LogIncomplete.text)
+
+
+def test_the_way_out_is_named_when_no_majority_has_an_intact_log():
+    assert "The majority is lost" not in said_of(cluster(abstaining(3)))
+    found = said_of(cluster(member(1, leader=0), abstaining(2), abstaining(3)))
+    assert "The majority is lost" in found
+    assert "start all other members" not in found
+
+
+def test_endpoints_are_not_taken_for_the_voters_when_the_members_are_unknown():
+    facts = ClusterFacts([abstaining(1), MemberFacts("http://m2", error="timeout")], [], "timeout")
+    found = said_of(facts)
+    assert "even number" not in found
+    assert "The majority is lost" not in found
+
+
+def test_a_silent_member_may_be_waiting_for_its_first_leader():
+    silent = MemberFacts("http://m3", 3, "m3", error="timeout")
+    assert "if it logs `no leader yet`" in said_of(
+        cluster(member(1, leader=0), abstaining(2), silent)
+    )
+    assert "no leader yet" not in said_of(cluster(silent))

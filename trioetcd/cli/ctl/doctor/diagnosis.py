@@ -112,6 +112,8 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
             fix = ("# it runs, but not for us: look at --cacert, --cert and --key",)
         elif one.error in _STRANGERS:
             fix = ("# it runs, but not for us: look at --user and --password",)
+        elif not facts.has_leader:
+            fix += ("# if it logs `no leader yet`, it runs, and waits for the members named there",)
         elif one.member_id and not (cannot_commit or histories.have_split(facts)):
             fix += ("# if its data are lost:", *_rejoin_steps(one))
         yield Finding.about(severity, ("", name_of(one), " does not answer"), one.error, fix)
@@ -151,7 +153,7 @@ def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
                 f"term {status.raftTerm}",
                 (
                     "# start members until more than half of them run, and reach each other",
-                    "# if most are lost permanently: start one that has its data with "
+                    "# if most are lost permanently: start the one with the latest data with "
                     "--force-new-cluster, once, and the others with --join",
                     "# a configuration file makes flags void: there it is `force-new-cluster: "
                     "true`, to be taken out after that start",
@@ -320,7 +322,7 @@ def _membership(facts: ClusterFacts) -> Iterator[Finding]:
                 (_promote(one, facts),),
             )
     voters = _voters(facts)
-    if voters > 1 and voters % 2 == 0:
+    if voters > 1 and voters % 2 == 0 and not facts.list_error:
         yield Finding(
             Severity.ADVICE,
             f"the cluster has {voters} voters, an even number",

@@ -14,6 +14,15 @@ CHOOSE_A_HISTORY = (
     "# to see what a member holds, stop it and run: trioetcd util salvage DATA_DIR --output FILE",
     "# then choose a history; see docs/operate/damage.md, Two histories",
 )
+_WAIT = (
+    "# start all other members; its log and /health say for which it waits",
+    "# keep the data of every member until then",
+)
+_BEGIN_AGAIN = (
+    "# no majority has an intact log, so no leader can be elected: keep the data of every member",
+    "# an incomplete log may still have the latest writes; see docs/operate/members.md, "
+    "The majority is lost",
+)
 
 
 def findings(facts: ClusterFacts) -> Iterator[Finding]:
@@ -33,17 +42,16 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
     check_disk = "# unless its volume was replaced, check its disk: dmesg, smartctl"
+    voters = [one for one in facts.members if not one.is_learner]
+    incomplete = [one for one in voters if one.error == LogIncomplete.text]
+    is_stuck = 2 * len(incomplete) >= len(voters) and not (facts.has_leader or facts.list_error)
     for one in facts.members:
         if one.error == LogIncomplete.text:
             yield Finding.about(
                 Severity.CRITICAL,
                 ("the log of ", name_of(one), " is incomplete"),
                 "it neither votes nor serves until a leader has healed it",
-                (
-                    "# start all other members; its log and /health say for which it waits",
-                    "# keep the data of every member until then",
-                    check_disk,
-                ),
+                (*(_BEGIN_AGAIN if is_stuck else _WAIT), check_disk),
             )
         elif one.metrics and (count := one.metrics.number("trioetcd_log_healings_total")):
             what = "", name_of(one), " was healed after the loss of log entries"
