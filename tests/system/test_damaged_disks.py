@@ -13,6 +13,7 @@ import trio
 from tests.system.cluster import PATIENCE, Member, cluster_of, until
 from trioetcd import open_client
 from trioetcd.errors import EtcdError
+from trioetcd.wire.errors import OtherHistory
 
 KEYS = 300
 BLOCK = 4096
@@ -104,3 +105,26 @@ async def test_a_new_database_is_no_witness_at_the_next_startup(database, tmp_pa
             member.start()
             assert await member.exited()
             assert "may be cut or an older copy" in member.log[before:]
+
+
+async def test_the_only_member_of_the_older_history_keeps_running_and_says_why(tmp_path: Path):
+    async with cluster_of("trioetcd", tmp_path, flags=FLAGS) as cluster:
+        await cluster.leader()
+        survivor, *wiped = cluster.running
+        for member in (survivor, *wiped):
+            await member.end()
+        for member in wiped:
+            member.wipe()
+            member.start()
+        await cluster.leader(wiped)
+        earlier = len(survivor.log)
+        survivor.start()
+
+        async def is_ready() -> bool:
+            return "ready to serve" in survivor.log[earlier:]
+
+        await until(is_ready, PATIENCE, "its ports open")
+        await trio.sleep(1)
+        assert survivor.is_running
+        with pytest.raises(OtherHistory):
+            await survivor.ask("/etcdserverpb.Maintenance/Status", b"")

@@ -80,6 +80,18 @@ def test_a_signal_stops_it_while_it_waits_for_a_leader(tmp_path: Path):
         assert process.wait(DEADLINE) == -signal.SIGTERM
 
 
+def test_a_member_that_stops_for_another_cluster_says_so_and_fails(tmp_path: Path):
+    peers = {name: free_port() for name in "ab"}
+    founders = ",".join(f"{name}=http://127.0.0.1:{port}" for name, port in peers.items())
+    a, b = ([f"--name={name}", *flags(tmp_path / name, free_port(), peers[name])] for name in "ab")
+    with serving(*a):
+        pass
+    with serving(*a, f"--founders={founders}") as process, serving(*b):
+        said = process.communicate(timeout=DEADLINE)[1]
+    assert process.returncode == 1
+    assert "the founder b runs another cluster" in said.splitlines()[-1]
+
+
 def test_a_busy_port_is_one_line_and_status_1(tmp_path: Path):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))

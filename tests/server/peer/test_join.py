@@ -94,4 +94,5 @@ async def test_a_member_without_a_leader_logs_what_it_waits_for(autojump_clock):
         async with open_node(settings, log=log, network=MemoryNetwork("a")):
             raise AssertionError("it cannot have joined")
     said = [fields for _, message, fields in log.lines if message.startswith("no leader yet")]
-    assert said == 2 * [{"advertise_peer_urls": ["http://a:2380"]}]
+    assert [fields["advertise_peer_urls"] for fields in said] == 2 * [["http://a:2380"]]
+    assert sorted(said[0]["waiting_for"].split(", ")) == ["b", "c"]

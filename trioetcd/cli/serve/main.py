@@ -10,7 +10,6 @@ import random
 import signal
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from types import FrameType
@@ -155,12 +154,15 @@ async def _main(config: ServerConfig, log: LineLog, received: list[signal.Signal
             nursery.start_soon(stop_on_signal)
             if config.cluster.discovery.is_enabled and not (config.node.join or _has_run(config)):
                 config = await _discover(config, log)
-            with suppress(NodeStopped):  # it was removed, and has logged that
-                async with serve_node(config, log, open_node):
+            try:
+                async with serve_node(config, log, open_node) as node:
                     ready.set()
                     notify_systemd("READY=1")
                     nursery.start_soon(_preload_modules)
                     await stop.wait()
+            except NodeStopped:
+                if not node.parts.removed.is_set():  # a removal is no failure, and was logged
+                    raise
             nursery.cancel_scope.cancel()
     log.info("closed etcd server", **_identity(config))
 

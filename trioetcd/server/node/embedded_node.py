@@ -101,8 +101,10 @@ class StandardLog:
 
 
 @asynccontextmanager
-async def ending_with(node: RunningNode) -> AsyncIterator[None]:
+async def ending_with(node: RunningNode, *, is_embedded: bool) -> AsyncIterator[None]:
     """Cancel the block when the member stops without a failure.
+
+    Next to another history an embedded member stops; `serve` runs on, to tell `doctor` its origin.
 
     Raises:
         StartError: a founder runs another cluster.
@@ -128,7 +130,7 @@ async def ending_with(node: RunningNode) -> AsyncIterator[None]:
 
     try:
         async with background_tasks() as nursery:
-            if node.parts.settings.has_peers:
+            if is_embedded and node.parts.settings.has_peers:
                 nursery.start_soon(look_for_other_histories)
             if node.parts.settings.founders:
                 nursery.start_soon(look_for_other_clusters)

@@ -311,4 +311,14 @@ async def _wait_for_leader(parts: Components, log: Log) -> None:
         log.warning(
             "no leader yet: most members must run, and reach this one at its peer URLs",
             advertise_peer_urls=list(parts.settings.peer_urls),
+            waiting_for=missing_voters(parts),
         )
+
+
+def missing_voters(parts: Components) -> str:
+    """Name the voters that this member does not reach, or that take no part in raft."""
+    return ", ".join(
+        voter.name or f"{voter.id:x}"
+        for voter in parts.membership.voters
+        if voter.id != parts.member_id and parts.links.active_since(voter.id) is None
+    )

@@ -51,6 +51,7 @@ from trioetcd.server.node.embedded_node import (
 from trioetcd.server.node.join import (
     find_own_ids,
     find_place,
+    missing_voters,
     promote_if_due,
     publish,
     request_place,
@@ -193,17 +194,10 @@ class Node:
             await self.services.cluster.remove(self.member_id, needed if is_founder else ())
         except EtcdError as error:
             if trio.current_time() >= deadline:
-                if missing := self._missing_voters():
+                if missing := missing_voters(parts):
                     error.text += f": this member does not reach {missing}"  # type: ignore[misc]
                 raise
         return parts.membership.is_removed(self.member_id)
-
-    def _missing_voters(self) -> str:
-        return ", ".join(
-            voter.name or f"{voter.id:x}"
-            for voter in self.parts.membership.voters
-            if voter.id != self.member_id and self.parts.links.active_since(voter.id) is None
-        )
 
     @property
     def why_removed(self) -> str:
@@ -386,7 +380,7 @@ async def open_node(
             node.leaving_if_replica() if is_embedded else nullcontext(),
             accepting(node, places, certificate),
             handing_over(node),
-            ending_with(node),
+            ending_with(node, is_embedded=is_embedded),
         ):
             node.client_urls = tuple(place.url for place in places)
             gate = node.parts.gate
