@@ -9,11 +9,16 @@ from typing import Any
 
 import pytest
 import trio
+from trio.testing import wait_all_tasks_blocked
 
 from tests.server.api.authentic import done, enable, log_in
+from tests.server.api.gateway.gateways import gateway_of
 from tests.server.node.caller import Caller
+from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
 from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.wal import actor as wal_actor
 from trioetcd.actors.wal.disk import DiskFull, RealDisk
+from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.server.api.observe.interceptors import Ended
 from trioetcd.server.audit import (
     MAX_KEY_BYTES,
@@ -28,6 +33,7 @@ from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettin
 from trioetcd.server.node.node import open_node
 from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.service import Context, Method
+from trioetcd.wire.http2.frames import Code
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
 from trioetcd.wire.support.log import NullLog
@@ -260,3 +266,39 @@ async def test_calls_wait_while_too_much_is_unwritten(autojump_clock, tmp_path: 
     lines = (tmp_path / "audit.log").read_text().splitlines()
     assert len(lines) == MAX_RECORDS
     assert json.loads(lines[0])["user"] == "bob"
+
+
+@pytest.mark.parametrize("content_type", [b"application/grpc", b"application/json"])
+@pytest.mark.parametrize("disconnects", [False, True])
+async def test_a_write_whose_client_does_not_wait_for_it_has_one_line(
+    content_type: bytes, disconnects: bool, tmp_path: Path, monkeypatch
+):
+    if content_type == b"application/json":
+        route, body = "/v3/kv/put", b'{"key": "YQ=="}'
+    else:
+        route, body = PUT, message(etcdserverpb.PutRequest(key=b"a").SerializeToString())
+    head = block(list((dict(request_fields(route)) | {b"content-type": content_type}).items()))
+    path, may_write = tmp_path / "audit.log", trio.Event()
+    write = wal_actor._Wal._write_on_worker
+
+    async def slow_write(*arguments: Any) -> None:
+        await may_write.wait()
+        await write(*arguments)
+
+    async with open_node(NodeSettings(data_dir=tmp_path / "n", audit_log=path)) as node:
+        monkeypatch.setattr(SyncPolicy, "is_inline", lambda *_: False)
+        monkeypatch.setattr(wal_actor._Wal, "_write_on_worker", slow_write)
+        async with attacked(node, http_handler=gateway_of(node.registry).handle) as peer:
+            await peer.hello()
+            await peer.send(raw(1, 4, 1, head) + data(1, body))
+            await wait_all_tasks_blocked()
+            if not disconnects:
+                await peer.send(raw(3, 0, 1, Code.CANCEL.to_bytes(4, "big")))
+                await wait_all_tasks_blocked()
+        await wait_all_tasks_blocked()
+        may_write.set()
+        await Caller(node).put(b"b")
+        assert (await Caller(node).get(b"a")).count == 1
+    lines = [json.loads(line) for line in path.read_text().splitlines()]
+    said = [(line["key"], line["result"]) for line in lines if line["method"] == PUT]
+    assert said == [("a", "Canceled"), ("b", "OK")]

@@ -49,6 +49,9 @@ class Caller:
     def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None:
         self.answer(call, b"".join(pieces))
 
+    def cancelled(self, call: UnaryCall) -> None:
+        pass
+
     def cork(self) -> None:
         pass
 
@@ -121,6 +124,8 @@ class Nobody:
     def refuse(self, call: UnaryCall, error: EtcdError) -> None: ...
 
     def answer_in_pieces(self, call: UnaryCall, pieces: Sequence[bytes]) -> None: ...
+
+    def cancelled(self, call: UnaryCall) -> None: ...
 
     def cork(self) -> None: ...
 

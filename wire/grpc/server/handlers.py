@@ -101,6 +101,9 @@ class ResponseSlot:
         self.error = error
         self.answered.set()
 
+    def cancelled(self, call: UnaryCall) -> None:
+        pass  # `run_unary` has ended
+
     def cork(self) -> None:
         pass  # there is only one response
 

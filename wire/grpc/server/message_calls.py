@@ -113,6 +113,9 @@ class MessageCalls:
     def refuse(self, call: UnaryCall, error: EtcdError) -> None:
         self._complete(call, error)
 
+    def cancelled(self, call: UnaryCall) -> None:
+        pass  # the stream has ended
+
     def _complete(self, call: UnaryCall, result: bytes | EtcdError) -> None:
         results, calls = self._results, self.open
         results[call] = result

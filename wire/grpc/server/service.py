@@ -57,6 +57,10 @@ class Responder(Protocol):
 
     def refuse(self, call: UnaryCall, error: EtcdError) -> None: ...
 
+    def cancelled(self, call: UnaryCall) -> None:
+        """The client has stopped waiting, so the call gets no response."""
+        ...
+
     def cork(self) -> None:
         """Delay output until `uncork`: several answers follow in this step of the task."""
         ...
@@ -143,7 +147,9 @@ class UnaryCall:
 
     def close(self) -> None:
         """Mark the call as closed, and call `on_close`.  Only the connection calls this."""
-        self.closed = True
+        if not self.closed:
+            self.closed = True
+            self.connection.cancelled(self)
         if self.account is not None:
             self.account.leave(self)
         if self.on_close is not None:

@@ -52,6 +52,9 @@ class UnaryResponses:
     def refuse(self, call: UnaryCall, error: EtcdError) -> None:
         self._stream_of(call).refuse(error)
 
+    def cancelled(self, call: UnaryCall) -> None:
+        pass  # its stream has closed
+
     def cork(self) -> None:
         streams = self._streams
         self._is_corked, streams.is_idle = streams.is_idle, False

@@ -217,6 +217,10 @@ class _ObservedResponder:
         self._ended(call, error.status, b"", str(error))
         self._connection.refuse(call, error)
 
+    def cancelled(self, call: UnaryCall) -> None:
+        self._ended(call, Status.CANCELLED, b"", "")  # a write may be applied all the same
+        self._connection.cancelled(call)
+
     def _ended(self, call: UnaryCall, status: Status, message: bytes, error: str) -> None:
         took, caller = trio.current_time() - self._began, self.callers.pop(call)
         self._observer.ended(

@@ -122,6 +122,9 @@ class _RelayResponder:
     def refuse(self, call: UnaryCall, error: EtcdError) -> None:
         self.outer.pop(call).refuse(_wrapped(error))
 
+    def cancelled(self, call: UnaryCall) -> None:
+        del self.outer[call]
+
 
 class Caller:
     """Makes calls on behalf of the client of another call, with its metadata and address.
