@@ -498,3 +498,9 @@ def test_a_silent_member_may_be_waiting_for_its_first_leader():
         cluster(member(1, leader=0), abstaining(2), silent)
     )
     assert "no leader yet" not in said_of(cluster(silent))
+
+
+def test_an_endpoint_of_another_history_is_not_counted_as_a_voter():
+    facts = cluster()
+    facts.members.append(MemberFacts("http://survivor", error=OtherHistory.text))
+    assert "even number" not in said_of(facts)

@@ -399,8 +399,9 @@ def _unstarted_voters(facts: ClusterFacts) -> list[etcdserverpb.Member]:
 
 
 def _voters(facts: ClusterFacts) -> int:
-    started = [one for one in facts.members if not one.is_learner]
-    return len(started) + len(_unstarted_voters(facts))
+    """Without a member list the endpoints count; with one, those of another history do not."""
+    listed = [one for one in facts.members if one.member_id or facts.list_error]
+    return sum(not one.is_learner for one in listed) + len(_unstarted_voters(facts))
 
 
 def _remove(member_id: int) -> str:
