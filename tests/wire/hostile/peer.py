@@ -253,7 +253,7 @@ class RawPeer:
         if isinstance(frame, DataFrame):
             self.responses[frame.stream_id].body += frame.data
         if END_STREAM in frame.flags:
-            self.responses[frame.stream_id].ended = True
+            self.responses.setdefault(frame.stream_id, Response({})).ended = True
         if isinstance(frame, RstStreamFrame):
             response = self.responses.setdefault(frame.stream_id, Response({}))
             response.reset = frame.error_code

@@ -16,11 +16,18 @@ import struct
 from collections.abc import Sequence
 from functools import lru_cache
 
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.framing import PREFIX, PREFIX_BYTES
 from trioetcd.wire.grpc.server.request_headers import CallHeaders, ClassifiedHeaders
 from trioetcd.wire.grpc.server.service import GRPC, UnaryCall
 from trioetcd.wire.grpc.server.streams import Streams
-from trioetcd.wire.grpc.server.unary_calls import OK, UnaryResponses, UnaryStream, response_head
+from trioetcd.wire.grpc.server.unary_calls import (
+    OK,
+    UnaryResponses,
+    UnaryStream,
+    response_head,
+    trailers_of,
+)
 from trioetcd.wire.http2.frames import (
     HEADER,
     HEADER_BYTES,
@@ -312,6 +319,18 @@ class FastPath(UnaryResponses):
         call.method.counts.ok += 1
         streams.registry.sent_bytes += count
         streams.answers += 1
+
+    def refuse(self, call: UnaryCall, error: EtcdError) -> None:
+        """Write a response of trailers only, which is one HEADERS frame and needs no window."""
+        block = _head_block(call.context.content_type) + encode(trailers_of(error))
+        if len(block) > MAX_FRAME_BYTES or self._h2.encoder.owes_update:
+            super().refuse(call, error)
+            return
+        self.open.pop(call.stream_id, None)
+        self._forget(call)
+        call.method.counts.end(error.status)
+        self._streams.answers += 1
+        self._streams.put(frame(Type.HEADERS, _END_HEADERS | _END_STREAM, call.stream_id, block))
 
     def _forget(self, call: UnaryCall) -> None:
         """Drop what else is known of a call that the fast path answers."""

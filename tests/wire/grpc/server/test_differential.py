@@ -29,6 +29,7 @@ from tests.wire.hostile.peer import (
     request_fields,
     window_update,
 )
+from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 
@@ -52,7 +53,10 @@ async def outcome(chunks: list[bytes], *, fast_path: bool) -> object:
             await trio.testing.wait_all_tasks_blocked()
         held = [(one.stream_id, one.payload, one.closed) for one in server.held.calls]
         for one in server.held.calls:
-            one.reply(one.payload * 2000)
+            if len(one.payload) % 3:
+                one.reply(one.payload * 2000)
+            else:  # the longer messages need several frames
+                one.refuse(Refused(Status.NOT_FOUND, "n" * 1500 * len(one.payload)))
         with trio.move_on_after(0.1):
             while await peer.read():
                 pass
@@ -268,6 +272,24 @@ async def test_h2_sees_every_frame_only_without_the_fast_path(
         assert [(await peer.response(n)).body for n in (1, 3)] == [message(b"x"), message(b"y")]
     assert b"".join(received) == (opening if fast_path else unary + opening + streamed)
     assert sent == ([] if fast_path else [1, 3])
+
+
+@pytest.mark.parametrize("fast_path", [False, True])
+async def test_h2_sends_a_refusal_only_without_the_fast_path(fast_path: bool, monkeypatch) -> None:
+    sent, send = [], H2Connection.send_headers
+    monkeypatch.setattr(
+        H2Connection, "send_headers", lambda *a, **k: sent.append(a[1]) or send(*a, **k)
+    )
+    server = EchoServer()
+    server.registry.fast_path = fast_path
+    async with attacked(server) as peer:
+        await peer.hello()
+        await peer.send(call(1, b"x", HELD))
+        await trio.testing.wait_all_tasks_blocked()
+        server.held.calls[0].refuse(Refused(Status.NOT_FOUND, "missing"))
+        assert (await peer.response(1)).status == Status.NOT_FOUND
+    assert sent == ([] if fast_path else [1])
+    assert server.registry.backlogs.held == 0
 
 
 async def test_headers_on_a_reset_stream_of_plain_http_reset_only_that_stream(autojump_clock):
