@@ -12,7 +12,7 @@ SMALL_BYTES = 4096  # a get whose value is no longer counts as returning little
 
 _SIZES = {
     # By the request: the handler asks for admission once it has counted the values.
-    "Range Put DeleteRange Txn LeaseTimeToLive LeaseLeases": 0,
+    "Range Put DeleteRange Txn LeaseTimeToLive LeaseLeases UserGet": 0,
     # Streams that last, and that wait for their own unsent bytes.
     "Watch LeaseKeepAlive Observe ServerReflectionInfo": 0,
     # Little, or no more than the request.  Some wait for other calls, and must reserve nothing.

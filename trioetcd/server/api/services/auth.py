@@ -36,6 +36,7 @@ from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse
+from trioetcd.server.api.pipeline.response_sizes import size_of
 from trioetcd.wire.errors import (
     AuthFailed,
     EtcdError,
@@ -57,7 +58,6 @@ FORMATS_POLL_SECONDS = 0.05  # while other members have not reported their forma
 _PLAIN: dict[str, tuple[str, type[Message]]] = {
     "AuthEnable": ("auth_enable", etcdserverpb.AuthEnableRequest),
     "AuthDisable": ("auth_disable", etcdserverpb.AuthDisableRequest),
-    "UserGet": ("auth_user_get", etcdserverpb.AuthUserGetRequest),
     "UserList": ("auth_user_list", etcdserverpb.AuthUserListRequest),
     "UserDelete": ("auth_user_delete", etcdserverpb.AuthUserDeleteRequest),
     "UserGrantRole": ("auth_user_grant_role", etcdserverpb.AuthUserGrantRoleRequest),
@@ -117,6 +117,7 @@ class AuthService:
         for name, (entry, request) in _PLAIN.items():
             handler = partial(self._plain, tag_of(entry), request)
             self._dispatcher.register(registry, f"{_SERVICE}/{name}", handler)
+        self._dispatcher.register(registry, f"{_SERVICE}/UserGet", self.user_get)
         self._dispatcher.register(registry, f"{_SERVICE}/AuthStatus", self.status)
         registry.unary(f"{_SERVICE}/RoleGrantPermission", self.role_grant_permission)
         registry.unary(f"{_SERVICE}/UserAdd", self.user_add)
@@ -131,6 +132,11 @@ class AuthService:
     async def _propose(self, entry: str, payload: bytes, call: UnaryCall) -> bytes:
         revision, body = await self._proposals.propose(entry, payload, call.context)
         return self._header(revision) + body
+
+    def user_get(self, call: UnaryCall, batch: Batch) -> None:
+        user = self._store.users.get(parse(etcdserverpb.AuthUserGetRequest, call).name)
+        if self._dispatcher.admit(call, size_of(1 if user is None else 1 + len(user.roles))):
+            self._dispatcher.propose(tag_of("auth_user_get"), call.payload, 0, call, batch)
 
     def status(self, call: UnaryCall, batch: Batch) -> None:
         parse(etcdserverpb.AuthStatusRequest, call)
