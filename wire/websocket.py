@@ -15,6 +15,7 @@ from wsproto.frame_protocol import CloseReason
 from wsproto.utilities import LocalProtocolError, generate_accept_token
 
 READ_BYTES = 65536
+STEP_PIECES = 32  # frames, or chunks of a body, decoded before other tasks run: under 1 ms
 LINGER_SECONDS = 0.5  # for the client to read the last message and close
 VERSION = b"13"
 
@@ -33,6 +34,7 @@ class WebSocket:
         stream: trio.abc.Stream,
         receive: Callable[[int], Awaitable[bytes | bytearray]],
         send: Callable[[bytes], Awaitable[None]],
+        next_step: Callable[[], Awaitable[None]],
         initial: bytes,
         message_bytes: int,
     ) -> None:
@@ -40,6 +42,8 @@ class WebSocket:
         self._stream = stream
         self._receive_bytes = receive  # like the stream's `receive_some`
         self._send_bytes = send  # `ResponseSender.send`
+        self._next_step = next_step  # lets other tasks run
+        self._frames = 0  # received so far
         self._message_bytes = message_bytes
         self._connection = Connection(ConnectionType.SERVER, trailing_data=initial)
         self._message = bytearray()  # the parts received of an incomplete message
@@ -83,6 +87,9 @@ class WebSocket:
         """Return the next message, text or binary; None when the client has closed."""
         while True:
             for event in self._connection.events():
+                self._frames += 1
+                if not self._frames % STEP_PIECES:
+                    await self._next_step()
                 match event:
                     case Message():
                         data = event.data

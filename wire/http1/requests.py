@@ -14,9 +14,10 @@ from typing import NamedTuple
 
 import h11
 
-from trioetcd.wire.websocket import asks_for_websocket, header_options
+from trioetcd.wire.websocket import STEP_PIECES, asks_for_websocket, header_options
 
-HEADER_BYTES = 64 * 1024
+HEADER_BYTES, HEADER_LINES = 64 * 1024, 1000
+FRAMING_BYTES = 4096  # of a chunk's first line, or of the trailers, that always pass; Go's limit
 CACHED_HEAD_BYTES = 2048  # enough for a signed token
 
 _END_OF_HEAD = re.compile(rb"\n\r?\n")
@@ -60,11 +61,13 @@ class Head(NamedTuple):
 class RequestReader:
     """Call `read_head` until it returns a head, then `read_body` until it returns a body.
 
-    Both return None if they need more bytes in `buffer`, and raise BadRequest.
+    Both return None if they need more bytes in `buffer`, and raise BadRequest.  `read_body` also
+    returns None after STEP_PIECES chunks; then `is_paused` is set, and it needs no bytes.
     """
 
     def __init__(self, max_body_bytes: int) -> None:
         self.buffer = bytearray()
+        self.is_paused = False
         self._max_body_bytes = max_body_bytes
         self._searched = 0  # bytes of the buffer in which the head does not end
         self._chunks: h11.Connection | None = None  # decodes the current request's body
@@ -102,18 +105,23 @@ class RequestReader:
     def _read_chunks(self) -> bytes | None:
         chunks = self._chunks
         assert chunks is not None
-        if self.buffer:  # for h11, no bytes mean that the client has closed
-            chunks.receive_data(bytes(self.buffer))
-            self.buffer.clear()
-        while isinstance(event := _next_event(chunks), h11.Data):
+        self.is_paused = False
+        for _ in range(STEP_PIECES):
+            while (event := _next_event(chunks)) is h11.NEED_DATA:
+                if not self.buffer:
+                    return None
+                # h11 parses all trailers in one step, and limits only incomplete ones.
+                chunks.receive_data(bytes(self.buffer[:FRAMING_BYTES]))
+                del self.buffer[:FRAMING_BYTES]
+            if not isinstance(event, h11.Data):
+                self.buffer[:0] = chunks.trailing_data[0]
+                body, self._body, self._chunks = bytes(self._body), bytearray(), None
+                return body
             self._body += event.data
             if len(self._body) > self._max_body_bytes:
                 raise BodyTooLarge
-        if event is h11.NEED_DATA:
-            return None
-        self.buffer += chunks.trailing_data[0]
-        body, self._body, self._chunks = bytes(self._body), bytearray(), None
-        return body
+        self.is_paused = True
+        return None
 
 
 def _check_request_line(received: bytes | bytearray) -> None:
@@ -133,7 +141,7 @@ def _next_event(connection: h11.Connection) -> object:
 
 
 def _begin_request(head: bytes) -> tuple[h11.Connection, h11.Request]:
-    connection = h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES)
+    connection = h11.Connection(h11.SERVER, max_incomplete_event_size=FRAMING_BYTES)
     connection.receive_data(head)
     request = _next_event(connection)
     assert isinstance(request, h11.Request), "a complete head is a request or an error"
@@ -142,6 +150,8 @@ def _begin_request(head: bytes) -> tuple[h11.Connection, h11.Request]:
 
 def _parse_head(data: bytes) -> Head:
     _check_request_line(data)
+    if data.count(b"\n") > HEADER_LINES:
+        raise BadRequest(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE)
     connection, request = _begin_request(data)
     headers = tuple([(name.lower(), value) for name, value in request.headers.raw_items()])
     first = dict(reversed(headers))

@@ -221,12 +221,19 @@ class _Connection:
                 if is_waiting:
                     is_waiting = False
                     await writer.inform(HTTPStatus.CONTINUE)
-                if not await self._receive():
+                if reader.is_paused:
+                    await self._next_step()
+                elif not await self._receive():
                     raise BadRequest
         except BodyTooLarge:
             await self._refuse(self._request(head, b""))
             return None
         return self._request(head, body)
+
+    async def _next_step(self) -> None:
+        """Let other tasks run between two steps of decoding; a turn is not always a checkpoint."""
+        await trio.lowlevel.checkpoint()
+        await self._turn()
 
     async def _receive(self) -> bool:
         """Add bytes to the reader's buffer; False if the client has closed its half."""
@@ -288,6 +295,7 @@ class _Connection:
             self._stream,
             self._read,
             self._sender.send,
+            self._next_step,
             bytes(self._reader.buffer),
             self._body_bytes,
         )
