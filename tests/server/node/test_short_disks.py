@@ -113,6 +113,18 @@ async def test_the_alarm_ends_without_the_member_that_was_short(fate, autojump_c
         await assert_whole(cluster)
 
 
+@pytest.mark.parametrize("asks_leader", [False, True])
+async def test_a_removed_leader_hands_over_to_a_member_with_room(asks_leader, autojump_clock):
+    async with three_members() as cluster:
+        leader, *others = await with_limits(cluster)
+        short, other = sorted(others, key=lambda one: node_of(one).member_id)
+        await set_free([short], MIB)
+        async with node_of(leader if asks_leader else other).client() as client:
+            with trio.fail_after(0.5):
+                await client.cluster.remove(node_of(leader).member_id)
+        assert other.is_leader
+
+
 async def test_a_member_that_is_aside_returns_for_the_quorum(autojump_clock):
     async with three_members() as cluster:
         leader, other, short = await with_limits(cluster)

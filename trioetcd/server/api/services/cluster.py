@@ -190,8 +190,7 @@ class ClusterService:
     async def remove(self, member: NodeID, needed: Iterable[NodeID] = ()) -> None:
         """Remove a member, provided that one of `needed`, if any, stays.  Raises EtcdError."""
         self.check_removal(member)
-        if self._links.etcd_members:
-            await self._transfer_leadership_from(member)
+        await self._transfer_leadership_from(member)
         await self._change(ConfChange.removal(member, needed))
 
     def check_removal(self, member: NodeID) -> None:
@@ -207,19 +206,11 @@ class ClusterService:
     async def _transfer_leadership_from(self, leaving: NodeID) -> None:
         """Transfer the leadership away from a member that is about to be removed.
 
-        etcd members disconnect a removed leader at once and lose the proposals that they
-        have sent to it, so their clients would wait for the request timeout.
+        Members disconnect a removed leader at once.  They would miss its call for an election, and
+        lose the proposals that they have sent to it.  The removal proceeds if the transfer fails.
         """
         status = self._raft.status
-        if status.leader != leaving:
-            return
-        reached = [
-            voter.id
-            for voter in self._membership.voters
-            if voter.id == status.node_id or self._links.active_since(voter.id) is not None
-        ]
-        successor = next((member for member in reached if member != leaving), None)
-        if successor is None:
+        if status.leader != leaving or (successor := self._successor(leaving)) is None:
             return
         with (
             suppress(EtcdError, ActorStopped),
@@ -234,6 +225,17 @@ class ClusterService:
             self._links.send([request])
             while status.leader in (leaving, 0):  # noqa: ASYNC110 - there is no event for it
                 await trio.sleep(RETRY_SECONDS)
+
+    def _successor(self, leader: NodeID) -> NodeID | None:
+        """The connected voter that can take over soonest, as far as this member knows."""
+        voters = [voter.id for voter in self._membership.voters if voter.id != leader]
+        if self._raft.status.node_id in voters:
+            return self._raft.status.node_id
+        reached = [voter for voter in voters if self._links.active_since(voter) is not None]
+        fitness = {
+            peer: (one.has_room, one.match) for peer, one in self._raft_status().peers.items()
+        }
+        return max(reached, key=lambda voter: fitness.get(voter, (False, 0)), default=None)
 
     async def member_update(self, call: UnaryCall) -> bytes:
         request = parse(etcdserverpb.MemberUpdateRequest, call)
