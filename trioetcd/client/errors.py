@@ -27,6 +27,7 @@ from trioetcd.wire.errors import (
     Compacted,
     EtcdError,
     NoAnswer,
+    NotEnoughStartedMembers,
     PermissionDenied,
     Refused,
     Status,
@@ -50,7 +51,7 @@ UNDECIDED = {
 }
 
 # Errors with such a status that are raised before a write is proposed.
-UNPROPOSED = (*MEMBER_REFUSALS, TooManyRequests, UnhealthyCluster)
+UNPROPOSED = (*MEMBER_REFUSALS, NotEnoughStartedMembers, TooManyRequests, UnhealthyCluster)
 
 
 class NotApplied(Refused, NoAnswer):

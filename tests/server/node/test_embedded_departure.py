@@ -40,6 +40,49 @@ async def test_a_removed_member_ends_within_a_second(size: int, leads: bool, aut
             await client.put("a", "1")
 
 
+@pytest.mark.parametrize("size", [2, 3])
+@pytest.mark.parametrize("asks_leader", [False, True])
+async def test_a_removed_leader_hands_over_first(size: int, asks_leader: bool, autojump_clock):
+    """Once it is removed, the others may refuse the message that would start an election."""
+    async with application("abcde"[:size]) as app:
+        await trio.sleep(6)
+        old, other = app.nodes[app.leader], app.nodes[min(set(app.nodes) - {app.leader})]
+        term = other.parts.raft.status.term
+        async with (old if asks_leader else other).client() as client, trio.open_nursery() as tasks:
+            began = trio.current_time()
+            tasks.start_soon(client.cluster.remove, old.member_id)
+            await old.parts.removed.wait()
+            assert other.parts.raft.status.term == term + 1
+        async with other.client() as client:
+            await client.put("a", "1")
+        assert trio.current_time() - began < 0.5
+
+
+async def test_a_removed_leader_does_not_hand_over_to_a_member_that_is_down(autojump_clock):
+    async with application("abcd") as app:
+        await trio.sleep(6)
+        old = app.nodes[app.leader]
+        await app.stop(min(set(app.nodes) - {app.leader}, key=lambda one: app.nodes[one].member_id))
+        async with old.client() as client:
+            with trio.fail_after(0.5):
+                await client.cluster.remove(old.member_id)
+        assert app.nodes[app.leader] is not old
+
+
+@pytest.mark.parametrize("size", [1, 3])
+async def test_a_refused_removal_leaves_the_leadership_where_it_is(size: int, autojump_clock):
+    async with application("abc"[:size]) as app:
+        await trio.sleep(6)
+        await app.stop(*sorted(set(app.nodes) - {app.leader})[:1])
+        leader = app.nodes[app.leader]
+        term = leader.parts.raft.status.term
+        async with leader.client() as client:
+            with pytest.raises((errors.UnhealthyCluster, errors.NotEnoughStartedMembers)):
+                await client.cluster.remove(leader.member_id)
+        await trio.sleep(1)
+        assert leader.parts.raft.status.leading_term == term
+
+
 async def test_a_call_that_fails_for_the_removal_is_reported_as_the_removal(autojump_clock):
     async def write(node):
         async with node.client() as client:
