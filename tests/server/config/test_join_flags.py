@@ -65,3 +65,9 @@ def test_a_password_in_a_flag_that_is_logged_is_refused(flag):
     with pytest.raises(ConfigError, match="ETCD_JOIN_PASSWORD") as refusal:
         settings(flag)
     assert "secret" not in str(refusal.value)
+
+
+@pytest.mark.parametrize("separator", [" ", ";", "\n"])
+def test_urls_without_commas_get_advice_for_the_command_line(separator):
+    with pytest.raises(ConfigError, match="--join by commas"):
+        settings(ETCD_JOIN=separator.join(URLS))

@@ -97,6 +97,8 @@ def _check_join(given: Given) -> None:
             "--join and --join-user take no password: give the name in --join-user, and the "
             "password in ETCD_JOIN_PASSWORD or --join-password"
         )
+    if any(url.count("://") > 1 or "," in url for url in given.get("join")):
+        raise ConfigError("separate the URLs of --join by commas, or list each by itself in a file")
     if bool(given.get("join-cert")) != bool(given.get("join-key")):
         raise ConfigError("both --join-cert and --join-key must be set")
     if given.get("replica") and not (given.get("join") or given.get("founders")):
