@@ -164,7 +164,8 @@ def _parse_proxy(url: str) -> tuple[Address, bytes]:
         port = parts.port
     except ValueError:
         raise ValueError(form) from None
-    if parts.scheme not in _PORTS or not parts.hostname or "@" in parts.path + parts.fragment:
+    is_password_cut = "@" in parts.path + parts.query + parts.fragment
+    if parts.scheme not in _PORTS or not parts.hostname or is_password_cut:
         raise ValueError(form)
     address = Address(parts.hostname, port or _PORTS[parts.scheme])
     if parts.username is None:

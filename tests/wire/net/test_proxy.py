@@ -92,7 +92,9 @@ async def test_which_servers_are_reached_directly(url: str, no_proxy: str, is_di
 
 
 @pytest.mark.parametrize(
-    "value", ["socks5://a:secret@p:1", "http://a:secret@p:x", "http://", "https://a:secret@p:1"]
+    "value",
+    ["socks5://a:secret@p:1", "http://a:secret@p:x", "http://", "https://a:secret@p:1"]
+    + [f"http://a:1{mark}secret@p:1" for mark in "/?#"],
 )
 async def test_an_unusable_proxy_is_named_without_its_password(value: str):
     with pytest.raises(NetworkError, match="HTTPS_PROXY") as failure:
