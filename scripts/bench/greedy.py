@@ -28,7 +28,7 @@ from trioetcd.wire.pb import etcdserverpb as pb
 
 HEADLINE = (
     "a modest client's milliseconds, median / 99th percentile; a greedy client's calls a second,"
-    " and their ratio to those that it makes alone"
+    " and the ratio of the bytes that it receives to those that it receives alone"
 )
 PAUSE = 0.005  # between two rounds of the modest client's calls
 KEYS, LEASES, TTL = 20_000, 5000, 5
@@ -44,6 +44,13 @@ class Load(NamedTuple):
     flags: Sequence[str] = ()  # for h2load
     max_seconds: float = 3600.0
     has_user: bool = False
+
+
+class Result(NamedTuple):
+    """What the greedy client has achieved.  Bytes also count long responses that are unfinished."""
+
+    calls_per_second: float
+    received_bytes: int
 
 
 def loads() -> dict[str, Load | None]:
@@ -119,11 +126,11 @@ async def _grant_leases(channel: Channel) -> None:
 
 
 @contextmanager
-def _running(load: Load | None, port: int, seconds: float, token: str) -> Iterator[list[float]]:
-    """Run the greedy client; afterwards the list has its rate."""
-    rate: list[float] = []
+def _running(load: Load | None, port: int, seconds: float, token: str) -> Iterator[list[Result]]:
+    """Run the greedy client; afterwards the list has its result."""
+    result: list[Result] = []
     if load is None:
-        yield rate
+        yield result
         return
     with tempfile.NamedTemporaryFile() as body:
         command = ["h2load", "-D", f"{1000 * seconds:.0f}ms", "-m", str(load.in_flight)]
@@ -139,13 +146,14 @@ def _running(load: Load | None, port: int, seconds: float, token: str) -> Iterat
         body.flush()
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
             try:
-                yield rate
-                found = re.search(r"([\d.]+) req/s", process.communicate(timeout=60)[0])
+                yield result
+                output = process.communicate(timeout=60)[0]
             finally:
                 process.kill()
+        found = re.search(r"([\d.]+) req/s.*\((\d+)\) total", output, re.DOTALL)
         if found is None or process.returncode:
             raise SystemExit(f"h2load has failed, with status {process.returncode}")
-        rate.append(float(found[1]))
+        result.append(Result(float(found[1]), int(found[2])))
 
 
 async def _measure(load: Load | None, greedy_port: int, seconds: float, channel: Channel) -> None:
@@ -175,7 +183,7 @@ async def _measure(load: Load | None, greedy_port: int, seconds: float, channel:
     }
     took: dict[str, list[float]] = {kind: [] for kind in calls}
     failed = 0
-    with _running(load, greedy_port, seconds, greedy_token) as rate:
+    with _running(load, greedy_port, seconds, greedy_token) as shared:
         end = trio.current_time() + seconds
         while trio.current_time() < end:
             for kind, (method, request) in calls.items():
@@ -191,8 +199,9 @@ async def _measure(load: Load | None, greedy_port: int, seconds: float, channel:
         f"{kind} {found[len(found) // 2]:6.1f} {found[int(0.99 * len(found))]:7.1f}"
         for kind, found in zip(took, map(sorted, took.values()), strict=True)
     ]
-    shown += [f"{one:8,.0f}/s" for one in rate]
-    shown += [f"{rate[0] / alone[0]:.2f} of alone"] if any(alone) else []
+    shown += [f"{one.calls_per_second:8,.0f}/s" for one in shared]
+    if alone and alone[0].calls_per_second:
+        shown.append(f"{shared[0].received_bytes / alone[0].received_bytes:.2f} of alone")
     shown += [f"{failed} failed"] * (failed > 0) + ["lease lost"] * (last.TTL <= 0)
     shown += ["election"] * (last.header.raft_term != lease.header.raft_term)
     print("   ".join(shown), flush=True)
