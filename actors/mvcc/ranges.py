@@ -96,9 +96,12 @@ def _wants_last_keys(request: _Range) -> bool:
     return is_reversed and request.limit > 0 and not has_filters(request)
 
 
-def _are_unchanged(records: list[Record], revision: int) -> bool:
-    """Return whether all these keys are alive, and as they were at `revision`."""
-    return max(records, default=(0,))[0] <= revision and all(map(itemgetter(3), records))
+def _are_unchanged(
+    index: KeyIndex, keys: list[bytes], records: list[Record], revision: int
+) -> bool:
+    """Return whether all of a result of `all_keys` are alive, and as they were at `revision`."""
+    are_alive = not keys or index.count(keys[0], keys[-1] + b"\0") == len(keys)
+    return are_alive and max(map(itemgetter(0), records), default=0) <= revision
 
 
 def revisions_at(index: KeyIndex, revision: int, keys: list[bytes]) -> list[KeyRevision]:
@@ -260,7 +263,7 @@ class RangeCursor:
         else:
             examined = index.all_keys(self._start, self._stop, keys, self.revision)
         records = index.records(examined)
-        if is_current or _are_unchanged(records, self.revision):
+        if is_current or _are_unchanged(index, examined, records, self.revision):
             found = len(examined)
             if not self._count_only:
                 self._unread = response.add_from_index(examined, records)
