@@ -8,6 +8,7 @@ state it began with, whatever is written meanwhile.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import count as counted
 from typing import TypeVar
@@ -307,7 +308,7 @@ class TxnCursor:
         readable = [each for each in revisions if each > 0 and store.compact_revision <= each]
         self.revision = min([self.current, *readable])
         self.size = NO_LIMIT  # upper bound of the keys that it reads
-        self.body = b""  # the response without its header
+        self._pieces: list[bytes] = []  # of the response without its header
         self._work = self._read(store, _StoreAtRevision(store), request)
         self._pin = store.pins.pin(self.revision)
         self.is_complete = False
@@ -335,24 +336,29 @@ class TxnCursor:
             raise
         return True
 
+    @property
+    def body(self) -> bytes:
+        """The response without its header."""
+        return b"".join(self._pieces)
+
     def pieces(self, header: bytes) -> list[bytes]:
         """Return the response in pieces, to be sent without joining them."""
-        return [header, self.body]
+        return [header, *self._pieces]
 
     def _read(
         self, store: Store, snapshot: _StoreAtRevision, request: etcdserverpb.TxnRequest
     ) -> Slices[None]:
         path, lookups = yield from _choose(store, snapshot, request)
-        cursors = [RangeCursor(subrequest, snapshot) for _, subrequest in path[1]]
+        cursors = deque(RangeCursor(subrequest, snapshot) for _, subrequest in path[1])
         self.size = sum(cursor.size for cursor in cursors)
         pieces, reader = [SUCCEEDED] if path[0] else [], _RangeReader()
-        for step, cursor in zip(path[1], cursors, strict=True):
-            done = _CompletedOperation(store, 0, (yield from reader.read(cursor)))
+        for step in path[1]:  # a cursor is dropped once it is read, and with it a copy of its rows
+            done = _CompletedOperation(store, 0, (yield from reader.read(cursors.popleft())))
             execute(done, (False, [step]), self.current, pieces, _CompletedOperation.read)
         if reader.has_skipped:
             raise Refused(Status.RESOURCE_EXHAUSTED, f"etcdserver: {_TOO_LARGE}")
-        count_operations(store.counts, lookups, len(cursors), is_read=True)
-        self.body = b"".join(pieces)
+        count_operations(store.counts, lookups, len(path[1]), is_read=True)
+        self._pieces = pieces
 
 
 Cursor = RangeCursor | TxnCursor
