@@ -220,7 +220,7 @@ class BackendActor:
         return _OpenSnapshot(self)
 
     async def read_ahead(self) -> None:
-        """Have the worker read the database into memory."""
+        """Have the worker fill the page cache, so that the event loop waits for no disk read."""
         offset = 0
         while await self.inbox.call(ReadAhead(offset)):
             offset += READ_AHEAD_BYTES

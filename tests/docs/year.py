@@ -28,14 +28,14 @@ PROCEDURES = (
     "members.md#Change the leader",
     "../certificates.md#Renew",
     "../certificates.md#Replace the CA",
-    "backup.md#Save",
+    "backup.md#Save a snapshot",
     "backup.md#Look at the past",
     "space.md#Keep it from filling",
     "upgrade.md",
 )
 FIRST = (
-    *("install.md", "backup.md#Save", "backup.md#Every hour", "users.md"),
-    *("backup.md#Back up continuously", "backup.md#Save"),
+    *("install.md", "backup.md#Save a snapshot", "backup.md#A snapshot every hour", "users.md"),
+    *("backup.md#Back up continuously", "backup.md#Save a snapshot"),
 )
 LAST = "../../tests/docs/pages/end_of_the_year.md"
 
