@@ -13,7 +13,7 @@ from tests.cli.ctl.terminal import URL, Terminal
 from tests.cli.ctl.test_diagnosis import GOOD, NOW, cluster, member
 from trioetcd import NodeSettings, open_node
 from trioetcd.cli.ctl.doctor.diagnosis import diagnose
-from trioetcd.cli.ctl.doctor.findings import Severity
+from trioetcd.cli.ctl.doctor.findings import Severity, grouped
 from trioetcd.wire.errors import MemberDamaged
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -34,6 +34,13 @@ def test_the_trouble_of_a_replica_is_one_warning(replica, words):
     found = diagnose(replace(cluster(), replicas=[replica]), [], NOW)
     expected = [(Severity.WARNING, f"the replica m4 {words}")] if words else []
     assert [(one.severity, one.what) for one in found] == expected
+
+
+def test_the_same_trouble_of_two_replicas_is_one_sentence():
+    down = [replace(member(number), status=None, error="refused") for number in (4, 5)]
+    [found] = grouped(diagnose(replace(cluster(), replicas=down), [], NOW))
+    assert found.what == "the replicas m4, m5 do not answer"
+    assert [line.split()[2] for line in found.fix[::2]] == ["m4", "m5"]
 
 
 async def test_replicas_with_and_without_a_client_port_are_shown_with_their_lag(autojump_clock):

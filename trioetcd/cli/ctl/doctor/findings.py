@@ -50,6 +50,7 @@ class Finding:
 
 _PLURALS = {" is a learner": " are learners", " is ": " are ", " has ": " have ", " does ": " do "}
 _PLURALS |= {" knows ": " know ", " was ": " were "}
+_SUBJECTS = {"": "", "the replica ": "the replicas "}  # the words before a name that is the subject
 
 
 def grouped(findings: Sequence[Finding]) -> list[Finding]:
@@ -65,9 +66,9 @@ def _merged(group: list[Finding]) -> Finding:
     group = sorted(group, key=lambda finding: finding.member)
     first = group[0]
     before, after = first.around
-    verb = next((one for one in _PLURALS if not before and after.startswith(one)), "")
+    verb = next((one for one in _PLURALS if before in _SUBJECTS and after.startswith(one)), "")
     names = ", ".join(dict.fromkeys(finding.member for finding in group))
-    what = before + names + _PLURALS.get(verb, "") + after.removeprefix(verb)
+    what = _SUBJECTS.get(before, before) + names + _PLURALS.get(verb, "") + after.removeprefix(verb)
     evidence = "; ".join(f"{finding.member}: {finding.evidence}" for finding in group)
     if all(finding.evidence == first.evidence for finding in group):
         evidence = first.evidence

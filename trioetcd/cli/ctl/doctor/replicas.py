@@ -22,10 +22,10 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
     """What is wrong, the evidence, and the lines of the fix; empty if all is well."""
     seconds = one.metrics.number("trioetcd_replica_lag_seconds") if one.metrics else 0.0
     lag = lag_of(one) + (f", {seconds:.1f} s" if seconds else "")
-    remove = f"#   trioetcd ctl member remove {one.member_id:x}"
     if one.error:
-        fix = "# start it again; if it is gone for good:", remove
-        return "does not answer", f"{one.error}; {lag}", *fix
+        remove = f"#   trioetcd ctl member remove {one.member_id:x}"
+        fix = f"# start {name_of(one)} again; if it is gone for good:", remove
+        return "does not answer", f"{one.error}, {lag}", *fix
     if one.status is not None and not one.status.leader and facts.has_leader:
         return "is cut off", lag, "# it serves old data to serializable reads: look at its network"
     if (one.lag or 0) > BEHIND_ENTRIES or seconds > BEHIND_SECONDS:

@@ -8,6 +8,7 @@ from itertools import product
 
 import trio
 
+from trioetcd.actors.cluster.member import Member
 from trioetcd.cli.ctl.endpoints import members, reason_of, status_of
 from trioetcd.cli.ctl.member_http import fetch_page, unreachable_reason
 from trioetcd.cli.ctl.monitor.client_stats import ClientStats, clients_of
@@ -16,7 +17,6 @@ from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import Compacted, EtcdError, LogIncomplete, MemberDamaged, OtherHistory
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.replica_ids import has_replica_mark
 
 PROBE_KEY = b"\0trioetcd ctl: nobody's key"
 GO = "etcd_server_go_version"  # a metric that only etcd has
@@ -120,7 +120,7 @@ async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFact
     named, apart = await _named(session, facts)
     places = []
     for member in listed:
-        if member.isLearner and has_replica_mark(member.ID):
+        if Member.from_message(member).is_replica:
             endpoint = named.get(member.ID, next(iter(member.clientURLs), ""))
             name = member.name or ", ".join(member.peerURLs)
             facts.replicas.append(MemberFacts(endpoint, member.ID, name, is_learner=True))
