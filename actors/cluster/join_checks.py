@@ -40,7 +40,7 @@ def predecessors(members: Sequence[Member], own: Member, *, replace: bool) -> li
     """
     found = []
     for member in members:
-        has_name, has_url = member.name == own.name, _share_url(member, own)
+        has_name, has_url = member.name == own.name, share_url(member.peer_urls, own.peer_urls)
         has_either, has_both = has_name or has_url, has_name and has_url
         is_former_self = has_either if member.is_replica else has_both and member.is_learner
         if not member.is_started:
@@ -81,11 +81,10 @@ def awaited_voter(members: Sequence[Member], own: Member) -> Member | None:
     includes the other voter, which remembers all votes and entries.
     """
     voters = [member for member in members if not member.is_learner]
-    awaited = [voter for voter in voters if not voter.is_started and _share_url(voter, own)]
+    unstarted = [voter for voter in voters if not voter.is_started]
+    awaited = [voter for voter in unstarted if share_url(voter.peer_urls, own.peer_urls)]
     return awaited[0] if len(voters) == 2 and len(awaited) == 1 else None
 
 
-def _share_url(one: Member, other: Member) -> bool:
-    return not set(map(canonical_url, one.peer_urls)).isdisjoint(
-        map(canonical_url, other.peer_urls)
-    )
+def share_url(urls: Collection[str], others: Collection[str]) -> bool:
+    return not set(map(canonical_url, urls)).isdisjoint(map(canonical_url, others))

@@ -8,6 +8,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -26,10 +27,11 @@ from trioetcd.actors.cluster.versions import QUOTAS
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.memory_disk import MemoryDisk
-from trioetcd.server.node.node import Node
+from trioetcd.server.node.node import Node, StartError
+from trioetcd.server.node.storage import departure
 from trioetcd.server.peer import snapshots
 from trioetcd.testing.network import Route
-from trioetcd.testing.trace import TraceLog
+from trioetcd.testing.trace import Trace, TraceLog
 from trioetcd.wire.errors import NoLeader, NotSupportedForLearner
 from trioetcd.wire.http import HTTPRequest
 
@@ -54,16 +56,18 @@ async def replicas(cluster: Cluster, *names: str, **more) -> list[FaultyMember]:
 
 
 @asynccontextmanager
-async def embedded(cluster: Cluster, name: str, port: int = 2380, **more) -> AsyncIterator[Node]:
+async def embedded(
+    cluster: Cluster, name: str, port: int = 2380, disk: MemoryDisk | None = None, **more
+) -> AsyncIterator[Node]:
     """A replica inside an application, in memory unless it is given a `disk`."""
     urls = {"peer_urls": (f"http://app:{port}",), "client_urls": NodeSettings.client_urls}
     async with open_node(
-        settings_of(cluster, name, **urls),
+        settings_of(cluster, name, **urls, **more),
         log=TraceLog(cluster.trace, name),
         rng=cluster.generator(),
         network=cluster.network.host("app"),
         password_worker=InlineWorker(),
-        **more,
+        disk=disk,
     ) as node:
         yield node
 
@@ -411,6 +415,68 @@ def test_the_directory_of_a_replica_that_has_left_starts_again():
     run_scenario(play, members=1)
 
 
+async def abandoned(cluster: Cluster, **more) -> tuple[MemoryDisk, int]:
+    """The disk and the id of an embedded replica that has failed to leave."""
+    disk = MemoryDisk()
+    async with embedded(cluster, "app", disk=disk, **more) as node:
+        cluster.network.cut(["app"], ["m1"])
+    await trio.sleep(30)  # or its request to leave would still arrive
+    cluster.network.heal()
+    return disk, node.member_id
+
+
+@pytest.mark.parametrize("event", ["none", "moved", "updated", "replaced", "removed"])
+def test_the_directory_of_an_embedded_replica_starts_again_whatever_became_of_its_place(event):
+    async def play(cluster: Cluster) -> None:
+        disk, earlier = await abandoned(cluster)
+        port = 7000 if event in ("moved", "updated") else 2380
+        async with library(cluster, cluster.voters[0]) as client:
+            if event == "updated":
+                await client.cluster.update(earlier, "http://app:7000")
+            elif event == "replaced":
+                async with embedded(cluster, "app", 7001):
+                    pass
+            elif event == "removed":
+                async with embedded(cluster, "app", disk=disk):
+                    await client.cluster.remove(earlier)
+                    await trio.sleep(0.3)
+            await client.put("a", "new")
+        with trio.fail_after(10):
+            async with embedded(cluster, "app", port, disk=disk) as node, node.client() as local:
+                assert (await local.get("a", serializable=True)).text == "new"
+                assert (node.member_id == earlier) == (event in ("none", "updated"))
+                assert await roles(cluster) == ["app*", "m1"]
+
+    run_scenario(play, members=1)
+
+
+def test_an_embedded_replica_keeps_its_data_from_a_cluster_that_was_founded_again():
+    async def play(cluster: Cluster) -> None:
+        disk, _ = await abandoned(cluster)
+        [voter] = cluster.voters
+        await kill(voter)
+        voter.replace_disk(voter.settings)
+        assert await outcome(voter) == ""
+        cluster.observer._members = []
+        for _ in range(2):
+            with pytest.raises(StartError, match="does not know this replica"), trio.fail_after(20):
+                async with embedded(cluster, "app", disk=disk):
+                    pass
+
+    run_scenario(play, members=1)
+
+
+def test_a_departure_that_cannot_be_recorded_is_logged(monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        lines = []
+        async with embedded(cluster, "app") as node:
+            monkeypatch.setattr(departure, "write_file", Mock(side_effect=OSError("disk full")))
+            node.log = TraceLog(Trace(lines.append), "app")
+        assert "failed to record that this replica has left error=disk full" in lines[-1]
+
+    run_scenario(play, members=1)
+
+
 def test_a_replica_that_is_cut_off_exits_soon_and_is_replaced_by_its_next_startup():
     async def play(cluster: Cluster) -> None:
         async with embedded(cluster, "app"):
@@ -426,12 +492,14 @@ def test_a_replica_that_is_cut_off_exits_soon_and_is_replaced_by_its_next_startu
     run_scenario(play, members=1)
 
 
-def test_a_replica_joins_through_founders():
+def test_replicas_join_and_move_through_founders():
     founders = {"m1": ("http://m1:2380",)}
 
     async def play(cluster: Cluster) -> None:
         await replicas(cluster, "r1", join=())
-        assert await roles(cluster) == ["m1", "r1*"]
+        disk, _ = await abandoned(cluster, join=())
+        async with embedded(cluster, "app", 7000, disk=disk, join=()):
+            assert await roles(cluster) == ["app*", "m1", "r1*"]
 
     run_scenario(play, members=1, founders=founders, initial_cluster={})
 

@@ -6,7 +6,7 @@ Source: etcd server/etcdserver/bootstrap.go (bootstrapNewClusterNoWAL), cluster_
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 
 import trio
@@ -29,7 +29,7 @@ from trioetcd.server.peer.join import (
     find_cluster,
     started_member,
 )
-from trioetcd.server.peer.lobby import Lobby, Sighting
+from trioetcd.server.peer.lobby import Lobby
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
@@ -101,7 +101,8 @@ async def wait_in_lobby(
                     "members of a running cluster call this one, which has no data: correct "
                     "--data-dir, or give --join and --replace instead of founding a second cluster"
                 )
-            joining = _with_members_to_join(settings, seams, seen)
+            members = [member for one in seen for member in one.members]
+            joining = _with_members_to_join(settings, seams, members)
             try:
                 return joining, await join(joining)
             except StartError as error:
@@ -112,9 +113,9 @@ async def wait_in_lobby(
 
 
 def _with_members_to_join(
-    settings: NodeSettings, seams: Seams, seen: list[Sighting]
+    settings: NodeSettings, seams: Seams, members: Iterable[Member]
 ) -> NodeSettings:
-    voters = [member for one in seen for member in one.members if not member.is_learner]
+    voters = [member for member in members if not member.is_learner]
     urls = {
         url: None for voter in voters for url in voter.peer_urls if url not in settings.peer_urls
     }
@@ -239,6 +240,33 @@ async def require_contact(parts: Components, seams: Seams, log: Log) -> None:
         )
 
 
+async def require_place(parts: Components, seams: Seams, log: Log) -> None:
+    """Wait until the leader calls a replica with data; remove it if the leader calls elsewhere.
+
+    Raises:
+        StartError: the cluster has no record of it.  Its data may then be the last copy.
+    """
+    from trioetcd.server.node.join_request import vacate_if_moved
+
+    settings, is_listed = parts.settings, True
+    if not settings.join:
+        settings = _with_members_to_join(settings, seams, parts.membership.voters)
+    # A removal cancels this wait.
+    while not await _finds_leader(parts, log, parts.links.timeouts.connect):
+        if not is_listed:
+            raise StartError(
+                f"the cluster at {','.join(settings.join)} does not know this replica: it was "
+                "restored or founded again, or is another one; to join it, delete the data "
+                f"directory {settings.data_dir}"
+            )
+        try:
+            is_listed = await vacate_if_moved(settings, seams, parts.member_id)
+        except (CannotJoin, EtcdError) as error:
+            log.warning("failed to check this replica's place", error=str(error))
+        for peer in () if is_listed else parts.links.peers:
+            parts.links.reconnect(peer)  # an idle stream would not report a removal
+
+
 async def publish(parts: Components, log: Log) -> None:
     """Propose this member's name and client URLs until they are applied; then it has joined."""
     settings = parts.settings
@@ -304,15 +332,20 @@ async def promote_if_due(
 
 async def _wait_for_leader(parts: Components, log: Log) -> None:
     """Wait for a leader.  A new member has none until another member calls it."""
-    while True:
-        with trio.move_on_after(LEADERLESS_SECONDS):
-            await parts.raft.wait_leader()
-            return
-        log.warning(
-            "no leader yet: most members must run, and reach this one at its peer URLs",
-            advertise_peer_urls=list(parts.settings.peer_urls),
-            waiting_for=missing_voters(parts),
-        )
+    while not await _finds_leader(parts, log, LEADERLESS_SECONDS):
+        pass
+
+
+async def _finds_leader(parts: Components, log: Log, seconds: float) -> bool:
+    with trio.move_on_after(seconds):
+        await parts.raft.wait_leader()
+        return True
+    log.warning(
+        "no leader yet: most members must run, and reach this one at its peer URLs",
+        advertise_peer_urls=list(parts.settings.peer_urls),
+        waiting_for=missing_voters(parts),
+    )
+    return False
 
 
 def missing_voters(parts: Components) -> str:

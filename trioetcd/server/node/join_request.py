@@ -19,6 +19,7 @@ from trioetcd.actors.cluster.join_checks import (
     check_peer_urls,
     displaced_replicas,
     predecessors,
+    share_url,
 )
 from trioetcd.actors.cluster.member import Member
 from trioetcd.client.client import Client, open_client
@@ -84,6 +85,21 @@ async def withdraw(settings: NodeSettings, seams: Seams, log: Log, member_id: in
             await client.with_timeout(settings.request_timeout).cluster.remove(member_id)
         except EtcdError as error:
             log.warning("failed to remove this learner; the next join will", error=str(error))
+
+
+async def vacate_if_moved(settings: NodeSettings, seams: Seams, member_id: int) -> bool:
+    """Remove this replica if it is listed with other peer URLs; return whether it stays listed.
+
+    Raises:
+        CannotJoin, EtcdError
+    """
+    async with _open_client(settings, seams) as client:
+        cluster = client.with_timeout(settings.request_timeout).cluster
+        own = next((one for one in await cluster.members() if one.id == member_id), None)
+        if own and own.is_replica and not share_url(own.peer_urls, settings.peer_urls):
+            await cluster.remove(member_id)
+            return False
+        return own is not None
 
 
 @asynccontextmanager

@@ -56,6 +56,7 @@ from trioetcd.server.node.join import (
     publish,
     request_place,
     require_contact,
+    require_place,
     uses_lobby,
     wait_in_lobby,
 )
@@ -170,8 +171,7 @@ class Node:
                 if not self._is_leaving:
                     self.log.warning("this replica failed to leave; its next startup replaces it")
             if parts.settings.replica and self._is_leaving:
-                with suppress(OSError):  # the next startup then asks to delete the directory
-                    record_departure(parts.settings, parts.disk)
+                record_departure(parts.settings, parts.disk, self.log)
 
     async def _try_to_leave(self, deadline: float) -> bool:
         """Return whether this member is removed.  Raises EtcdError after the deadline."""
@@ -249,7 +249,7 @@ class Node:
         timeout, had_leader = parts.settings.election_timeout, bool(parts.raft.status.leader)
         pause = min(FAREWELL_SECONDS, timeout / 2)  # too short to lose the leadership by silence
         await trio.sleep(pause)
-        if parts.raft.status.is_leader or not had_leader:
+        if parts.raft.status.is_leader or not (had_leader or parts.is_replica):
             await trio.sleep(FAREWELL_TIMEOUTS * timeout - pause)
         say("the data-dir used by this member must be removed")
         self.end_block(self.why_removed)
@@ -365,18 +365,19 @@ async def open_node(
         is_embedded = serve_early is None
         if settings.replica and is_embedded and settings.client_urls == NodeSettings.client_urls:
             settings = replace(settings, client_urls=())  # it has no port for clients
+        start = partial(
+            start_node,
+            settings,
+            open_engine=partial(open_engine, settings) if engine is None else lambda _: engine,
+            log=log,
+            tls=between,
+            serve_early=serve_early,
+            serve_lobby=serve_lobby,
+            built=built,
+        )
         async with (
             real_seams(settings, network, between.client, disk, password_worker, rng) as seams,
-            start_node(
-                settings,
-                seams,
-                partial(open_engine, settings) if engine is None else lambda _: engine,
-                log=log,
-                tls=between,
-                serve_early=serve_early,
-                serve_lobby=serve_lobby,
-                built=built,
-            ) as node,
+            _again_if_displaced(partial(start, seams)) as node,
             node.leaving_if_replica() if is_embedded else nullcontext(),
             accepting(node, places, certificate),
             handing_over(node),
@@ -388,6 +389,22 @@ async def open_node(
             while is_embedded and gate.damage and gate.refusal is LogIncomplete:
                 await gate.damage_changed.wait()
             yield node
+
+
+class _Displaced(StartError):
+    """An embedded replica has lost its place in the cluster, and has given up its data."""
+
+
+@asynccontextmanager
+async def _again_if_displaced(
+    start: Callable[[], AbstractAsyncContextManager[Node]],
+) -> AsyncIterator[Node]:
+    async with AsyncExitStack() as stack:
+        try:
+            node = await stack.enter_async_context(start())
+        except _Displaced:
+            node = await stack.enter_async_context(start())
+        yield node
 
 
 def _certificate(tls: TLSSettings | None, log: Log) -> ServerTLS | None:
@@ -472,7 +489,9 @@ async def start_node(
             if serve_early is not None:
                 await serve_early(node, nursery)
             await nursery.start(node.run)
-            enter = partial(_enter_cluster, node, seams, is_joining)
+            enter = partial(
+                _enter_cluster, node, seams, is_joining, is_embedded=serve_early is None
+            )
             if not await _unless_refusing(node, enter):
                 nursery.start_soon(enter)  # the ports open, to tell clients and probes the reason
             async with handing_over(node):
@@ -505,10 +524,14 @@ async def _unless_refusing(node: Node, work: Callable[[], Awaitable[None]]) -> b
     return not scope.cancelled_caught
 
 
-async def _enter_cluster(node: Node, seams: Seams, is_joining: bool) -> None:
+async def _enter_cluster(node: Node, seams: Seams, is_joining: bool, *, is_embedded: bool) -> None:
     """The last steps of a startup.  Raises StartError."""
     parts, log = node.parts, node.log
-    async with _unless_removed(node):
+    may_rejoin = is_embedded and parts.settings.replica and not is_joining
+    may_rejoin &= parts.peer_filter.standing().is_replica
+    async with _unless_removed(node, may_rejoin=may_rejoin):
+        if may_rejoin:
+            await require_place(parts, seams, log)
         await parts.gate.until_undamaged()
         await node.defragment_at_start()
         if parts.settings.check_initially:
@@ -555,13 +578,15 @@ async def _named(node: Node) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _unless_removed(node: Node) -> AsyncIterator[None]:
+async def _unless_removed(node: Node, *, may_rejoin: bool) -> AsyncIterator[None]:
     """Cancel the block, and raise StartError, if the member ends because it was removed."""
     async with background_tasks() as nursery:
         nursery.start_soon(_cancel_when, node.stopped, nursery.cancel_scope)
         yield
     if node.stopped.is_set():
-        raise StartError(node.why_removed)
+        if may_rejoin:
+            record_departure(node.parts.settings, node.parts.disk, node.log)
+        raise (_Displaced if may_rejoin else StartError)(node.why_removed)
 
 
 async def _check(node: Node) -> None:

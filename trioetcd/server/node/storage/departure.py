@@ -1,7 +1,7 @@
 """The data directory of a replica that has left its cluster: the next startup empties it.
 
-Only a replica that has left by itself discards its data.  One that was removed keeps them, since
-after a disaster they may be the newest copy.
+An embedded replica discards its data only if its own cluster has recorded its removal.  A cluster
+that merely does not list it may have lost them, and they may be the last copy.
 """
 
 from __future__ import annotations
@@ -10,14 +10,17 @@ from trioetcd.actors.wal.disk import DataDirLocked, Disk, write_file
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.storage.log_damage import Paths
 from trioetcd.server.node.storage.recovery import StartError, describe_os_error
+from trioetcd.wire.support.log import Log
 
 LEFT = "left"  # an empty file in `member`
 
 
-def record_departure(settings: NodeSettings, disk: Disk) -> None:
-    """Raises OSError."""
+def record_departure(settings: NodeSettings, disk: Disk, log: Log) -> None:
     path = f"{Paths.of(settings).member}/{LEFT}"
-    write_file(disk, path, f"{path}.tmp", [])
+    try:
+        write_file(disk, path, f"{path}.tmp", [])
+    except OSError as error:  # the next startup learns of the removal from the cluster
+        log.warning("failed to record that this replica has left", error=str(error))
 
 
 def discard_if_departed(settings: NodeSettings, disk: Disk) -> None:
