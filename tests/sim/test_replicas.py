@@ -466,6 +466,20 @@ def test_an_embedded_replica_keeps_its_data_from_a_cluster_that_was_founded_agai
     run_scenario(play, members=1)
 
 
+def test_a_sole_voter_without_data_names_its_replica_as_the_way_out():
+    async def play(cluster: Cluster) -> None:
+        [replica] = await replicas(cluster, "r1")
+        [voter] = cluster.voters
+        await kill(voter)
+        voter.replace_disk(voter.settings)
+        assert await outcome(voter) == ""
+        advice = voter.node.parts.gate.damage
+        assert f"only replicas respond ({replica.node.member_id:x})" in advice
+        assert "--force-new-cluster" in advice
+
+    run_scenario(play, members=1)
+
+
 def test_a_departure_that_cannot_be_recorded_is_logged(monkeypatch):
     async def play(cluster: Cluster) -> None:
         lines = []

@@ -224,6 +224,9 @@ def _awaited(
     responses: Mapping[NodeID, Standing | EtcdError], standings: Mapping[NodeID, Standing]
 ) -> str:
     """Name the members that cannot take part in an election, and why."""
+    # Without its data this member does not know which of its callers are replicas.
+    replicas = [peer for peer, standing in standings.items() if standing.is_replica]
+    responses = {peer: response for peer, response in responses.items() if peer not in replicas}
     absent = []
     for peer, response in sorted(responses.items()):
         if isinstance(response, EtcdError):
@@ -234,6 +237,11 @@ def _awaited(
             absent.append(f"{peer:x} (it abstains, too)")
     if absent:
         return f"a leader, which may need {', '.join(absent)}"
+    if replicas and not responses:
+        return (
+            f"a leader, but only replicas respond ({', '.join(f'{one:x}' for one in replicas)}); "
+            "if it was the only voter, stop it, and start one of them with --force-new-cluster"
+        )
     if len(responses) == 1:
         return "a leader; of two voters, the other one needs --force-new-cluster"
     return "a leader" if responses else "a call of another member"

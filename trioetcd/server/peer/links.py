@@ -164,7 +164,7 @@ class Links:
         """Create links to the members that another one lists, while the membership is not known."""
         if not self._wanted and peer in self._callers:
             for member in await self.ask_members(self._callers[peer]) or ():
-                if member.id != self._settings.own:
+                if member.id != self._settings.own and not member.is_replica:
                     self.add_caller(member.id, member.peer_urls)
 
     def retry(self) -> None:
