@@ -285,6 +285,21 @@ def test_the_leader_keeps_no_log_for_a_slow_snapshot_and_sends_the_rest_from_its
     run_scenario(play, members=1, retention=SHORT_LOG)
 
 
+def test_entries_from_disk_reach_a_replica_that_is_further_than_the_leader_knows():
+    async def play(cluster: Cluster) -> None:
+        [replica] = await replicas(cluster, "r1")
+        parts, own = cluster.voters[0].node.parts, replica.node.member_id
+        assert parts.core.status().peers[own].match < replica.node.parts.core.log.committed
+        await kill(replica)
+        await put(cluster, 30, 600)
+        slow(cluster, replica, Route(delay=0.05, bytes_per_second=20_000))
+        with trio.fail_after(5):
+            assert await outcome(replica) == ""
+        assert parts.links.traffic.of(own).snapshots_sent.succeeded == 0
+
+    run_scenario(play, members=1, retention=SHORT_LOG)
+
+
 def test_replicas_get_snapshots_one_after_the_other_and_after_a_voter(monkeypatch):
     monkeypatch.setattr(snapshots, "BYTES_PER_SECOND", 1 << 20)
 

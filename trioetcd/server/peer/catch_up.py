@@ -64,12 +64,13 @@ class CatchUp:
     ) -> bool:
         """Send the entries after `match`; False if the log on disk lacks some."""
         before: Entry | None = None
-        sent = [0] * WINDOW  # the last index of each message
-        while await self._has_acknowledged(link, term, sent[-WINDOW]):
+        sent = [match] * WINDOW  # the last index of each message
+        while await self._has_acknowledged(link, term, sent, WINDOW):
             await pause()
             began = trio.current_time()
             entries = await self._worker.run(next, slices, None)
             if entries is None:
+                await self._has_acknowledged(link, term, sent, 1)  # or they would be sent again
                 return before is not None and before.index > match
             if entries and before is None and entries[0].index == match:
                 before, *entries = entries
@@ -85,11 +86,14 @@ class CatchUp:
             await trio.sleep(PAUSE_FACTOR * (trio.current_time() - began))
         return True
 
-    async def _has_acknowledged(self, link: PeerLink, term: int, index: int) -> bool:
-        """Wait until the replica has `index`; False if it is slow, or needs nothing more."""
+    async def _has_acknowledged(
+        self, link: PeerLink, term: int, sent: list[int], back: int
+    ) -> bool:
+        """Wait until the replica has `sent[-back]`; False if it is slow, or needs other entries."""
         with trio.move_on_after(link.timeouts.request):
-            while (match := self._awaited_after(link, term)) is not None:
-                if match >= index:
+            # With another `match`, it was further than the leader knew, and has ignored them.
+            while (match := self._awaited_after(link, term)) is not None and match in sent:
+                if match >= sent[-back]:
                     return True
                 await trio.sleep(POLL_SECONDS)
         return False
@@ -97,6 +101,6 @@ class CatchUp:
     def _awaited_after(self, link: PeerLink, term: int) -> int | None:
         """The replica's last entry; None unless this leader has dropped the next from memory."""
         progress = self._core.status().peers.get(link.peer)
-        if progress is None or self._core.leading_term != term or link.active_since is None:
+        if progress is None or self._core.leading_term != term or not link.bulk.is_open:
             return None
         return progress.match if progress.match < self._core.log.offset else None
