@@ -47,6 +47,7 @@ from trioetcd.actors.mvcc import txn as comparisons
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace
 
 RECOVERY_SECONDS = 10.0  # after the last fault, for all to serve, and then to write everywhere
@@ -55,6 +56,7 @@ SETTLE_SECONDS = 20.0  # at most, for each: leases to expire, all to apply, watc
 RETRY_SECONDS = 0.2
 STRAGGLER_SECONDS = 1.0  # for requests whose clients are gone
 TURN_SECONDS = 0.003  # that a checkpoint takes, so that others run
+FAR = Route(delay=0.15)
 FIRST_CHECKER = 900  # the number of the first client that looks at the result
 
 
@@ -198,6 +200,9 @@ class _Simulation:
         scenario, cluster = self.scenario, self.cluster
         names = self._start_clients(writers, watchers)
         await self.cluster.until_serving(RECOVERY_SECONDS)
+        for replica in [one for one in cluster.members if one.settings.replica]:
+            # If that voter leads, writes are acknowledged well before the replica has them.
+            cluster.network.change(cluster.rng.choice(cluster.voters).name, replica.name, FAR)
         if scenario.fault_interval is None:
             await trio.sleep(scenario.seconds)
             return

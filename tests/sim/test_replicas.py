@@ -26,6 +26,7 @@ from trioetcd.actors.cluster import change_checks, join_checks
 from trioetcd.actors.cluster.versions import QUOTAS
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.actors.wal import tail
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.node.node import Node, StartError
 from trioetcd.server.node.storage import departure
@@ -158,6 +159,22 @@ def test_a_sole_voter_reads_nothing_older_than_its_replica_has_acknowledged():
     run_scenario(play, members=1)
 
 
+def test_a_replica_far_from_the_leader_reads_every_acknowledged_write_without_asking_it():
+    async def play(cluster: Cluster) -> None:
+        [replica] = await replicas(cluster, "r1")
+        leader = await cluster.leader()
+        cluster.network.change(leader.name, "r1", Route(delay=0.2))
+        async with library(cluster, leader) as writer, library(cluster, replica) as reader:
+            for value in "abc":
+                await writer.put("a", value)
+                assert (await reader.get("a")).text == value
+            began = trio.current_time()
+            await reader.get("a")
+            assert trio.current_time() - began < 0.1
+
+    run_scenario(play)
+
+
 def test_a_replica_that_is_cut_off_says_so_and_serves_serializable_reads():
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1")
@@ -283,6 +300,28 @@ def test_the_leader_keeps_no_log_for_a_slow_snapshot_and_sends_the_rest_from_its
         assert sent.durations.total_seconds > 3
 
     run_scenario(play, members=1, retention=SHORT_LOG)
+
+
+def test_a_replica_overtakes_a_log_that_the_leader_drops_quickly(monkeypatch):
+    monkeypatch.setattr(tail, "SLICE_BYTES", 1)  # the log grows while it is read
+
+    async def play(cluster: Cluster) -> None:
+        [replica] = await replicas(cluster, "r1")
+        parts = cluster.voters[0].node.parts
+        cluster.network.cut(["r1"], ["m1"])
+        await put(cluster, 30)
+        assert replica.node.parts.core.log.last_index < parts.core.log.offset
+        cluster.network.heal()
+        slow(cluster, replica, Route(delay=0.03))
+        lags = []
+        async with library(cluster, cluster.voters[0]) as client:
+            for _ in range(150):
+                await client.put("a", "")
+                await trio.sleep(0.02)
+                lags.append(parts.core.log.committed - replica.node.parts.core.log.committed)
+        assert max(lags[-30:]) < 5
+
+    run_scenario(play, members=1, retention=Retention(snapshot_count=6, catchup_entries=4))
 
 
 def test_entries_from_disk_reach_a_replica_that_is_further_than_the_leader_knows():
