@@ -324,7 +324,9 @@ def test_a_replica_overtakes_a_log_that_the_leader_drops_quickly(monkeypatch):
     run_scenario(play, members=1, retention=Retention(snapshot_count=6, catchup_entries=4))
 
 
-def test_entries_from_disk_reach_a_replica_that_is_further_than_the_leader_knows():
+def test_entries_from_disk_reach_a_replica_that_is_further_than_the_leader_knows(monkeypatch):
+    monkeypatch.setattr(tail, "SLICE_BYTES", 2000)  # more slices than are sent ahead
+
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1")
         parts, own = cluster.voters[0].node.parts, replica.node.member_id
