@@ -83,8 +83,12 @@ class WebSocket:
             raise trio.BrokenResourceError from error
         await self._output.send(data)
 
-    async def receive(self) -> bytes | None:
-        """Return the next message, text or binary; None when the client has closed."""
+    async def receive(self, start: bytes = b"") -> bytes | None:
+        """Return the next message, text or binary; None when the client has closed.
+
+        `start` is put before the message, and counts towards its limit.
+        """
+        self._message += start
         while True:
             for event in self._connection.events():
                 self._frames += 1

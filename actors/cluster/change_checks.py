@@ -13,6 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 from ipaddress import IPv6Address
+from itertools import islice
 
 from trioetcd.actors.cluster.member import Member, auto_promoted_id, member_id
 from trioetcd.actors.cluster.membership import MANY_LEARNERS, Membership
@@ -34,6 +35,7 @@ from trioetcd.wire.replica_ids import has_replica_mark, replica_id, serial_of
 HEALTH_INTERVAL = 5.0  # seconds; etcd's value
 READY_SHARE = 0.9  # share of the leader's log that a learner needs to become a voter; etcd's value
 MAX_REPLICAS = 32  # a new voter must have capacity for them and the voters as callers
+MAX_PEER_URLS = 1000  # of one member, in a request
 REPLICAS_NEED = "etcdserver: replicas need trioetcd 0.4 or later on every voter"
 _HOST_URL = re.compile(r"(https?|unixs?)://([\w.-]*|\[(?P<ipv6>[\da-f:.]+)\]):\d+", re.ASCII | re.I)
 _PATH_URL = re.compile(r"unixs?:[\w./-]+", re.ASCII)
@@ -51,7 +53,7 @@ def new_member(
         InvalidMemberURLs: there is no peer URL, or one is invalid.
     """
     try:
-        urls = check_urls(peer_urls)
+        urls = check_urls(_counted(peer_urls))
     except BadURL as error:
         raise InvalidMemberURLs() from error
     plain = member_id(urls, "", unix_seconds)
@@ -72,8 +74,8 @@ def addition(member: Member) -> ConfChange:
 
 
 def update(member_id: int, peer_urls: Iterable[str]) -> ConfChange:
-    """A change of a member's peer URLs. Like etcd, it does not validate them."""
-    context = Member(member_id, tuple(peer_urls)).to_json()
+    """A change of a member's peer URLs. Like etcd, it does not validate their form."""
+    context = Member(member_id, _counted(peer_urls)).to_json()
     return ConfChange(ConfChangeType.UPDATE_NODE, member_id, context)
 
 
@@ -94,8 +96,17 @@ def check_urls_for_etcd(peer_urls: Collection[str], etcd_releases: Collection[st
     if not etcd_releases:
         return
     accept_paths = not any(is_below(release, "3.6.0") for release in etcd_releases)
-    if not peer_urls or not all(_is_plain(url.strip(), accept_paths) for url in peer_urls):
+    urls = _counted(peer_urls)
+    if not urls or not all(_is_plain(url.strip(), accept_paths) for url in urls):
         raise InvalidMemberURLs()
+
+
+def _counted(peer_urls: Iterable[str]) -> tuple[str, ...]:
+    """Raises InvalidMemberURLs if there are more than MAX_PEER_URLS."""
+    urls = tuple(islice(peer_urls, MAX_PEER_URLS + 1))
+    if len(urls) > MAX_PEER_URLS:
+        raise InvalidMemberURLs()
+    return urls
 
 
 def _is_plain(url: str, accept_paths: bool) -> bool:

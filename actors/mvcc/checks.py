@@ -139,8 +139,9 @@ def _operations(
 ) -> tuple[_Operations, _Operations, int]:
     """Return the operations of both branches, and how many each nested transaction may have."""
     # Iterating over a repeated field is slower than copying it: the iteration ends with an
-    # exception.
-    compares, success, failure = request.compare[:], request.success[:], request.failure[:]
+    # exception.  A copy makes an object of each element, so it stops past the limit.
+    some = slice(max_ops + 1)
+    compares, success, failure = request.compare[some], request.success[some], request.failure[some]
     size = max(len(compares), len(success), len(failure))
     if size > max_ops:
         raise TooManyOperations

@@ -149,11 +149,11 @@ class Watcher:
 def options_of(request: etcdserverpb.WatchCreateRequest) -> int:
     """The options that a client asks for, as bits."""
     options = WITH_PREVIOUS if request.prev_kv else 0
-    for unwanted in request.filters:
-        if unwanted == etcdserverpb.WatchCreateRequest.NOPUT:
-            options |= NO_PUTS
-        elif unwanted == etcdserverpb.WatchCreateRequest.NODELETE:
-            options |= NO_DELETIONS
+    unwanted = request.filters[:]  # there may be a million
+    if etcdserverpb.WatchCreateRequest.NOPUT in unwanted:
+        options |= NO_PUTS
+    if etcdserverpb.WatchCreateRequest.NODELETE in unwanted:
+        options |= NO_DELETIONS
     return options
 
 

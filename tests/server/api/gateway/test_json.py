@@ -10,10 +10,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from trioetcd.server.api.gateway.json_messages import from_json, in_pieces, to_json
+from trioetcd.actors.mvcc.step_limits import run_to_end
+from trioetcd.server.api.gateway import json_messages
+from trioetcd.server.api.gateway.json_messages import in_pieces, to_json
 from trioetcd.server.api.gateway.json_text import BadJSON, read_first, read_values
 from trioetcd.server.api.gateway.routes import ROUTES
 from trioetcd.wire.pb import etcdserverpb, mvccpb
+
+
+def from_json(kind, value):
+    return run_to_end(json_messages.from_json(kind, value))
 
 
 def read(text: str) -> etcdserverpb.RangeRequest:

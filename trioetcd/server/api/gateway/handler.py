@@ -9,14 +9,16 @@ Source: grpc-gateway runtime (handler.go, errors.go, context.go); grpc-websocket
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.mvcc.step_limits import Slices
-from trioetcd.server.api.gateway.json_messages import from_json
-from trioetcd.server.api.gateway.json_text import BadJSON, read_first, read_values
+from trioetcd.server.api.gateway.json_messages import PIECE_MESSAGES, from_json
+from trioetcd.server.api.gateway.json_text import BadJSON, count_values, read_first, read_values
 from trioetcd.server.api.gateway.responses import (
     GRPC,
     JSON,
@@ -33,10 +35,14 @@ from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.pipeline.reads import LISTS_AT_ONCE
 from trioetcd.wire.backlog import Account, Backlog
-from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.errors import EtcdError, Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.framing import too_large
 from trioetcd.wire.grpc.server.service import Context, Method, Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, ResponseHolder
+from trioetcd.wire.pb.etcdserverpb import TxnRequest
+
+STEP_VALUES = 2000  # of a body that is converted at once; a longer one takes turns
+BYTES_PER_VALUE = 8  # of the largest request, for each JSON value that a body may have
 
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _NO_SNIFFING = (b"x-content-type-options", b"nosniff")
@@ -44,6 +50,7 @@ _NO_SNIFFING = (b"x-content-type-options", b"nosniff")
 _MARKED = (b"accept", b"user-agent", b"authorization", b"host", b"origin", b"referer", b"cookie")
 _KEPT_BY_WEBSOCKETS = (b"host", b"origin", b"referer")
 _PASSED = b"grpc-metadata-"  # prefix of headers that become metadata without it
+_TOO_LARGE = "grpc: received message larger than max ({})"
 _UNITS = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
 
 
@@ -62,6 +69,7 @@ class Gateway:
         self._message_bytes = message_bytes
         self._unconverted = Backlog()  # see `_Conversion`
         self._encoders = FairLimiter(sys.maxsize, LISTS_AT_ONCE)  # each copies its response
+        self._decoders = FairLimiter(LISTS_AT_ONCE)  # each holds an object for every value
 
     async def handle(self, request: HTTPRequest) -> HTTPResponse:
         path = request.path
@@ -85,14 +93,17 @@ class Gateway:
 
                 unary = partial(self._unary, method, context, convert, None)
                 live = LiveStream(context, self._registry.backlogs)
-                talk = WebSocketCall(method, route, live, convert, self._encoded, unary)
+                decode = partial(self._decode, route, context, read_values)
+                talk = WebSocketCall(method, route, live, convert, decode, unary)
                 return HTTPResponse(websocket=talk.run, long_lived=True, stop=talk.stop)
             if route.is_client_streaming:
-                requests = self._requests_in(route, request.body)
+                requests = await self._requests_in(route, context, request.body)
                 return self._streamed(method, context, convert, request, requests)
-            payload = self._encoded(route, read_first(request.body))
+            requests = []
+            await self._decode(route, context, _first_value, request.body, requests)
+            [payload] = requests
             if route.streams:
-                return self._streamed(method, context, convert, request, [payload])
+                return self._streamed(method, context, convert, request, requests)
             if route.waits:
                 waiting = WaitingCall(method, context, convert, payload)
                 return HTTPResponse(stream_body=waiting.respond, long_lived=True, stop=waiting.stop)
@@ -131,37 +142,69 @@ class Gateway:
 
     async def _to_json(self, route: Route, context: Context, response: bytes) -> bytes:
         try:
-            return await encode_response(route, response, partial(self._in_turns, context))
+            in_turns = partial(self._in_turns, self._encoders, context)
+            return await encode_response(route, response, in_turns)
         except DecodeError as error:  # stored rows are joined without being parsed
             raise self._registry.unreadable_response() from error
 
-    async def _in_turns(self, context: Context, work: Slices[None]) -> None:
+    async def _in_turns(self, limiter: FairLimiter, context: Context, work: Slices[None]) -> None:
         client = self._clients.of(context)
-        async with self._encoders.slot(client):
+        async with limiter.slot(client):
             await sliced_work.in_turns(work, client)
 
     def refuse_body(self, limit: int) -> HTTPResponse:
         """The response to a request whose body is longer than `limit` bytes."""
         most = f"{self._message_bytes} bytes, or {limit} as JSON"
-        words = f"grpc: received message larger than max ({most})"
-        return refusal(Refused(Status.RESOURCE_EXHAUSTED, words))
+        return refusal(Refused(Status.RESOURCE_EXHAUSTED, _TOO_LARGE.format(most)))
 
-    def _encoded(self, route: Route, value: object) -> bytes:
-        data = from_json(route.request, value).SerializeToString()
-        if len(data) > self._message_bytes:
-            raise too_large(len(data), self._message_bytes)
-        return data
+    async def _decode(
+        self,
+        route: Route,
+        context: Context,
+        read: Callable[[bytes], Iterable[object]],
+        body: bytes,
+        requests: list[bytes],
+    ) -> None:
+        """Add the values that `read` finds in a body to `requests`, as protobuf.
 
-    def _requests_in(self, route: Route, body: bytes) -> list[bytes]:
+        Raises BadJSON, or EtcdError for a request that is too large, after adding those before it.
+        """
+        limit = self._message_bytes
+
+        def convert() -> Slices[None]:
+            for value in read(body):
+                data = (yield from from_json(route.request, value)).SerializeToString()
+                if len(data) > limit:
+                    raise too_large(len(data), limit)
+                requests.append(data)
+                yield
+
+        values = count_values(body) if len(body) > STEP_VALUES else 0
+        if values <= STEP_VALUES and len(body) <= limit:
+            for _ in convert():
+                pass
+        elif values <= limit // BYTES_PER_VALUE:
+            slices = (None for _ in islice(convert(), 0, None, PIECE_MESSAGES))
+            await self._in_turns(self._decoders, context, slices)
+        elif route.request is TxnRequest:
+            raise TooManyOperations
+        else:
+            most = f"{values} JSON values vs. {limit // BYTES_PER_VALUE}"
+            raise Refused(Status.RESOURCE_EXHAUSTED, _TOO_LARGE.format(most))
+
+    async def _requests_in(self, route: Route, context: Context, body: bytes) -> list[bytes]:
         """The requests in a stream's body, up to the first malformed one, as in etcd."""
-        said: list[bytes] = []
+        requests: list[bytes] = []
         try:
-            for value in read_values(body):
-                said.append(self._encoded(route, value))
+            await self._decode(route, context, read_values, body, requests)
         except BadJSON as error:
-            if not said:
+            if not requests:
                 raise Refused(Status.UNKNOWN, str(error)) from error
-        return said
+        return requests
+
+
+def _first_value(body: bytes) -> list[object]:
+    return [read_first(body)]
 
 
 class _Conversion:

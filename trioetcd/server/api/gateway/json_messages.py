@@ -19,6 +19,7 @@ from typing import Any
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 from google.protobuf.message import Message
 
+from trioetcd.actors.mvcc.step_limits import Slices
 from trioetcd.server.api.gateway.json_text import BadJSON, Real, read_only
 
 _WIDE = {
@@ -35,8 +36,8 @@ _NARROW = {
     FieldDescriptor.TYPE_FIXED32: "uint32",
     FieldDescriptor.TYPE_SFIXED32: "int32",
 }
-_LETTER = re.compile(r"[A-Za-z0-9+/]")
-_BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}(?:==|[A-Za-z0-9+/]=))?")
+_NO_LETTER = re.compile(r"[^A-Za-z0-9+/\r\n]|\Z")
+_BASE64 = re.compile(r"[A-Za-z0-9+/]*+={0,2}")
 _URL_SAFE = str.maketrans("-_", "+/")
 _NEWLINES = "\r\n"
 _ENUM = "protoreflect.EnumNumber"
@@ -133,11 +134,11 @@ def _value_encoder(field: FieldDescriptor) -> Callable[[Any], str]:
     return _encoder.encode
 
 
-def from_json(kind: type[Message], value: Any) -> Message:
-    """The message in a JSON value.  Raises BadJSON."""
+def from_json(kind: type[Message], value: Any) -> Slices[Message]:
+    """The message in a JSON value; each element of a list is a slice.  Raises BadJSON."""
     message = kind()
     if value is not None:
-        _fill(message, value)
+        yield from _fill(message, value)
     return message
 
 
@@ -152,7 +153,7 @@ def _fields(descriptor: Descriptor) -> dict[str, FieldDescriptor]:
     )
 
 
-def _fill(message: Message, value: Any) -> None:
+def _fill(message: Message, value: Any) -> Slices[None]:
     if not isinstance(value, dict):
         raise _mismatch(value, "map[string]json.RawMessage")
     fields = _fields(message.DESCRIPTOR)
@@ -165,16 +166,17 @@ def _fill(message: Message, value: Any) -> None:
                 raise _mismatch(given, "[]json.RawMessage")
             values = getattr(message, field.name)
             for one in given:
+                yield
                 if field.type == FieldDescriptor.TYPE_MESSAGE:
                     added = values.add()
                     if one is not None:
-                        _fill(added, one)
+                        yield from _fill(added, one)
                 else:
                     values.append(_scalar(field, one))
         elif field.type == FieldDescriptor.TYPE_MESSAGE:
             inner = getattr(message, field.name)
             inner.SetInParent()
-            _fill(inner, given)
+            yield from _fill(inner, given)
         else:
             setattr(message, field.name, _scalar(field, given))
 
@@ -234,8 +236,7 @@ def _bytes(value: Any) -> bytes:
         text = text.translate(_URL_SAFE)
     if "=" not in text:
         text += "=" * (-len(text) % 4)
-    found = _BASE64.fullmatch(text)
-    if found is None:
+    if len(text) % 4 or not _BASE64.fullmatch(text):
         raise BadJSON(f"illegal base64 data at input byte {_first_invalid(value)}")
     return a2b_base64(text)
 
@@ -253,15 +254,11 @@ def _first_invalid(text: str) -> int:
 
     Source: Go encoding/base64 (decodeQuantum).
     """
-    place = 0  # in a group of four characters
-    for at, letter in enumerate(text):
-        if letter == "=":
-            return _invalid_padding(text, at, place)
-        if letter not in _NEWLINES:
-            if not _LETTER.match(letter):
-                return at
-            place = (place + 1) % 4
-    return len(text) - place
+    at = next(_NO_LETTER.finditer(text)).start()
+    place = (at - text.count("\r", 0, at) - text.count("\n", 0, at)) % 4  # in a group of four
+    if at == len(text):
+        return at - place
+    return _invalid_padding(text, at, place) if text[at] == "=" else at
 
 
 def _invalid_padding(text: str, at: int, place: int) -> int:
@@ -279,9 +276,7 @@ def _invalid_padding(text: str, at: int, place: int) -> int:
 
 
 def _past_newlines(text: str, at: int) -> int:
-    while at < len(text) and text[at] in _NEWLINES:
-        at += 1
-    return at
+    return len(text) - len(text[at:].lstrip(_NEWLINES))
 
 
 def _mismatch(value: Any, kind: str) -> BadJSON:

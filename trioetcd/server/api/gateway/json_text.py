@@ -1,7 +1,7 @@
 """Parses JSON as Go does, with Go's error messages.
 
-Python's parser does the work.  Text that it rejects is scanned again, character by character, to
-find the message that Go would give.
+Python's parser does the work.  Text that it rejects is scanned again, for up to SCAN_STEPS, to find
+the message that Go would give.
 Source: Go encoding/json (scanner.go).
 """
 
@@ -10,11 +10,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from typing import Any, NamedTuple, NoReturn
+from typing import Any, NoReturn
 
 from trioetcd.wire.go import CONTROLS
 
-_SPACE = " \t\r\n"
+_SPACES = re.compile("[ \t\r\n]*")
+_PLAIN = re.compile(r'[^"\\\x00-\x1f]*')  # characters that stand for themselves in a string
+_NUMERALS = re.compile("[0-9]*")
 _ESCAPES = '"\\/bfnrt'
 _DIGITS = "0123456789"
 _HEX = frozenset("0123456789abcdefABCDEF")
@@ -24,6 +26,7 @@ _STRAY = re.compile("[\udc80-\udcff]")  # a byte that is not UTF-8
 _SURROGATE = re.compile(r"\\u[dD][89a-fA-F]")  # the escape of a UTF-16 surrogate
 _BROKEN = re.compile("[0-9][.eE]")  # a number cut off after its point or exponent
 MAX_DEPTH = 200  # of objects in objects; etcd's own messages need a dozen
+SCAN_STEPS = 10_000  # about 300 operations of a transaction: some 10 ms
 
 
 class BadJSON(ValueError):
@@ -32,6 +35,14 @@ class BadJSON(ValueError):
 
 class Unfinished(BadJSON):
     """The text is valid so far, but incomplete."""
+
+    def __init__(self, rest: bytes) -> None:
+        super().__init__("unexpected EOF")
+        self.rest = rest  # from the start of the incomplete value
+
+
+class _TooLong(Exception):
+    """The scanner has found no error in SCAN_STEPS."""
 
 
 class Real(float):
@@ -52,6 +63,11 @@ def _no_constant(text: str) -> NoReturn:
 _decoder = json.JSONDecoder(parse_float=Real, parse_constant=_no_constant)
 
 
+def count_values(body: bytes) -> int:
+    """Estimate the number of values, and so the work of converting them, without parsing."""
+    return sum(map(body.count, (b",", b"{", b"[", b"null")))
+
+
 def read_values(body: bytes) -> Iterator[Any]:
     """Yield the JSON values of a body in order.
 
@@ -64,22 +80,6 @@ def read_values(body: bytes) -> Iterator[Any]:
         value, at = _read(text, at)
         yield value
         at = _skip(text, at)
-
-
-class Document(NamedTuple):
-    """A JSON value, and where in the text it ends."""
-
-    value: Any
-    end: int
-
-
-def read_document(text: str, at: int) -> Document | None:
-    """The value that begins at `at`; None if the text ends before it does.  Raises BadJSON."""
-    at = _skip(text, at)
-    try:
-        return Document(*_read(text, at)) if at < len(text) else None
-    except Unfinished:
-        return None
 
 
 def read_first(body: bytes) -> Any:
@@ -104,18 +104,32 @@ def read_only(text: str) -> Any:
 
 def _read(text: str, at: int) -> tuple[Any, int]:
     try:
-        found, end = _decoder.raw_decode(text if text.isascii() else _STRAY.sub("\ufffd", text), at)
+        found, end = _decoder.raw_decode(text, at)
+        if not text.isascii() and _STRAY.search(text, at, end):
+            found = _decoder.decode(_STRAY.sub("\ufffd", text[at:end]))
         if _SURROGATE.search(text, at, end):
             found = _without_surrogates(found)
     except RecursionError:
         raise BadJSON("exceeded max depth") from None
-    except ValueError:
-        # Go goes byte by byte.
-        _Scanner(text[at:].encode("utf-8", _KEEP).decode("latin-1"), 0).value(0)
-        raise BadJSON("invalid character in number") from None
+    except ValueError as error:
+        raise _explain(text[at:].encode("utf-8", _KEEP), error) from None
     if _BROKEN.match(text, end - 1):  # for Python, the number ends before that
-        _Scanner(text[at:], 0).value(0)
+        _Scanner(text[at:].encode("utf-8", _KEEP)).value(0)
     return found, end
+
+
+def _explain(rest: bytes, error: ValueError) -> BadJSON:
+    """Go's error for a value that Python has rejected; far into it, without the context."""
+    try:
+        _Scanner(rest).value(0)
+    except BadJSON as found:
+        return found
+    except _TooLong:
+        if isinstance(error, json.JSONDecodeError):
+            if error.pos >= len(error.doc) or error.msg.startswith("Unterminated"):
+                return Unfinished(rest)
+            return BadJSON(f"invalid character {error.doc[error.pos]!a}")
+    return BadJSON("invalid character in number")
 
 
 def _without_surrogates(value: Any) -> Any:
@@ -133,27 +147,31 @@ def _without_surrogates(value: Any) -> Any:
             return value
 
 
-def _skip(text: str, at: int) -> int:
-    while at < len(text) and text[at] in _SPACE:
-        at += 1
-    return at
+def _skip(text: str, at: int, run: re.Pattern[str] = _SPACES) -> int:
+    found = run.match(text, at)
+    assert found is not None, "a run may be empty"
+    return found.end()
 
 
 class _Scanner:
     """Scans a text up to its first error."""
 
-    def __init__(self, text: str, at: int) -> None:
-        self._text = text
-        self._at = at
+    def __init__(self, data: bytes) -> None:
+        self._text = data.decode("latin-1")  # Go goes byte by byte
+        self._at = 0
+        self._steps_left = SCAN_STEPS
 
     def _peek(self) -> str:
         if self._at >= len(self._text):
-            raise Unfinished("unexpected EOF")
+            raise Unfinished(self._text.encode("latin-1"))
+        self._steps_left -= 1
+        if not self._steps_left:
+            raise _TooLong
         return self._text[self._at]
 
-    def _next(self) -> str:
-        """Skip whitespace and return the next character without consuming it."""
-        self._at = _skip(self._text, self._at)
+    def _next(self, run: re.Pattern[str] = _SPACES) -> str:
+        """Skip a run of characters, and return the next character without consuming it."""
+        self._at = _skip(self._text, self._at, run)
         return self._peek()
 
     def _error(self, context: str) -> NoReturn:
@@ -211,12 +229,11 @@ class _Scanner:
 
     def _string(self) -> None:
         self._at += 1
-        while (character := self._peek()) != '"':
+        while (character := self._next(_PLAIN)) != '"':
             if character < " ":
                 self._error("in string literal")
             self._at += 1
-            if character == "\\":
-                self._escape()
+            self._escape()
         self._at += 1
 
     def _escape(self) -> None:
@@ -255,8 +272,7 @@ class _Scanner:
         return self._at < len(self._text) and self._text[self._at] in letters
 
     def _digits(self) -> None:
-        while self._has(_DIGITS):
-            self._at += 1
+        self._at = _skip(self._text, self._at, _NUMERALS)
 
     def _literal(self, word: str) -> None:
         for character in word:

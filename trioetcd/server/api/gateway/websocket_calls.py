@@ -9,11 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any
 
 import trio
 
-from trioetcd.server.api.gateway.json_text import BadJSON, Document, read_document
+from trioetcd.server.api.gateway.json_text import BadJSON, Unfinished
 from trioetcd.server.api.gateway.responses import GatewayStream, StreamedCall, ToJSON, error_json
 from trioetcd.server.api.gateway.routes import Route
 from trioetcd.wire.backlog import Backlogs
@@ -24,8 +23,8 @@ from trioetcd.wire.websocket import WebSocket
 MAX_PIECES = 64  # messages in one document, which is parsed again with each
 MAX_UNREAD = 16  # requests that the call has not read yet
 
-Encode = Callable[[Route, Any], bytes]
-"""Makes a request of a JSON value.  Raises BadJSON, or EtcdError if it is too large."""
+Decode = Callable[[bytes, list[bytes]], Awaitable[None]]
+"""Adds the requests in a JSON text to a list.  Raises BadJSON, or EtcdError if one is too large."""
 
 
 class WebSocketCall:
@@ -37,13 +36,15 @@ class WebSocketCall:
         route: Route,
         stream: LiveStream,
         convert: ToJSON,
-        encode: Encode,
+        decode: Decode,
         unary: Callable[[bytes], Awaitable[bytes]],
     ) -> None:
         """`unary` makes the call of a unary method, and returns the response as JSON."""
         self._unary = unary
         self._route = route
-        self._encode = encode
+        self._decode = decode
+        self._rest = b""  # the start of an incomplete document
+        self._pieces = 0  # messages that belong to it
         self._stream = stream
         self._player = StreamedCall(method, convert, stream)
 
@@ -78,10 +79,9 @@ class WebSocketCall:
 
     async def _read_requests(self, socket: WebSocket, everything: trio.CancelScope) -> None:
         """Read requests until the client disconnects, or sends a malformed document."""
-        documents = Documents(socket)
         try:
-            while (document := await documents.next()) is not None:
-                await self._stream.feed(self._encode(self._route, document.value))
+            while await self._feed(await socket.receive(self._rest)):
+                pass
             everything.cancel()
         except (BadJSON, EtcdError) as error:
             refusal = error if isinstance(error, EtcdError) else Refused(Status.UNKNOWN, str(error))
@@ -95,36 +95,23 @@ class WebSocketCall:
             pass
         everything.cancel()
 
-
-class Documents:
-    """The JSON documents that a client sends over a WebSocket."""
-
-    def __init__(self, socket: WebSocket) -> None:
-        self._socket = socket
-        self._text = ""
-        self._at = 0
-        self._pieces = 0  # messages that belong to the next document so far
-
-    async def next(self) -> Document | None:
-        """The next document; None once the client has disconnected.
-
-        Raises:
-            BadJSON: the document is malformed or too long.
-        """
-        while True:
-            document = read_document(self._text, self._at)
-            if document is not None:
-                self._at, self._pieces = document.end, 0
-                return document
-            if self._pieces > MAX_PIECES:
-                raise BadJSON("document in too many messages")
-            message = await self._socket.receive()
-            if message is None:
-                return None
-            rest = self._text[self._at :]
-            self._pieces = self._pieces + 1 if rest.strip() else 1
-            self._text = rest + message.decode("utf-8", "surrogateescape") + "\n"
-            self._at = 0
+    async def _feed(self, text: bytes | None) -> bool:
+        """Pass on the complete documents of a text; False without one.  Raises as `Decode`."""
+        if text is None:
+            return False
+        requests: list[bytes] = []
+        try:
+            await self._decode(text + b"\n", requests)
+            self._rest, self._pieces = b"", 0
+        except Unfinished as unfinished:
+            self._rest, self._pieces = unfinished.rest, 1 if requests else self._pieces + 1
+        except (BadJSON, EtcdError):
+            await self._stream.feed(requests)
+            raise
+        await self._stream.feed(requests)
+        if self._pieces > MAX_PIECES:
+            raise BadJSON("document in too many messages")
+        return True
 
 
 class LiveStream(GatewayStream):
@@ -138,10 +125,11 @@ class LiveStream(GatewayStream):
         self.begun = trio.Event()  # the first request has arrived, or the client is done
         self._said, self._heard = trio.open_memory_channel[bytes](MAX_UNREAD)
 
-    async def feed(self, request: bytes) -> None:
-        self.begun.set()
-        with suppress(trio.ClosedResourceError):  # the server stops
-            await self._said.send(request)
+    async def feed(self, requests: list[bytes]) -> None:
+        for request in requests:
+            self.begun.set()
+            with suppress(trio.ClosedResourceError):  # the server stops
+                await self._said.send(request)
 
     def feed_eof(self) -> None:
         self.begun.set()

@@ -186,7 +186,7 @@ class _Decoder:
     def packed(self, at: int, end: int) -> bytes:
         numbers = []
         while at < end:
-            number, at = self.varint(at, end)
+            number, at = self.tag(at, end)  # each counts as a field
             numbers.append(encode(number))
         return b"".join(numbers)
 

@@ -84,7 +84,7 @@ class WatchService:
                 case "progress_request":
                     await self._hub.progress(hub_stream)
                 case None:
-                    pass
+                    await trio.lowlevel.checkpoint()
 
     async def _create(
         self,
