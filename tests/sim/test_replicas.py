@@ -522,6 +522,25 @@ def test_an_embedded_replica_keeps_its_data_from_a_cluster_that_was_founded_agai
     run_scenario(play, members=1)
 
 
+def test_a_running_replica_logs_why_a_cluster_that_was_founded_again_refuses_it(monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        await replicas(cluster, "r1")
+        [voter] = cluster.voters
+        await kill(voter)
+        await trio.sleep(3)  # its first warning names a refused connection
+        cluster.network.cut(["r1"], ["m1"])
+        voter.replace_disk(voter.settings)
+        assert await outcome(voter) == ""
+        cluster.observer._members = []
+        monkeypatch.setattr(TraceLog, "warning", warning := Mock())
+        cluster.network.heal()
+        await trio.sleep(5)
+        errors = [call.kwargs.get("error", "") for call in warning.mock_calls]
+        assert sum("start the replica without data" in error for error in errors) == 1
+
+    run_scenario(play, members=1)
+
+
 def test_a_sole_voter_without_data_names_its_replica_as_the_way_out():
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1")

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from trioetcd.server.peer.links import Links
 
 FOREIGN = "the data of the two members have different histories"
+_START_AGAIN = "; if the cluster was restored or founded again, start the replica without data"
 _UNPROVEN = "the caller has no data of this cluster, and may have lost them"
 _ABSTAINS = "one of the two members abstains: its log is incomplete"
 _OUTDATED = "another process was healed under the caller's name, or its disk is an older copy"
@@ -78,7 +79,8 @@ class PeerFilter:
             else:
                 found = self._origins.compare(caller.sender, theirs.origin)
             if found is Relation.FOREIGN:
-                raise Refused(Status.FAILED_PRECONDITION, FOREIGN)
+                remedy = _START_AGAIN if theirs.is_replica else ""
+                raise Refused(Status.FAILED_PRECONDITION, FOREIGN + remedy)
 
     async def admit(self, caller: Introduction) -> Callable[[], None]:
         """Wait until a stream of this caller may begin, and return the check for its messages.

@@ -57,6 +57,7 @@ MAX_PAUSE = 0.5  # seconds between attempts to reach a member
 STABLE_SECONDS = 2.0  # a stream that has lasted so long resets the pause
 PROBE_SECONDS = 30.0  # between measurements of the round trip; etcd's value
 FAILURES_BEFORE_WARNING = 5  # consecutive failures to reach a member, before a warning is logged
+MAX_REASONS = 5  # for which that warning is logged, until the member is reached
 FAILURES_IN_A_MINUTE = 120  # of pauses; longer than a restart should take
 _CANCELLED = "context canceled"  # the link has closed, or its control stream
 
@@ -366,6 +367,7 @@ class PeerLink(MemberLink):
     async def _keep_stream_open(self, queue: PeerSendQueue) -> None:
         """Keep a stream open and send queued messages, until cancelled."""
         failures = 0
+        logged: list[str] = []  # a member that was down may come back, and refuse this one
         while True:
             began, url_index = trio.current_time(), self._url_index
             try:
@@ -381,7 +383,10 @@ class PeerLink(MemberLink):
             if self._url_index == url_index:  # unless the other stream has moved on to the next URL
                 self._url_index += 1
             self._log.debug("lost stream to peer", stream=queue.name, error=reason)
-            if queue is self.control and failures == FAILURES_BEFORE_WARNING:
+            if failures < FAILURES_BEFORE_WARNING:
+                logged.clear()
+            elif queue is self.control and reason not in logged and len(logged) < MAX_REASONS:
+                logged.append(reason)
                 self._log.warning("prober detected unhealthy status", error=reason)
             if queue is self.control and failures == FAILURES_IN_A_MINUTE:
                 self._log.warning(
