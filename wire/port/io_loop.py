@@ -251,14 +251,20 @@ class _Waiter:
 
     def __init__(self, unregister: Callable[[], None]) -> None:
         self.is_active = True
-        self.woken = trio.Event()
+        self._task = trio.lowlevel.current_task()
         self._unregister = unregister
 
     def read(self) -> None:
         """End the wait.  The input is still there in the next batch, and must not be reported."""
         self.is_active = False
         self._unregister()
-        self.woken.set()
+        trio.lowlevel.reschedule(self._task)
+
+    def abort(self, raise_cancel: object) -> trio.lowlevel.Abort:
+        """The task is cancelled."""
+        self.is_active = False
+        self._unregister()
+        return trio.lowlevel.Abort.SUCCEEDED
 
     def end_batch(self) -> None:
         pass
@@ -396,12 +402,7 @@ class EpollPoller:
     async def wait_readable(self, descriptor: int) -> None:
         waiter = _Waiter(partial(self._remove, descriptor))
         self._add(descriptor, waiter)
-        try:
-            await waiter.woken.wait()
-        finally:
-            if waiter.is_active:  # cancelled
-                waiter.is_active = False
-                self._remove(descriptor)
+        await trio.lowlevel.wait_task_rescheduled(waiter.abort)
 
     def _add(self, descriptor: int, reader: Reader) -> None:
         self._epoll.register(descriptor, portability.EPOLLIN | _EPOLLRDHUP)

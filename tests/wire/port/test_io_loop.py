@@ -174,6 +174,26 @@ async def test_a_cancellation_loses_no_input(loop, passes, autojump_clock):
         assert recorder.received == b"a"
 
 
+@pytest.mark.parametrize("passes", range(4))
+@pytest.mark.parametrize("closes", [False, True])
+async def test_a_socket_can_be_awaited_again_after_a_cancellation(loop, passes, closes):
+    async with connected(loop, 0):
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            async with trio.open_nursery() as first:
+                first.start_soon(loop.wait_readable, ours.fileno())
+                await trio.testing.wait_all_tasks_blocked()
+                theirs.send(b"a")
+                if closes:
+                    theirs.close()
+                for _ in range(passes):
+                    await trio.lowlevel.checkpoint()
+                first.cancel_scope.cancel()
+            with trio.fail_after(5):
+                await loop.wait_readable(ours.fileno())
+            assert ours.recv(2) == b"a"
+
+
 async def test_output_between_batches_is_flushed_a_round_at_a_time(loop, autojump_clock):
     flushes = Counter()
 

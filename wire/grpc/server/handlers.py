@@ -126,7 +126,10 @@ async def run_unary(
             # So the writes that tasks make in one pass of the loop share a proposal.
             await trio.lowlevel.cancel_shielded_checkpoint()
             method.batch.flush()
-            await slot.answered.wait()
+            if slot.answered.is_set():  # waiting would cost another pass of the loop
+                await trio.lowlevel.checkpoint_if_cancelled()
+            else:
+                await slot.answered.wait()
     finally:
         call.close()
         message, slot.message = slot.message, b""  # an idle actor may still refer to the call
