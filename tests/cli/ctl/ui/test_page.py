@@ -15,6 +15,7 @@ from tests.cli.ctl.ui.browser import BrowserProcess, Page, connected, program
 from tests.interop.processes import Server, clean_environment
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
 from trioetcd import Client, open_client
+from trioetcd.wire.version import RELEASE
 
 LARGEST = "--max-request-bytes=20000000"
 LARGE = b"0123456789 and so on\n" * 500_000  # 10 MB
@@ -126,6 +127,7 @@ async def test_every_view_opens(page: Page, place: Place):
     async with client.leadership("jobs/chief", "worker-1"):
         await go(page, f"{at}/overview")
         await page.until("document.querySelector('.members .leader')")
+        await page.shows(f"3.6.0 trioetcd {RELEASE}" if at == "/c/three" else "3.5.1")
         await page.shows("to revision" if at == "/c/three" else "no member has --backup-to")
         await page.click("nav a", "Leases")
         await page.shows("worker-1")
