@@ -341,6 +341,25 @@ def test_entries_from_disk_reach_a_replica_that_is_further_than_the_leader_knows
     run_scenario(play, members=1, retention=SHORT_LOG)
 
 
+def test_a_healed_replica_on_a_narrow_link_catches_up_without_a_pause(monkeypatch):
+    monkeypatch.setattr(tail, "SLICE_BYTES", 500)
+
+    async def play(cluster: Cluster) -> None:
+        [replica] = await replicas(cluster, "r1")
+        leading, parts = cluster.voters[0].node.parts, replica.node.parts
+        await put(cluster, 1, 10_000)
+        slow(cluster, replica, Route(delay=0.05, bytes_per_second=20_000))
+        parts.raft.abstain("a test says so")
+        await until(lambda: leading.links.traffic.of(parts.member_id).snapshots_sent.under_way, 5)
+        await trio.sleep(0.4)  # the entries below come after the snapshot's index
+        await put(cluster, 50, 100)
+        await until(lambda: parts.core.log.committed == leading.core.log.committed, 4)
+        assert parts.core.log.committed == leading.core.log.committed
+        assert parts.healer.healings == 1
+
+    run_scenario(play, members=1, retention=SHORT_LOG)
+
+
 def test_replicas_get_snapshots_one_after_the_other_and_after_a_voter(monkeypatch):
     monkeypatch.setattr(snapshots, "BYTES_PER_SECOND", 1 << 20)
 
