@@ -1,4 +1,4 @@
-"""Back-pressure: the one rule for responses that a client has not read yet.
+"""Back-pressure: the one rule for what a member holds for its clients.
 
 1. A connection is always read, and no call is refused because of unsent bytes.
 2. A call that may return much is admitted to an `Account` of its connection before its response is
@@ -7,7 +7,7 @@
 3. Events of a watch wait while the streams of its connection have much unsent.  Streams that the
    client does not read delay no stream that it reads.
 4. When the connections whose clients lag hold more than TOTAL_BYTES together, the one that holds
-   most and reads least is closed.
+   most and reads least is closed.  Requests count too, from their first bytes until their answer.
 
 Pure: callers pass the time or the clock.
 """
@@ -106,6 +106,7 @@ class Backlog:
         self.close = close
         self._total = total or Backlogs()
         self._is_over = False
+        self._requests = 0  # bytes, at the last report
         self._since = 0.0  # since when it has held bytes; moved on to keep the average recent
         self._read = 0.0  # bytes that the client has read since then, less SOCKET_BYTES
 
@@ -120,26 +121,29 @@ class Backlog:
             return True
         return not unsent and self.has_room
 
-    def report(self, read: int, clock: Callable[[], float]) -> None:
+    def report(self, read: int, clock: Callable[[], float], requests: int = 0) -> None:
         """Apply the rule after a write, of which the client has taken `read` bytes.
 
-        Call it at least every REPORT_SECONDS while `held` is not 0.
+        `requests` are the bytes of the connection's unanswered requests, complete or not; those
+        that were released count as read.  Call it at least every REPORT_SECONDS while a response
+        is held.
         """
         short, long = self.short, self.long
         if short.waiting or long.waiting:
             short.advance()
             long.advance()
-        held = short.unsent + long.unsent + self.streams.unsent
+        held = short.unsent + long.unsent + self.streams.unsent + requests
         if not (held or self.held) or self._is_over:
             return
         now = clock()
         if not self.held:
             self._since, self._read = now, -SOCKET_BYTES
         else:
-            self._read += read
+            self._read += read + max(0, self._requests - requests)
             if now - self._since > RATE_SECONDS:
                 self._read *= RATE_SECONDS / (now - self._since)
                 self._since = now - RATE_SECONDS
+        self._requests = requests
         self._total.update(self, held and held + short.request_bytes + long.request_bytes)
         self._total.enforce(now)
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Protocol
 from urllib.parse import unquote
 
@@ -43,10 +43,11 @@ class StreamHolder(ResponseHolder, Protocol):
     async def wait_for_room(self) -> None: ...
 
 
-def log_backlog(log: Log, peer: Peer, held: int) -> None:
-    """Say why `Backlogs` closes a connection."""
-    message = "closed a connection whose client reads too slowly; too much is unsent to all clients"
-    log.warning(message, remote_addr=peer.address, unsent_bytes=held)
+def evict(scope: trio.CancelScope, log: Log, peer: Peer, held: int) -> None:
+    """Close a connection that `Backlogs` has chosen, by cancelling its scope, and say why."""
+    message = "closed a connection whose client sends or reads too slowly; clients hold too much"
+    log.warning(message, remote_addr=peer.address, held_bytes=held)
+    scope.cancel()
 
 
 class ResponseSender:
@@ -57,6 +58,10 @@ class ResponseSender:
         self._backlogs = backlogs
         self._log = log
         self._peer = peer
+
+    def backlog(self, scope: trio.CancelScope) -> Backlog:
+        """A new backlog of this connection; `Backlogs` closes it by cancelling `scope`."""
+        return Backlog(self._backlogs, partial(evict, scope, self._log, self._peer))
 
     async def send(self, data: bytes, start: int = 0) -> None:
         """Send `data[start:]`, for as long as the client reads.
@@ -70,12 +75,7 @@ class ResponseSender:
             return
         async with trio.open_nursery() as nursery:
             scope = nursery.cancel_scope
-
-            def close(held: int) -> None:
-                log_backlog(self._log, self._peer, held)
-                scope.cancel()
-
-            backlog = Backlog(self._backlogs, close)
+            backlog = self.backlog(scope)
             backlog.long.unsent = len(data) - start
             nursery.start_soon(_report_regularly, backlog)
             try:

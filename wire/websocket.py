@@ -35,6 +35,7 @@ class WebSocket:
         receive: Callable[[int], Awaitable[bytes | bytearray]],
         send: Callable[[bytes], Awaitable[None]],
         next_step: Callable[[], Awaitable[None]],
+        hold: Callable[[int], None],
         initial: bytes,
         message_bytes: int,
     ) -> None:
@@ -43,6 +44,7 @@ class WebSocket:
         self._receive_bytes = receive  # like the stream's `receive_some`
         self._send_bytes = send  # `ResponseSender.send`
         self._next_step = next_step  # lets other tasks run
+        self._hold = hold  # reports the bytes of the current message
         self._frames = 0  # received so far
         self._message_bytes = message_bytes
         self._connection = Connection(ConnectionType.SERVER, trailing_data=initial)
@@ -102,6 +104,7 @@ class WebSocket:
                             await self._send(CloseConnection(code=CloseReason.MESSAGE_TOO_BIG))
                             return None
                         if event.message_finished:
+                            self._hold(len(self._message))
                             message, self._message = self._message, bytearray()
                             return bytes(message)
                     case Ping():
@@ -111,6 +114,7 @@ class WebSocket:
                             reason = None  # the answer to a close frame repeats the code alone
                         await self._send(CloseConnection(code=code, reason=reason))
                         return None
+            self._hold(len(self._message))
             data = await self._receive_bytes(READ_BYTES)
             if not data:
                 return None

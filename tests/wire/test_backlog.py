@@ -91,3 +91,12 @@ def test_a_frozen_client_is_found_soon_although_its_socket_has_accepted_bytes():
 
 def test_many_frozen_connections_are_closed_down_to_the_bound():
     assert len(closed_after_ten_seconds({str(n): (10, 0) for n in range(50)})) == 50 - 10 - 1
+
+
+def test_requests_count_unless_they_are_answered_soon():
+    total, closed = Backlogs(10 * MB), []
+    busy, stuck = (Backlog(total, lambda _, n=name: closed.append(n)) for name in ("busy", "stuck"))
+    for step in range(100):
+        busy.report(0, lambda step=step: step / 10, requests=(40 - step % 2 * 10) * MB)
+        stuck.report(0, lambda step=step: step / 10, requests=11 * MB)
+    assert closed == ["stuck"]

@@ -73,6 +73,10 @@ class RequestReader:
         self._chunks: h11.Connection | None = None  # decodes the current request's body
         self._body = bytearray()  # that `_chunks` has decoded
 
+    @property
+    def buffered(self) -> int:
+        return len(self.buffer) + len(self._body)
+
     def read_head(self) -> Head | None:
         buffer = self.buffer
         found = _END_OF_HEAD.search(buffer, self._searched)

@@ -115,6 +115,7 @@ class _Connection:
         self._read = read
         self._now = trio.lowlevel.current_clock().current_time
         self._serving = trio.CancelScope()
+        self._backlog = sender.backlog(self._serving)  # of the current request
         self._is_idle = False  # no request is under way, so draining closes the connection
         self._is_answering = False
         self._eof = False
@@ -128,7 +129,10 @@ class _Connection:
             nursery.start_soon(self._end_when_draining)
             nursery.start_soon(self._run_timer)
             with Catch(_GONE), self._serving:
-                await self._serve(answers_other_protocols)
+                try:
+                    await self._serve(answers_other_protocols)
+                finally:
+                    self._backlog.end()
             await self._turn()
             nursery.cancel_scope.cancel()
 
@@ -157,6 +161,8 @@ class _Connection:
             if self._draining.is_set() or not self._writer.keeps_alive:
                 await end_and_drain(self._stream, LINGER_SECONDS)
                 return
+            del request, response  # the next one may be long in coming
+            self._hold(0)
 
     # -- Timeouts
 
@@ -218,6 +224,7 @@ class _Connection:
         writer.request, is_waiting = head, head.expects_continue
         try:
             while (body := reader.read_body(head)) is None:
+                self._hold(reader.buffered)
                 if is_waiting:
                     is_waiting = False
                     await writer.inform(HTTPStatus.CONTINUE)
@@ -228,7 +235,13 @@ class _Connection:
         except BodyTooLarge:
             await self._refuse(self._request(head, b""))
             return None
+        self._hold(len(body))
         return self._request(head, body)
+
+    def _hold(self, size: int) -> None:
+        """Count the current request in `Backlogs`, unless one read can bring it."""
+        if size > READ_BYTES or self._backlog.held:
+            self._backlog.report(0, self._now, size)
 
     async def _next_step(self) -> None:
         """Let other tasks run between two steps of decoding; a turn is not always a checkpoint."""
@@ -296,6 +309,7 @@ class _Connection:
             self._read,
             self._sender.send,
             self._next_step,
+            self._hold,
             bytes(self._reader.buffer),
             self._body_bytes,
         )

@@ -27,7 +27,7 @@ from trioetcd.wire.grpc.server.idle_connection import FirstCall, IdleConnection,
 from trioetcd.wire.grpc.server.plain_http import HTTPCall
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.service import BatchHandler, Registry
-from trioetcd.wire.http import BodyRefusal, HTTPHandler, log_backlog, not_found, plain_refusal
+from trioetcd.wire.http import BodyRefusal, HTTPHandler, evict, not_found, plain_refusal
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.limits import KeepAlive, Limits, PingMonitor
 from trioetcd.wire.net.network import Peer
@@ -126,7 +126,7 @@ class Connection:
         self._log = log
         self._peer = peer
         self._pings = pings
-        self.backlog = Backlog(registry.backlogs, partial(_evict, nursery.cancel_scope, log, peer))
+        self.backlog = Backlog(registry.backlogs, partial(evict, nursery.cancel_scope, log, peer))
         self._tasks = UnaryTasks(nursery, log)
         plain = partial(HTTPCall, http_handler, refuse_body, peer)
         self._protocol = ServerProtocol(registry, limits, peer, self, self._tasks, plain)
@@ -288,7 +288,8 @@ class Connection:
         backlog.short.unsent -= sent
         if backlog.streams.unsent or backlog.stalled or self._streams.room:
             self._streams.check_room()
-        backlog.report(sent, self._now)
+        requests = self._streams.admission.buffered_bytes + self._protocol.header_bytes
+        backlog.report(sent, self._now, requests)
         if backlog.held and self._reports_at == math.inf:
             self._reports_at = self._now() + REPORT_SECONDS
             self._wake_timer()
@@ -370,11 +371,6 @@ class Connection:
             self._streams.put(answers)
         elif pings.deadline < self._wakes_at:
             self._wake_timer()
-
-
-def _evict(scope: trio.CancelScope, log: Log, peer: Peer, held: int) -> None:
-    log_backlog(log, peer, held)
-    scope.cancel()
 
 
 class _Discard:

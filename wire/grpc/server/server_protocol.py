@@ -69,6 +69,7 @@ class ServerProtocol:
         self.is_open = False  # preface and SETTINGS have arrived
         self.is_accepting = True  # False: draining, new streams are refused
         self.has_peer_goaway = False
+        self.header_bytes = 0  # of an incomplete header block, which h2 holds
         self._limits = limits
         self._open_plain = open_plain
         self._controls = Budget(limits.control_frames, "control frames")
@@ -157,7 +158,8 @@ class ServerProtocol:
             h2.restore_window()
         streams.put_h2()
         self.is_open = True
-        self._may_bypass = streams.registry.fast_path and not h2.is_in_header_block
+        self.header_bytes = self.header_bytes + len(data) if h2.is_in_header_block else 0
+        self._may_bypass = streams.registry.fast_path and not self.header_bytes
         if kind == Type.RST_STREAM:  # also of a closed stream: it may have crossed our response
             streams.resets.highest = h2.highest_inbound_stream_id
             streams.resets.peer_reset(stream_id)

@@ -208,6 +208,7 @@ class StreamingCall(Stream):
         if self._fault is not None or self._tail is not None:
             return
         self._owed += window_bytes
+        size = 0  # of the messages, which may have been compressed
         try:
             messages = self._reader.feed(data)
             if self._streams.admission.is_full and (self._messages or self._reader.buffered):
@@ -218,7 +219,8 @@ class StreamingCall(Stream):
             self._messages += messages
             self._unanswered += len(messages)
             self._request.counts.received += len(messages)
-            self._streams.registry.received_bytes += sum(map(len, messages))
+            size = sum(map(len, messages))
+            self._streams.registry.received_bytes += size
             if self._consumer is not None:
                 self._deliver(self._consumer)
         if self.ended and self._reader.buffered and self._fault is None:
@@ -229,7 +231,7 @@ class StreamingCall(Stream):
         elif self._receiver is not None and (self._messages or self._fault or self.ended):
             receiver, self._receiver = self._receiver, None
             trio.lowlevel.reschedule(receiver)
-        self._give_back(len(data))
+        self._give_back(max(len(data), size))
 
     def _give_back(self, arrived: int = 0) -> None:
         """Count what is buffered; once the handler has all messages, let the client send more.
