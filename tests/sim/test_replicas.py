@@ -525,11 +525,22 @@ def test_the_directory_of_an_embedded_replica_starts_again_whatever_became_of_it
     run_scenario(play, members=1)
 
 
-def test_an_embedded_replica_keeps_its_data_from_a_cluster_that_was_founded_again():
+@pytest.mark.parametrize("end", ["abandoned", "left", "removed"])
+def test_an_embedded_replica_keeps_its_data_while_its_cluster_is_down_or_founded_again(end):
     async def play(cluster: Cluster) -> None:
-        disk, _ = await abandoned(cluster)
-        [voter] = cluster.voters
+        [voter], disk = cluster.voters, MemoryDisk()
+        if end == "abandoned":
+            disk, _ = await abandoned(cluster)
+        else:
+            async with embedded(cluster, "app", disk=disk) as node:
+                if end == "removed":
+                    async with library(cluster, voter) as client:
+                        await client.cluster.remove(node.member_id)
+                    await trio.sleep(0.3)
         await kill(voter)
+        with trio.move_on_after(30):
+            async with embedded(cluster, "app", disk=disk):
+                pytest.fail("it has started without a cluster")
         voter.replace_disk(voter.settings)
         assert await outcome(voter) == ""
         cluster.observer._members = []

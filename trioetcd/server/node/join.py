@@ -17,19 +17,24 @@ from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.api.services.cluster import ClusterService
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.healing.identity import read_identity
+from trioetcd.server.healing.standing import Standing
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
+from trioetcd.server.node.storage.log_damage import Paths
 from trioetcd.server.node.storage.recovery import IdsLost, StartError, first_members, has_joined
 from trioetcd.server.peer.join import (
     CannotJoin,
     Joining,
     JoinStalled,
+    ask_if_removed,
     ask_members,
     find_cluster,
     started_member,
 )
 from trioetcd.server.peer.lobby import Lobby
+from trioetcd.server.peer.protocol import Introduction
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
@@ -254,17 +259,56 @@ async def require_place(parts: Components, seams: Seams, log: Log) -> None:
     # A removal cancels this wait.
     while not await _finds_leader(parts, log, parts.links.timeouts.connect):
         if not is_listed:
-            raise StartError(
-                f"the cluster at {','.join(settings.join)} does not know this replica: it was "
-                "restored or founded again, or is another one; to join it, delete the data "
-                f"directory {settings.data_dir}"
-            )
+            raise _unknown_replica(settings, settings.join)
         try:
             is_listed = await vacate_if_moved(settings, seams, parts.member_id)
         except (CannotJoin, EtcdError) as error:
             log.warning("failed to check this replica's place", error=str(error))
         for peer in () if is_listed else parts.links.peers:
             parts.links.reconnect(peer)  # an idle stream would not report a removal
+
+
+async def confirm_departure(settings: NodeSettings, seams: Seams, log: Log) -> None:
+    """Wait until a voter of its own history confirms that a replica has left.
+
+    Raises:
+        StartError: voters respond, and none confirms it.  Its data may then be the last copy.
+    """
+    from trioetcd.server.node.join_request import voter_urls
+
+    own = read_identity(seams.disk, Paths.of(settings).identity)
+    if own is None:
+        return  # an earlier startup has begun to discard the data
+    standing = Standing(own.origin, 0, 0, 0, {}, is_replica=True)
+    caller = Introduction(own.cluster_id, own.member_id, 0, standing=standing.encode())
+    seconds = PeerTimeouts(settings.election_timeout).connect
+    urls = [url for some in settings.founders.values() for url in some]
+    while True:
+        reason, is_denied = "no voter responds", False
+        try:
+            urls = await voter_urls(settings, seams) if settings.join else urls
+        except CannotJoin as error:
+            raise StartError(str(error)) from error
+        except EtcdError as error:
+            reason = str(error)
+        for url in urls:
+            is_removed = await ask_if_removed(
+                seams.network, seams.peer_tls, seams.rng, url, caller, seconds
+            )
+            if is_removed:
+                return
+            is_denied |= is_removed is not None
+        if is_denied:
+            raise _unknown_replica(settings, urls)
+        log.warning("failed to check this replica's place", error=reason)
+        await trio.sleep(PUBLISH_RETRY)
+
+
+def _unknown_replica(settings: NodeSettings, urls: Iterable[str]) -> StartError:
+    return StartError(
+        f"the cluster at {','.join(urls)} does not know this replica: it was restored or founded "
+        f"again, or is another one; to join it, delete the data directory {settings.data_dir}"
+    )
 
 
 async def publish(parts: Components, log: Log) -> None:

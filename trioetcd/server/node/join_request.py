@@ -102,6 +102,13 @@ async def vacate_if_moved(settings: NodeSettings, seams: Seams, member_id: int) 
         return own is not None
 
 
+async def voter_urls(settings: NodeSettings, seams: Seams) -> list[str]:
+    """The peer URLs of the voters of the cluster at `join`.  Raises CannotJoin, or EtcdError."""
+    async with _open_client(settings, seams) as client:
+        members = await client.with_timeout(settings.request_timeout).cluster.members()
+    return [url for member in members if not member.is_learner for url in member.peer_urls]
+
+
 @asynccontextmanager
 async def _open_client(settings: NodeSettings, seams: Seams) -> AsyncIterator[Client]:
     """Raises CannotJoin if the URLs or the TLS files cannot be used."""

@@ -49,6 +49,7 @@ from trioetcd.server.node.embedded_node import (
     peer_tls_of,
 )
 from trioetcd.server.node.join import (
+    confirm_departure,
     find_own_ids,
     find_place,
     missing_voters,
@@ -70,7 +71,7 @@ from trioetcd.server.node.ports import (
 from trioetcd.server.node.preflight import preflight
 from trioetcd.server.node.seams import open_engine, real_seams
 from trioetcd.server.node.services import Services
-from trioetcd.server.node.storage.departure import discard_if_departed, record_departure
+from trioetcd.server.node.storage.departure import discard_data, has_departed, record_departure
 from trioetcd.server.node.storage.recovery import (
     IdsLost,
     StartError,
@@ -444,8 +445,9 @@ async def start_node(
             ):
                 return await request_place(asked, seams, log, earlier)
 
-        if settings.replica:
-            discard_if_departed(settings, seams.disk)
+        if settings.replica and has_departed(settings, seams.disk):
+            await confirm_departure(settings, seams, log)
+            discard_data(settings, seams.disk)
         is_new = not holds_data(settings, seams.disk, open_engine)
         if is_new and uses_lobby(settings):
             settings, joining = await lobby(join)

@@ -16,10 +16,11 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import canonical_url
-from trioetcd.server.peer.protocol import CONNECTED, MEMBERS
+from trioetcd.server.peer.protocol import CONNECTED, MEMBERS, STANDING, Introduction, is_removal
 from trioetcd.server.peer.timeouts import PeerTimeouts
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import CallReset, NotGRPC, TimedOut, Unavailable, Unreachable
+from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import BadURL, Network, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import ClientTLS
@@ -145,6 +146,28 @@ async def ask_reports(
     return reports
 
 
+async def ask_if_removed(
+    network: Network,
+    tls: ClientTLS | None,
+    rng: random.Random,
+    url: str,
+    caller: Introduction,
+    timeout: float,  # noqa: ASYNC109
+) -> bool | None:
+    """Whether the member at a peer URL has the caller's history, and its removal; None: no answer.
+
+    The call names no receiver, so a member always refuses it, and the reason is the answer.
+    """
+    try:
+        await _call(network, tls, rng, url, STANDING, timeout, caller._replace(to=0).headers())
+    except EtcdError as error:
+        if is_removal(error) or error.status is Status.FAILED_PRECONDITION:
+            return is_removal(error)
+    except (BadURL, *_FAILURES):
+        pass
+    return None
+
+
 async def passes_only_http1(
     network: Network,
     tls: ClientTLS | None,
@@ -180,6 +203,7 @@ async def _call(
     url: str,
     path: str,
     timeout: float,  # noqa: ASYNC109
+    headers: Headers = (),
 ) -> etcdserverpb.MemberListResponse:
     """Call a trioetcd member for a list of members.  Raises BadURL, or one of _FAILURES."""
     from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
@@ -189,7 +213,7 @@ async def _call(
     used = tls if address.secure else None
     async with open_channel(network, address, rng, tls=used, options=options) as channel:
         try:
-            data = await channel.unary(path, b"", timeout=timeout)
+            data = await channel.unary(path, b"", metadata=headers, timeout=timeout)
             return etcdserverpb.MemberListResponse.FromString(data)
         except _FAILURES as error:
             failure = error

@@ -1,7 +1,7 @@
 """The data directory of a replica that has left its cluster: the next startup empties it.
 
-An embedded replica discards its data only if its own cluster has recorded its removal.  A cluster
-that merely does not list it may have lost them, and they may be the last copy.
+That startup first has a voter of the same history confirm the removal (`confirm_departure`).  A
+cluster that is down, or merely does not list it, may have lost the data, and this is the last copy.
 """
 
 from __future__ import annotations
@@ -23,14 +23,22 @@ def record_departure(settings: NodeSettings, disk: Disk, log: Log) -> None:
         log.warning("failed to record that this replica has left", error=str(error))
 
 
-def discard_if_departed(settings: NodeSettings, disk: Disk) -> None:
+def has_departed(settings: NodeSettings, disk: Disk) -> bool:
+    """Raises StartError."""
+    try:
+        return LEFT in disk.list(Paths.of(settings).member)
+    except OSError as error:
+        raise StartError(f"cannot access data directory: {describe_os_error(error)}") from error
+
+
+def discard_data(settings: NodeSettings, disk: Disk) -> None:
     """Delete the data, and the record last, so that a crash repeats this.  Raises StartError."""
     paths = Paths.of(settings)
     try:
-        if LEFT not in disk.list(paths.member):
-            return
         lock = disk.lock(f"{paths.member}/lock")
         try:
+            if not has_departed(settings, disk):  # another process has used the directory meanwhile
+                return
             for directory in (paths.wal, paths.snap):
                 _delete(disk, directory, disk.list(directory))
             _delete(disk, paths.member, [*{"identity", "log-end"} & {*disk.list(paths.member)}])
