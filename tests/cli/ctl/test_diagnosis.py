@@ -489,7 +489,8 @@ def test_endpoints_are_not_taken_for_the_voters_when_the_members_are_unknown():
     facts = ClusterFacts([abstaining(1), MemberFacts("http://m2", error="timeout")], [], "timeout")
     found = said_of(facts)
     assert "even number" not in found
-    assert "The majority is lost" not in found
+    assert "no majority has an intact log" not in found
+    assert "if there are none, or they are lost: see" in found
 
 
 def test_a_silent_member_may_be_waiting_for_its_first_leader():

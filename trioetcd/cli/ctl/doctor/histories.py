@@ -18,6 +18,9 @@ _WAIT = (
     "# start all other members; its log and /health say for which it waits",
     "# keep the data of every member until then",
 )
+_IF_LOST = (
+    "# if there are none, or they are lost: see docs/operate/members.md, The majority is lost"
+)
 _BEGIN_AGAIN = (
     "# no majority has an intact log, so no leader can be elected: keep the data of every member",
     "# an incomplete log may still have the latest writes; see docs/operate/members.md, "
@@ -45,13 +48,14 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
     voters = [one for one in facts.members if not one.is_learner]
     incomplete = [one for one in voters if one.error == LogIncomplete.text]
     is_stuck = 2 * len(incomplete) >= len(voters) and not (facts.has_leader or facts.list_error)
+    wait = _WAIT if facts.has_leader else (*_WAIT, _IF_LOST)
     for one in facts.members:
         if one.error == LogIncomplete.text:
             yield Finding.about(
                 Severity.CRITICAL,
                 ("the log of ", name_of(one), " is incomplete"),
                 "it neither votes nor serves until a leader has healed it",
-                (*(_BEGIN_AGAIN if is_stuck else _WAIT), check_disk),
+                (*(_BEGIN_AGAIN if is_stuck else wait), check_disk),
             )
         elif one.metrics and (count := one.metrics.number("trioetcd_log_healings_total")):
             what = "", name_of(one), " was healed after the loss of log entries"
