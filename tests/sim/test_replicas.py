@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -33,7 +34,7 @@ from trioetcd.server.node.storage import departure
 from trioetcd.server.peer import snapshots
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace, TraceLog
-from trioetcd.wire.errors import NoLeader, NotSupportedForLearner
+from trioetcd.wire.errors import EtcdError, NoLeader, NotSupportedForLearner
 from trioetcd.wire.http import HTTPRequest
 
 SHORT_LOG = Retention(snapshot_count=20, catchup_entries=5)
@@ -115,6 +116,29 @@ def test_a_replica_serves_every_call_until_it_is_promoted_and_afterwards():
         await check_liveness(cluster, replica)
 
     run_scenario(play)
+
+
+@pytest.mark.parametrize(
+    ("lack", "reason"),
+    [("life", "in sync with leader"), ("disk", "data directory"), ("port", "client URL")],
+)
+def test_a_replica_that_would_cost_the_quorum_is_not_promoted(lack: str, reason: str):
+    async def play(cluster: Cluster) -> None:
+        async with AsyncExitStack() as stack:
+            client = await stack.enter_async_context(library(cluster, cluster.voters[0]))
+            if lack == "port":
+                own = (await stack.enter_async_context(embedded(cluster, "app"))).member_id
+            else:
+                more = {"data_dir": None} if lack == "disk" else {}
+                [replica] = await replicas(cluster, "r1", **more)
+                own = replica.node.member_id
+                if lack == "life":
+                    await kill(replica)
+            with pytest.raises(EtcdError, match=reason):
+                await client.cluster.promote(own)
+            await client.put("a", "1")
+
+    run_scenario(play, members=1, data_dir=None if lack == "port" else Path("data"))
 
 
 def test_sixteen_replicas_join_at_once_and_leave_the_place_of_a_learner_free():

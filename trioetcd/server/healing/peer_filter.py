@@ -49,7 +49,10 @@ class PeerFilter:
         core: Raft,
         membership: Membership,
         links: Links,
+        *,
+        is_in_memory: bool,
     ) -> None:
+        self._is_in_memory = is_in_memory
         self._file = file
         self._healed_at = file.identity.healed_at
         self._origins = origins
@@ -62,8 +65,9 @@ class PeerFilter:
         core = self._core
         token = core.abstainer.token if core.abstainer else 0
         is_replica = has_replica_mark(core.id) and not core.configuration.is_voter(core.id)
+        origin, commit = self._origins.own, core.log.committed
         return Standing(
-            self._origins.own, core.log.committed, core.leader, token, self._healed_at, is_replica
+            origin, commit, core.leader, token, self._healed_at, is_replica, self._is_in_memory
         )
 
     async def report_standing(self, request: bytes) -> bytes:

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 import trio
 
+from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import STANDING
-from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.errors import EtcdError, LearnerNotReady, Refused, Status
 
 
 class Standing(NamedTuple):
@@ -24,6 +25,7 @@ class Standing(NamedTuple):
     token: int  # of a member that abstains, else 0; see `Abstainer`
     healed_at: dict[NodeID, int]  # see `Identity`
     is_replica: bool = False  # the receiver may not list it
+    is_in_memory: bool = False  # it has no data directory
 
     def encode(self) -> bytes:
         fields = self._asdict() | {"healed_at": list(self.healed_at.items())}
@@ -42,6 +44,7 @@ class Standing(NamedTuple):
                 int(fields["token"]),
                 {int(member): int(index) for member, index in fields["healed_at"]},
                 bool(fields.get("is_replica")),
+                bool(fields.get("is_in_memory")),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None
@@ -50,6 +53,22 @@ class Standing(NamedTuple):
 async def ask_standing(links: Links, peer: NodeID) -> Standing:
     """Ask the process to which a member's peer URL leads now.  Raises EtcdError."""
     return Standing.decode(await links.call(peer, STANDING, b"", links.timeouts.connect))
+
+
+async def require_fit_to_vote(links: Links, own: Callable[[], Standing], replica: Member) -> None:
+    """Check that a replica runs, and would outlast its process as the leader does.
+
+    Raises:
+        EtcdError: its promotion would put the quorum at risk.
+    """
+    try:
+        theirs = await ask_standing(links, replica.id)
+    except EtcdError as error:
+        raise LearnerNotReady from error
+    if theirs.is_in_memory and not own().is_in_memory:
+        raise Refused(Status.FAILED_PRECONDITION, "etcdserver: a voter needs a data directory")
+    if not replica.client_urls:
+        raise Refused(Status.FAILED_PRECONDITION, "etcdserver: a voter needs a client URL")
 
 
 async def ask_standings(

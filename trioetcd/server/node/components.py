@@ -334,7 +334,15 @@ class Components:
         file = IdentityFile(storage.identity, self.disk, path, worker, log)
         read_first = partial(first_in_log, self.disk, self.log.directory)
         self.origins = Origins(file, raft, core, self.membership, links, self.gate, log, read_first)
-        self.peer_filter = PeerFilter(file, self.origins, raft, core, self.membership, links)
+        self.peer_filter = PeerFilter(
+            file,
+            self.origins,
+            raft,
+            core,
+            self.membership,
+            links,
+            is_in_memory=not settings.data_dir,
+        )
         self.healer = Healer(
             raft,
             core,

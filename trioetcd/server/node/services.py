@@ -25,6 +25,7 @@ from trioetcd.server.api.services.snapshot import SnapshotService
 from trioetcd.server.api.services.watch import WatchService
 from trioetcd.server.audit import Audit, AuditFile
 from trioetcd.server.config.node_settings import TracingSettings
+from trioetcd.server.healing.standing import require_fit_to_vote
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.cluster_version import VersionDuty, may_hold_3_4
 from trioetcd.server.node.duties.corruption import CorruptionChecks
@@ -185,6 +186,7 @@ def _make_cluster(parts: Components) -> ClusterService:
         strict=settings.strict_reconfig_check,
         max_learners=settings.max_learners,
         formats=parts.formats,
+        require_fit=partial(require_fit_to_vote, parts.links, parts.peer_filter.standing),
     )
 
 

@@ -7,7 +7,7 @@ Source: etcd server/etcdserver/api/v3rpc/member.go; server/etcdserver/server.go 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -96,8 +96,13 @@ class ClusterService:
         strict: bool,
         max_learners: int,
         formats: Formats,
+        require_fit: Callable[[Member], Awaitable[None]],
     ) -> None:
-        """`strict`: refuse changes that would lose the quorum (`--strict-reconfig-check`)."""
+        """`strict`: refuse changes that would lose the quorum (`--strict-reconfig-check`).
+
+        `require_fit` raises EtcdError for a replica that must not become a voter.
+        """
+        self._require_fit = require_fit
         self._dispatcher = dispatcher
         self._membership = membership
         self._raft = raft
@@ -315,6 +320,8 @@ class ClusterService:
         if own is None or (learner is not None and not learner.has_room):
             raise LearnerNotReady
         check_learner_ready(None if learner is None else learner.match, own.match)
+        if known.is_replica:
+            await self._require_fit(known)
         await self.propose_promotion(member)
 
     async def propose_promotion(self, member: NodeID) -> None:
