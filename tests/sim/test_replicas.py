@@ -450,6 +450,27 @@ def test_a_replica_without_data_takes_the_place_of_its_name_or_its_url():
     run_scenario(play, members=1)
 
 
+def test_replicas_that_start_together_do_not_share_a_name():
+    async def play(cluster: Cluster) -> None:
+        refusals = []
+
+        async def run(port: int) -> None:
+            try:
+                async with embedded(cluster, "app", port):
+                    await trio.sleep(20)
+            except StartError as error:
+                refusals.append(str(error))
+
+        async with trio.open_nursery() as nursery:
+            for port in (7000, 7001):
+                nursery.start_soon(run, port)
+            await trio.sleep(15)
+            assert (await roles(cluster)).count("app*") == 2 - len(refusals) <= 1
+        assert all("already has a member named 'app'" in one for one in refusals)
+
+    run_scenario(play, members=1)
+
+
 def test_a_replica_never_takes_the_place_of_a_voter():
     async def play(cluster: Cluster) -> None:
         lost = cluster.voters[2]

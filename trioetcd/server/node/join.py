@@ -245,6 +245,20 @@ async def require_contact(parts: Components, seams: Seams, log: Log) -> None:
         )
 
 
+async def require_own_name(parts: Components, seams: Seams, log: Log) -> None:
+    """Undo a replica's addition if another process has joined under its name meanwhile.
+
+    Raises:
+        StartError: one has.  A later restart of either would be refused.
+    """
+    from trioetcd.server.node.join_request import withdraw
+
+    name = parts.settings.name
+    if sum(member.name == name for member in parts.membership.all) > 1:
+        await withdraw(parts.settings, seams, log, parts.member_id)
+        raise StartError(f"the cluster already has a member named {name!r}: choose another name")
+
+
 async def require_place(parts: Components, seams: Seams, log: Log) -> None:
     """Wait until the leader calls a replica with data; remove it if the leader calls elsewhere.
 

@@ -57,6 +57,7 @@ from trioetcd.server.node.join import (
     publish,
     request_place,
     require_contact,
+    require_own_name,
     require_place,
     uses_lobby,
     wait_in_lobby,
@@ -542,6 +543,8 @@ async def _enter_cluster(node: Node, seams: Seams, is_joining: bool, *, is_embed
         if is_joining:
             await require_contact(parts, seams, log)
         await publish(parts, log)
+        if is_joining and parts.is_replica:
+            await require_own_name(parts, seams, log)
         await promote_if_due(parts, node.services.cluster, seams, log)
     parts.begin_revision_times()  # it has caught up
 
