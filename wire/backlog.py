@@ -7,7 +7,9 @@
 3. Events of a watch wait while the streams of its connection have much unsent.  Streams that the
    client does not read delay no stream that it reads.
 4. When the connections whose clients lag hold more than TOTAL_BYTES together, the one that holds
-   most and reads least is closed.  Requests count too, from their first bytes until their answer.
+   most and reads least is closed.
+5. A client also lags if it leaves requests unfinished: it could send, and does not.  Requests that
+   wait for the member, for a window or in the socket never make a client lag.
 
 Pure: callers pass the time or the clock.
 """
@@ -32,6 +34,7 @@ REPORT_SECONDS = 1.0  # between two reports of a connection that holds bytes, at
 JUDGED_SECONDS = 0.25  # for which a connection has held bytes before it can lag
 SOCKET_BYTES = 4 << 20  # that the kernel may accept although the client reads nothing
 RATE_SECONDS = 5.0  # over which reading is averaged; a client lags if it needs longer for the rest
+SILENT_CHECKS = 3  # in which a client sends less than LITTLE_BYTES; then unfinished requests count
 
 T = TypeVar("T")
 
@@ -103,11 +106,14 @@ class Backlog:
         self.streams = Account(STREAMS_BYTES)  # see `accepts`
         self.stalled = 0  # bytes of `streams` that wait for their own window, while it is full
         self.held = 0  # bytes, at the last report
+        self.received = 0  # bytes of input; `check_input` resets it
         self.close = close
         self._total = total or Backlogs()
         self._is_over = False
-        self._requests = 0  # bytes, at the last report
-        self._since = 0.0  # since when it has held bytes; moved on to keep the average recent
+        self._silent_checks = 0  # in a row
+        self._abandoned = 0  # bytes of the unfinished requests of a silent client
+        self._unsent = 0  # bytes, at the last report
+        self._since = 0.0  # since when bytes are unsent; moved on to keep the average recent
         self._read = 0.0  # bytes that the client has read since then, less SOCKET_BYTES
 
     @property
@@ -121,31 +127,44 @@ class Backlog:
             return True
         return not unsent and self.has_room
 
-    def report(self, read: int, clock: Callable[[], float], requests: int = 0) -> None:
+    def report(self, read: int, clock: Callable[[], float]) -> None:
         """Apply the rule after a write, of which the client has taken `read` bytes.
 
-        `requests` are the bytes of the connection's unanswered requests, complete or not; those
-        that were released count as read.  Call it at least every REPORT_SECONDS while a response
-        is held.
+        Call it at least every REPORT_SECONDS while `held` is not 0.
         """
         short, long = self.short, self.long
         if short.waiting or long.waiting:
             short.advance()
             long.advance()
-        held = short.unsent + long.unsent + self.streams.unsent + requests
-        if not (held or self.held) or self._is_over:
+        unsent = short.unsent + long.unsent + self.streams.unsent
+        if not (unsent or self.held or self._abandoned) or self._is_over:
             return
         now = clock()
-        if not self.held:
+        if not self._unsent:
             self._since, self._read = now, -SOCKET_BYTES
         else:
-            self._read += read + max(0, self._requests - requests)
+            self._read += read
             if now - self._since > RATE_SECONDS:
                 self._read *= RATE_SECONDS / (now - self._since)
                 self._since = now - RATE_SECONDS
-        self._requests = requests
-        self._total.update(self, held and held + short.request_bytes + long.request_bytes)
+        self._unsent = unsent
+        held = unsent and unsent + short.request_bytes + long.request_bytes
+        self._total.update(self, held + self._abandoned)
         self._total.enforce(now)
+
+    def check_input(self, unfinished: int, has_input: bool, clock: Callable[[], float]) -> None:
+        """Apply the rule to `unfinished` bytes of requests whose rest the client is free to send.
+
+        Call it every REPORT_SECONDS, up to and including the first time that there are none.
+        `has_input` says that bytes wait in the socket.  Silence is counted in checks, not in
+        seconds, so that a pause of the member is not taken for one of the client.
+        """
+        if unfinished and not has_input and self.received < LITTLE_BYTES:
+            self._silent_checks += 1
+        else:
+            self._silent_checks = self.received = 0
+        self._abandoned = unfinished if self._silent_checks >= SILENT_CHECKS else 0
+        self.report(0, clock)
 
     def end(self) -> None:
         """The connection has closed."""
@@ -153,11 +172,13 @@ class Backlog:
         self._total.update(self, 0)
 
     def lag(self, now: float) -> float:
-        """The seconds in which the client would read what is held; 0 until that can be told."""
+        """The seconds in which the client would read what is unsent; 0 until that can be told."""
+        if self._abandoned:
+            return math.inf
         seconds = now - self._since
         if seconds < JUDGED_SECONDS:
             return 0.0
-        return self.held * seconds / max(self._read, 1)
+        return self._unsent * seconds / max(self._read, 1)
 
 
 class Backlogs:

@@ -35,16 +35,14 @@ class WebSocket:
         receive: Callable[[int], Awaitable[bytes | bytearray]],
         send: Callable[[bytes], Awaitable[None]],
         next_step: Callable[[], Awaitable[None]],
-        hold: Callable[[int], None],
         initial: bytes,
         message_bytes: int,
     ) -> None:
         """`initial` are bytes read from the stream already; `message_bytes` limits a message."""
         self._stream = stream
-        self._receive_bytes = receive  # like the stream's `receive_some`
+        self._receive_bytes = receive  # gets the size of the unfinished message; returns more input
         self._send_bytes = send  # `ResponseSender.send`
         self._next_step = next_step  # lets other tasks run
-        self._hold = hold  # reports the bytes of the current message
         self._frames = 0  # received so far
         self._message_bytes = message_bytes
         self._connection = Connection(ConnectionType.SERVER, trailing_data=initial)
@@ -104,7 +102,6 @@ class WebSocket:
                             await self._send(CloseConnection(code=CloseReason.MESSAGE_TOO_BIG))
                             return None
                         if event.message_finished:
-                            self._hold(len(self._message))
                             message, self._message = self._message, bytearray()
                             return bytes(message)
                     case Ping():
@@ -114,8 +111,7 @@ class WebSocket:
                             reason = None  # the answer to a close frame repeats the code alone
                         await self._send(CloseConnection(code=code, reason=reason))
                         return None
-            self._hold(len(self._message))
-            data = await self._receive_bytes(READ_BYTES)
+            data = await self._receive_bytes(len(self._message))
             if not data:
                 return None
             self._connection.receive_data(bytes(data))

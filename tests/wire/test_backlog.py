@@ -7,8 +7,10 @@ import pytest
 from trioetcd.wire.backlog import (
     JUDGED_SECONDS,
     LIST_BYTES,
+    LITTLE_BYTES,
     LONG_BYTES,
     RESERVED_BYTES,
+    SILENT_CHECKS,
     SOCKET_BYTES,
     VALUE_BYTES,
     Account,
@@ -93,10 +95,43 @@ def test_many_frozen_connections_are_closed_down_to_the_bound():
     assert len(closed_after_ten_seconds({str(n): (10, 0) for n in range(50)})) == 50 - 10 - 1
 
 
-def test_requests_count_unless_they_are_answered_soon():
-    total, closed = Backlogs(10 * MB), []
-    busy, stuck = (Backlog(total, lambda _, n=name: closed.append(n)) for name in ("busy", "stuck"))
-    for step in range(100):
-        busy.report(0, lambda step=step: step / 10, requests=(40 - step % 2 * 10) * MB)
-        stuck.report(0, lambda step=step: step / 10, requests=11 * MB)
-    assert closed == ["stuck"]
+@pytest.mark.parametrize(
+    ("unfinished", "received", "has_input", "closed_at"),
+    [
+        (11 * MB, [0] * 9, [False] * 9, [2]),
+        (11 * MB, [100] * 9, [False] * 9, [2]),
+        (11 * MB, [MB] * 4 + [0] * 5, [False] * 9, [6]),
+        (9 * MB, [0] * 9, [False] * 9, []),
+        (11 * MB, [0, 0, LITTLE_BYTES] * 3, [False] * 9, []),
+        (11 * MB, [0] * 9, [False, False, True] * 3, []),
+    ],
+    ids=["silent", "trickles", "stops", "within the bound", "sends on", "waits in our socket"],
+)
+def test_unfinished_requests_count_only_while_the_client_is_silent(
+    unfinished, received, has_input, closed_at
+):
+    closed, check = [], 0
+    backlog = Backlog(Backlogs(10 * MB), lambda _: closed.append(check))
+    for check in range(9):
+        backlog.received += received[check]
+        # The checks are late, because the member is slow.
+        backlog.check_input(unfinished, has_input[check], lambda check=check: check * 60)
+    assert closed == closed_at
+
+
+def test_a_client_that_sends_again_stops_counting():
+    backlog = Backlog()
+    for _ in range(SILENT_CHECKS):
+        backlog.check_input(MB, False, lambda: 0)
+    assert backlog.held == MB
+    backlog.check_input(0, False, lambda: 0)
+    assert backlog.held == 0
+
+
+def test_calls_that_wait_for_admission_do_not_make_a_good_reader_lag():
+    closed = []
+    backlog = Backlog(Backlogs(10 * MB), closed.append)
+    backlog.short.unsent, backlog.short.request_bytes = MB, 100 * MB
+    for second in range(10):
+        backlog.report(5 * MB, lambda second=second: second)
+    assert not closed

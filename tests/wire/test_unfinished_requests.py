@@ -1,4 +1,4 @@
-"""Requests that are never finished count towards the bound of all connections."""
+"""Requests count towards the bound of all connections only if their clients abandon them."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
+from typing import NoReturn
 
 import pytest
 import trio
@@ -23,23 +24,29 @@ from tests.wire.hostile.peer import (
     raw,
     request_fields,
     settings,
+    window_update,
 )
 from tests.wire.http1.test_tiny_pieces import CHUNKED, UPGRADE, handle
 from tests.wire.ports import LinesLog
 from tests.wire.single_connection import serve_alone
 from trioetcd.server.node.memory import without_collections
+from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.http2.frames import PREFACE
+from trioetcd.wire.http2.limits import Limits
+from trioetcd.wire.net.streams import has_input
+from trioetcd.wire.websocket import WebSocket
 
 UNIT, LIMIT = 100_000, 1_000_000
 POST = b"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n"
+SLOW, SLOW_STREAM = "/slow/Unary", "/slow/Stream"  # their handlers never answer
 HTTP2 = PREFACE + settings()
 PLAIN = block([*request_fields("/")[:4], (b"content-type", b"application/json")])
 
 
-def frames(body: bytes) -> bytes:
+def frames(body: bytes, stream_id: int = 1) -> bytes:
     pieces = (body[at : at + 16_000] for at in range(0, len(body), 16_000))
-    return b"".join(data(1, piece, end=False) for piece in pieces)
+    return b"".join(data(stream_id, piece, end=False) for piece in pieces)
 
 
 UNFINISHED = {
@@ -54,18 +61,22 @@ UNFINISHED = {
 
 
 class Clients:
-    def __init__(self, nursery: trio.Nursery) -> None:
+    def __init__(self, nursery: trio.Nursery, limits: Limits | None, handler: HTTPHandler) -> None:
         self.registry, self.log, self.closed = EchoServer().registry, LinesLog(), []
         self.registry.backlogs.limit = LIMIT
-        self._nursery = nursery
+        self.registry.unary(SLOW, never_answer)
+        self.registry.stream(SLOW_STREAM, never_answer, "bidi_stream")
+        self._nursery, self._limits, self._handler = nursery, limits, handler
 
     async def connect(self, name: object, sent: bytes) -> None:
         """Send, and wait for a second."""
         ours, theirs = trio.testing.memory_stream_pair()
         if sent.startswith(PREFACE):
-            serve = partial(serve_alone, theirs, self.registry, http_handler=handle)
+            serve = partial(
+                serve_alone, theirs, self.registry, http_handler=self._handler, limits=self._limits
+            )
         else:
-            serve = partial(serve_http1, theirs, handle, backlogs=self.registry.backlogs)
+            serve = partial(serve_http1, theirs, self._handler, backlogs=self.registry.backlogs)
 
         async def run() -> None:
             await serve(log=self.log)
@@ -77,9 +88,11 @@ class Clients:
 
 
 @asynccontextmanager
-async def open_clients() -> AsyncIterator[Clients]:
+async def open_clients(
+    limits: Limits | None = None, handler: HTTPHandler = handle
+) -> AsyncIterator[Clients]:
     async with trio.open_nursery() as nursery:
-        yield (clients := Clients(nursery))
+        yield (clients := Clients(nursery, limits, handler))
         nursery.cancel_scope.cancel()
     assert clients.registry.backlogs.held == 0
 
@@ -89,7 +102,7 @@ async def test_past_the_bound_the_connection_that_holds_most_is_closed(kind, aut
     async with open_clients() as clients:
         for name, units in [("a", 2), ("most", 6), ("b", 3), ("c", 2)]:
             await clients.connect(name, UNFINISHED[kind](units * UNIT))
-        await trio.sleep(2)
+        await trio.sleep(5)
         assert clients.closed == ["most"]
         assert len(clients.log.lines) == 1
 
@@ -104,16 +117,62 @@ async def test_memory_is_released_without_the_garbage_collector(kind, autojump_c
             async with open_clients() as clients:
                 for number in range(10):
                     await clients.connect(number, sent)
+                await trio.sleep(5)
                 assert tracemalloc.get_traced_memory()[0] < 3 * LIMIT
     finally:
         tracemalloc.stop()
 
 
-async def test_unread_messages_count_as_they_are_after_decompression(autojump_clock):
-    head = block(request_fields(STREAM, (b"grpc-encoding", b"gzip")))
+async def test_unread_messages_fill_their_connection_as_decompressed(autojump_clock):
+    head = block(request_fields(SLOW_STREAM, (b"grpc-encoding", b"gzip")))
     packed = b"\1" + message(gzip.compress(bytes(UNIT)))[1:]
-    async with open_clients() as clients:
-        start = PREFACE + settings((4, 0)) + raw(1, 4, 1, head)
-        await clients.connect("packed", start + frames(packed * 30))
-        await trio.sleep(2)
-        assert clients.closed == ["packed"]
+    start = HTTP2 + raw(1, 4, 1, head)
+    async with open_clients(Limits(unread_bytes=UNIT)) as clients:
+        apart = data(1, packed, end=False) + window_update(0, 1)  # adjacent DATA is read at once
+        await clients.connect("packed", start + apart * 30)
+        assert 0 < clients.registry.received_bytes < 10 * UNIT
+
+
+async def never_answer(*_: object) -> NoReturn:
+    await trio.sleep_forever()
+
+
+async def upgrade_and_never_answer(request: HTTPRequest) -> HTTPResponse:
+    async def serve(socket: WebSocket) -> None:
+        await socket.receive()
+        await never_answer()
+
+    return HTTPResponse(websocket=serve) if request.asks_for_websocket else await never_answer()
+
+
+SIZE = 6 * UNIT
+LARGE = message(bytes(15 * UNIT))
+WAITING_FOR_THE_MEMBER = {
+    "body": POST % SIZE + bytes(SIZE),
+    "websocket": UPGRADE + b"\x82\xff" + SIZE.to_bytes(8) + bytes(4 + SIZE),
+    "unary": HTTP2 + headers(1, SLOW) + frames(message(bytes(SIZE))) + data(1, b""),
+    "stream": HTTP2 + headers(1, SLOW_STREAM) + frames(message(bytes(UNIT)) * 9),
+    "http2 body": HTTP2 + raw(1, 4, 1, PLAIN) + frames(bytes(SIZE)) + data(1, b""),
+    "window": HTTP2
+    + (headers(1, SLOW) + frames(LARGE) + data(1, b""))
+    + (headers(3, SLOW) + frames(LARGE[: Limits().stream_window], 3)),
+}
+
+
+@pytest.mark.parametrize("kind", WAITING_FOR_THE_MEMBER)
+async def test_requests_that_wait_for_the_member_close_no_connection(kind, autojump_clock):
+    async with open_clients(Limits(unread_bytes=20 * UNIT), upgrade_and_never_answer) as clients:
+        for number in range(5):
+            await clients.connect(number, WAITING_FOR_THE_MEMBER[kind])
+        await trio.sleep(10)
+        assert not clients.closed
+
+
+async def test_input_is_seen_while_it_waits_in_the_socket():
+    ours, theirs = map(trio.SocketStream, trio.socket.socketpair())
+    async with ours, theirs:
+        assert not has_input(ours)
+        await theirs.send_all(b"x")
+        await trio.lowlevel.wait_readable(ours.socket)
+        assert has_input(ours)
+    assert not has_input(ours)

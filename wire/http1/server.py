@@ -14,7 +14,7 @@ from http import HTTPStatus
 
 import trio
 
-from trioetcd.wire.backlog import Backlogs
+from trioetcd.wire.backlog import REPORT_SECONDS, Backlogs
 from trioetcd.wire.http import (
     BodyRefusal,
     BodySender,
@@ -27,7 +27,7 @@ from trioetcd.wire.http import (
 from trioetcd.wire.http1.requests import BadRequest, BodyTooLarge, Head, NotHTTP, RequestReader
 from trioetcd.wire.http1.responses import CLOSE, LongLivedResponses, ResponseWriter, phrase_of
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.net.streams import Receive, WaitReadable, end_and_drain, receiver_of
+from trioetcd.wire.net.streams import Receive, WaitReadable, end_and_drain, has_input, receiver_of
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import Catch
 from trioetcd.wire.websocket import VERSION, WebSocket, WebSocketHandler, acceptance
@@ -115,7 +115,9 @@ class _Connection:
         self._read = read
         self._now = trio.lowlevel.current_clock().current_time
         self._serving = trio.CancelScope()
-        self._backlog = sender.backlog(self._serving)  # of the current request
+        self._backlog = sender.backlog(self._serving)  # of an unfinished request
+        self._unfinished = 0  # bytes of that request, while a read waits for its rest
+        self._is_checking = False  # `_check_input` runs
         self._is_idle = False  # no request is under way, so draining closes the connection
         self._is_answering = False
         self._eof = False
@@ -126,6 +128,7 @@ class _Connection:
     async def run(self, initial: bytes, answers_other_protocols: bool) -> None:
         self._reader.buffer += initial
         async with trio.open_nursery() as nursery:
+            self._nursery = nursery
             nursery.start_soon(self._end_when_draining)
             nursery.start_soon(self._run_timer)
             with Catch(_GONE), self._serving:
@@ -162,7 +165,6 @@ class _Connection:
                 await end_and_drain(self._stream, LINGER_SECONDS)
                 return
             del request, response  # the next one may be long in coming
-            self._hold(0)
 
     # -- Timeouts
 
@@ -224,36 +226,46 @@ class _Connection:
         writer.request, is_waiting = head, head.expects_continue
         try:
             while (body := reader.read_body(head)) is None:
-                self._hold(reader.buffered)
                 if is_waiting:
                     is_waiting = False
                     await writer.inform(HTTPStatus.CONTINUE)
                 if reader.is_paused:
                     await self._next_step()
-                elif not await self._receive():
+                elif not await self._receive(reader.buffered):
                     raise BadRequest
         except BodyTooLarge:
             await self._refuse(self._request(head, b""))
             return None
-        self._hold(len(body))
         return self._request(head, body)
-
-    def _hold(self, size: int) -> None:
-        """Count the current request in `Backlogs`, unless one read can bring it."""
-        if size > READ_BYTES or self._backlog.held:
-            self._backlog.report(0, self._now, size)
 
     async def _next_step(self) -> None:
         """Let other tasks run between two steps of decoding; a turn is not always a checkpoint."""
         await trio.lowlevel.checkpoint()
         await self._turn()
 
-    async def _receive(self) -> bool:
+    async def _receive(self, unfinished: int = 0) -> bool:
         """Add bytes to the reader's buffer; False if the client has closed its half."""
-        data = await self._read(READ_BYTES)
+        data = await self._read_more(unfinished)
         self._reader.buffer += data
         self._eof = not data
         return not self._eof
+
+    async def _read_more(self, unfinished: int) -> bytes | bytearray:
+        """Read, with `unfinished` bytes of a request; a long one may count in `Backlogs`."""
+        if unfinished > READ_BYTES and not self._is_checking:
+            self._is_checking = True
+            self._nursery.start_soon(self._check_input)
+        self._unfinished = unfinished
+        data = await self._read(READ_BYTES)
+        self._unfinished = 0
+        self._backlog.received += len(data)
+        return data
+
+    async def _check_input(self) -> None:
+        while self._is_checking:
+            await trio.sleep(REPORT_SECONDS)
+            self._backlog.check_input(self._unfinished, has_input(self._stream), self._now)
+            self._is_checking = self._unfinished > 0
 
     def _request(self, head: Head, body: bytes) -> HTTPRequest:
         return HTTPRequest(
@@ -306,10 +318,9 @@ class _Connection:
         await self._writer.inform(HTTPStatus.SWITCHING_PROTOCOLS, tuple(headers))
         socket = WebSocket(
             self._stream,
-            self._read,
+            self._read_more,
             self._sender.send,
             self._next_step,
-            self._hold,
             bytes(self._reader.buffer),
             self._body_bytes,
         )

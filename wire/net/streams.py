@@ -181,6 +181,15 @@ def socket_receiver(stream: trio.abc.Stream, wait_readable: WaitReadable) -> Rec
     return receive
 
 
+def has_input(stream: trio.abc.Stream) -> bool:
+    """Whether input waits in the socket of `stream`; False if there is no socket."""
+    if _is_layered(stream):
+        return has_input(stream.transport)
+    if not isinstance(stream, trio.SocketStream):
+        return False
+    return stream.socket.fileno() >= 0 and stream.socket.is_readable()
+
+
 def input_of(stream: trio.abc.Stream) -> SocketInput | None:
     """Return the input of `stream` if it comes from a socket, with TLS or without."""
     return stream.input() if _is_layered(stream) else socket_input(stream)

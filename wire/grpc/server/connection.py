@@ -31,7 +31,7 @@ from trioetcd.wire.http import BodyRefusal, HTTPHandler, evict, not_found, plain
 from trioetcd.wire.http2.frames import ConnectionFault
 from trioetcd.wire.http2.limits import KeepAlive, Limits, PingMonitor
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.net.streams import LINGER_BYTES, LINGER_SECONDS, Sender, sender_of
+from trioetcd.wire.net.streams import LINGER_BYTES, LINGER_SECONDS, Sender, has_input, sender_of
 from trioetcd.wire.port.io_loop import Input
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle, close
 from trioetcd.wire.support.log import Log
@@ -187,6 +187,7 @@ class Connection:
 
     def receive(self, data: bytes) -> bool:
         """Handle one chunk; see `Consumer.receive`."""
+        self.backlog.received += len(data)
         self._protocol.receive(data)
         while self._step():
             pass
@@ -288,13 +289,22 @@ class Connection:
         backlog.short.unsent -= sent
         if backlog.streams.unsent or backlog.stalled or self._streams.room:
             self._streams.check_room()
-        requests = self._streams.admission.buffered_bytes + self._protocol.header_bytes
-        backlog.report(sent, self._now, requests)
-        if backlog.held and self._reports_at == math.inf:
+        backlog.report(sent, self._now)
+        if self._reports_at == math.inf and (backlog.held or self._has_requests):
             self._reports_at = self._now() + REPORT_SECONDS
             self._wake_timer()
         elif self._streams.soonest < self._next_sweep:
             self._wake_timer()
+
+    @property
+    def _has_requests(self) -> bool:
+        return bool(self._streams.admission.buffered_bytes or self._protocol.header_bytes)
+
+    def _check_input(self) -> None:
+        unfinished = self._protocol.header_bytes
+        if self._has_requests:
+            unfinished += sum(stream.unfinished for stream in self._streams.by_id.values())
+        self.backlog.check_input(unfinished, has_input(self._stream), self._now)
 
     def _block(self, task: Callable[..., Awaitable[None]], *arguments: object) -> None:
         """Stop flushing, and leave the stream to a task."""
@@ -357,6 +367,7 @@ class Connection:
                 self._streams.put_h2()
             if now >= self._reports_at:
                 self._reports_at = math.inf
+                self._check_input()
                 self._report(0)
             self._acknowledge_bandwidth_pings(now)
             if now >= self._next_sweep:

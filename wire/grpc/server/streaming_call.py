@@ -233,6 +233,9 @@ class StreamingCall(Stream):
             trio.lowlevel.reschedule(receiver)
         self._give_back(max(len(data), size))
 
+    def _incomplete_bytes(self) -> int:
+        return self._reader.buffered
+
     def _give_back(self, arrived: int = 0) -> None:
         """Count what is buffered; once the handler has all messages, let the client send more.
 

@@ -177,6 +177,15 @@ class Stream:
     def _feed(self, data: bytes, window_bytes: int) -> None:
         raise NotImplementedError
 
+    @property
+    def unfinished(self) -> int:
+        """The bytes of a request or message whose rest the client is free to send."""
+        can_send = not self.ended and self.h2.inbound_flow_control_window > 0
+        return self._incomplete_bytes() if can_send else 0
+
+    def _incomplete_bytes(self) -> int:
+        return self._kept
+
     def window_shrunk(self, count: int) -> None:
         """The initial window has become smaller, and this stream's with it, RFC 9113 §6.9.2."""
         raise NotImplementedError
