@@ -31,7 +31,7 @@ from tests.wire.ports import LinesLog
 from tests.wire.single_connection import serve_alone
 from trioetcd.server.node.memory import without_collections
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
-from trioetcd.wire.http1.server import serve_http1
+from trioetcd.wire.http1 import server as http1
 from trioetcd.wire.http2.frames import PREFACE
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.net.streams import has_input
@@ -76,7 +76,9 @@ class Clients:
                 serve_alone, theirs, self.registry, http_handler=self._handler, limits=self._limits
             )
         else:
-            serve = partial(serve_http1, theirs, self._handler, backlogs=self.registry.backlogs)
+            serve = partial(
+                http1.serve_http1, theirs, self._handler, backlogs=self.registry.backlogs
+            )
 
         async def run() -> None:
             await serve(log=self.log)
@@ -176,3 +178,16 @@ async def test_input_is_seen_while_it_waits_in_the_socket():
         await trio.lowlevel.wait_readable(ours.socket)
         assert has_input(ours)
     assert not has_input(ours)
+
+
+async def test_a_request_does_not_time_out_while_it_waits_in_the_socket(
+    autojump_clock, monkeypatch
+):
+    behind_until = trio.current_time() + 100
+    monkeypatch.setattr(http1, "has_input", lambda _: trio.current_time() < behind_until)
+    async with open_clients() as clients:
+        await clients.connect("upload", UNFINISHED["body"](SIZE))
+        await trio.sleep_until(behind_until + http1.REQUEST_SECONDS - 2)
+        assert not clients.closed
+        await trio.sleep(4)
+        assert clients.closed == ["upload"]

@@ -263,9 +263,13 @@ class _Connection:
 
     async def _check_input(self) -> None:
         while self._is_checking:
+            began = self._now()
             await trio.sleep(REPORT_SECONDS)
-            self._backlog.check_input(self._unfinished, has_input(self._stream), self._now)
             self._is_checking = self._unfinished > 0
+            is_behind = self._is_checking and has_input(self._stream)
+            if is_behind:  # the member's delay is not part of REQUEST_SECONDS
+                self._due += self._now() - began
+            self._backlog.check_input(self._unfinished, is_behind, self._now)
 
     def _request(self, head: Head, body: bytes) -> HTTPRequest:
         return HTTPRequest(
