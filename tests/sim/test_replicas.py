@@ -32,6 +32,7 @@ from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.node.node import Node, StartError
 from trioetcd.server.node.storage import departure
 from trioetcd.server.peer import snapshots
+from trioetcd.server.peer.protocol import STANDING
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace, TraceLog
 from trioetcd.wire.errors import EtcdError, NoLeader, NotSupportedForLearner
@@ -593,6 +594,19 @@ def test_an_embedded_replica_keeps_its_data_while_its_cluster_is_down_or_founded
             with pytest.raises(StartError, match="does not know this replica"), trio.fail_after(20):
                 async with embedded(cluster, "app", disk=disk):
                     pass
+
+    run_scenario(play, members=1)
+
+
+def test_a_replica_that_has_left_does_not_wait_for_voters_of_an_earlier_release():
+    async def play(cluster: Cluster) -> None:
+        disk = MemoryDisk()
+        async with embedded(cluster, "app", disk=disk):
+            pass
+        del cluster.voters[0].node.services.peer_registry.methods[STANDING.encode()]
+        with pytest.raises(StartError, match="does not know this replica"), trio.fail_after(20):
+            async with embedded(cluster, "app", disk=disk):
+                pass
 
     run_scenario(play, members=1)
 

@@ -161,8 +161,10 @@ async def ask_if_removed(
     try:
         await _call(network, tls, rng, url, STANDING, timeout, caller._replace(to=0).headers())
     except EtcdError as error:
-        if is_removal(error) or error.status is Status.FAILED_PRECONDITION:
-            return is_removal(error)
+        if is_removal(error):
+            return True
+        if error.status in (Status.FAILED_PRECONDITION, Status.UNIMPLEMENTED):  # the latter: 0.3
+            return False
     except (BadURL, *_FAILURES):
         pass
     return None
