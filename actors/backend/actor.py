@@ -516,7 +516,7 @@ class _Committer:
 
     async def _copy_for_snapshot(self, written: int) -> None:
         """Copy a part of what a slow snapshot reads, if a snapshot needs it."""
-        copy = self._engine.next_copy()
+        copy = self._engine.next_copy(quota=self._schedule.quota_bytes)
         if copy is not None:
             size = min(max(COPY_FACTOR * written, MIN_COPY_BYTES), MAX_COPY_BYTES)
             await self._worker.run(copy.step, max(size, written))
@@ -628,6 +628,7 @@ class CommitSchedule:
 
     def __init__(self, interval: float, quota_bytes: int = -1) -> None:
         """No change waits longer than `interval` seconds.  A negative quota is none."""
+        self.quota_bytes = quota_bytes
         self._interval = interval
         self._pause = min(interval, max(PAUSE_SECONDS, interval / PAUSES))
         self._few_bytes = FEW_BYTES

@@ -149,10 +149,11 @@ class Engine(Protocol):
 
     def snapshot(self) -> Snapshot: ...
 
-    def next_copy(self, *, must: bool = False) -> CopyJob | None:
+    def next_copy(self, *, must: bool = False, quota: int = -1) -> CopyJob | None:
         """Return the copy to make of a slow snapshot that keeps the database growing, if any.
 
         `must`: copy all snapshots, since `grow` closes those that read the database itself.
+        The growth should not reach `quota`, unless that is negative.
         """
         ...
 
@@ -366,7 +367,7 @@ class MemoryEngine:
         buckets = {name: list(rows.items()) for name, rows in self._buckets.items()}
         return MemorySnapshot(buckets, self._checksums.sums)
 
-    def next_copy(self, *, must: bool = False) -> CopyJob | None:
+    def next_copy(self, *, must: bool = False, quota: int = -1) -> CopyJob | None:
         return None  # snapshots have lists of their own
 
     def scrub(self) -> Generator[int, None, None]:

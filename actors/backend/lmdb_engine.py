@@ -433,11 +433,11 @@ class LMDBEngine:
     def _sums_at(self, transaction: int) -> Sums | None:
         return self._recent_sums.get(transaction)
 
-    def next_copy(self, *, must: bool = False) -> SnapshotCopy | None:
+    def next_copy(self, *, must: bool = False, quota: int = -1) -> SnapshotCopy | None:
         # Also copy before the map has to grow, when commits would have to wait for the copies.
         is_map_nearly_full = 4 * self.size() > 3 * self._opened.map_bytes
         for snapshot in list(self._opened.snapshots):
-            if snapshot.copy is None and (must or is_map_nearly_full or snapshot.is_due()):
+            if snapshot.copy is None and (must or is_map_nearly_full or snapshot.is_due(quota)):
                 snapshot.begin_copy(self._copy, must=must)
             if snapshot.copy is not None:
                 return snapshot.copy

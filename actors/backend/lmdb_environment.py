@@ -141,6 +141,7 @@ def allocate(path: Path, size: int) -> None:
 
 MIN_GROWTH_BYTES = 8 << 20  # growth of the database before a snapshot is copied
 GROWTH_PART = 16  # the growth must also be this part of the database: 1/16
+ROOM_PART = 4  # but at most this part of what the quota has left; it grows on during the copy
 READ_BYTES = 1 << 20  # copied at a time where the kernel has no copy_file_range
 NO_KERNEL_COPY = (errno.EXDEV, errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 
@@ -216,10 +217,12 @@ class LMDBSnapshot:
     def _refusal(self) -> Refused:
         return Refused(Status.UNAVAILABLE, self._abort_reason)
 
-    def is_due(self) -> bool:
+    def is_due(self, quota: int) -> bool:
         """Return whether the snapshot keeps the database growing, and should be copied."""
-        grown = self.opened.size() - self.size
-        return grown > max(MIN_GROWTH_BYTES, self.size // GROWTH_PART)
+        allowed = max(MIN_GROWTH_BYTES, self.size // GROWTH_PART)
+        if quota >= 0:
+            allowed = min(allowed, max(quota - self.size, 0) // ROOM_PART)
+        return self.opened.size() - self.size > allowed
 
     def begin_copy(self, path: Path, *, must: bool) -> None:
         """Start a copy if the disk has space for it.

@@ -264,11 +264,11 @@ class Interrupted(MemoryEngine):
             setattr(self, name, partial(self._come, getattr(self, name), name == stage))
         self._interrupt: Callable[[], None] | None = interrupt
 
-    def _come(self, work: Callable[..., object], is_now: bool, *given: Any) -> object:
+    def _come(self, work: Callable[..., object], is_now: bool, *given: Any, **named: Any) -> object:
         if is_now and self._interrupt is not None:
             interrupt, self._interrupt = self._interrupt, None
             interrupt()
-        return work(*given)
+        return work(*given, **named)
 
 
 STAGES = ("begin", "write", "commit", "renew", "defragment", "swap", "next_copy")

@@ -32,7 +32,7 @@ class Times:
 
 
 @asynccontextmanager
-async def running(engine: LMDBEngine) -> AsyncIterator[BackendActor]:
+async def running(engine: LMDBEngine, quota_bytes: int = -1) -> AsyncIterator[BackendActor]:
     handle = BackendActor(Backend(engine), 1_000_000, lambda **_: nullcontext())
     async with trio.open_nursery() as nursery:
 
@@ -40,7 +40,7 @@ async def running(engine: LMDBEngine) -> AsyncIterator[BackendActor]:
             await run_backend(
                 handle,
                 InlineWorker(),
-                schedule=CommitSchedule(0.1),
+                schedule=CommitSchedule(0.1, quota_bytes),
                 times=Times(),
                 directory="snap",
                 log=NullLog(),
@@ -74,6 +74,20 @@ def nameless_files(directory: Path) -> int:
             continue  # the one that lists them
         found += target.startswith(str(directory)) and target.endswith("(deleted)")
     return found
+
+
+async def test_a_slow_snapshot_does_not_fill_the_quota(tmp_path: Path, autojump_clock):
+    engine, quota = LMDBEngine(tmp_path, fsync=False), 14 * MIB
+    async with running(engine, quota) as handle:
+        await overwrite(handle, 0)
+        snapshot = engine.snapshot()
+        expected = all_rows(snapshot)
+        for number in range(150):
+            handle.backend.put("lease", b"0000", b"%08d" % number * (VALUE_BYTES // 8))
+            await handle.flush()
+        assert engine.size() < quota
+        assert all_rows(snapshot) == expected
+        snapshot.close()
 
 
 async def test_writes_during_a_slow_snapshot_reuse_pages(tmp_path: Path, autojump_clock):
