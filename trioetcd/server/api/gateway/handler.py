@@ -16,7 +16,7 @@ from itertools import islice
 
 from google.protobuf.message import DecodeError
 
-from trioetcd.actors.mvcc.step_limits import Slices
+from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
 from trioetcd.server.api.gateway.json_messages import PIECE_MESSAGES, from_json
 from trioetcd.server.api.gateway.json_text import BadJSON, count_values, read_first, read_values
 from trioetcd.server.api.gateway.responses import (
@@ -181,8 +181,7 @@ class Gateway:
 
         values = count_values(body) if len(body) > STEP_VALUES else 0
         if values <= STEP_VALUES and len(body) <= limit:
-            for _ in convert():
-                pass
+            run_to_end(convert())
         elif values <= limit // BYTES_PER_VALUE:
             slices = (None for _ in islice(convert(), 0, None, PIECE_MESSAGES))
             await self._in_turns(self._decoders, context, slices)
