@@ -31,6 +31,7 @@ from trioetcd.actors.wal import tail
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.node.node import Node, StartError
 from trioetcd.server.node.storage import departure
+from trioetcd.server.node.storage.log_damage import Paths
 from trioetcd.server.peer import snapshots
 from trioetcd.server.peer.protocol import STANDING
 from trioetcd.testing.network import Route
@@ -594,6 +595,25 @@ def test_an_embedded_replica_keeps_its_data_while_its_cluster_is_down_or_founded
             with pytest.raises(StartError, match="does not know this replica"), trio.fail_after(20):
                 async with embedded(cluster, "app", disk=disk):
                     pass
+
+    run_scenario(play, members=1)
+
+
+def test_a_replica_that_has_left_keeps_its_data_if_it_cannot_say_whose_they_are():
+    async def play(cluster: Cluster) -> None:
+        disk = MemoryDisk()
+        async with embedded(cluster, "app", disk=disk) as node:
+            paths = Paths.of(node.parts.settings)
+        disk.unlink(paths.identity)
+        with pytest.raises(StartError, match="identity is damaged or missing"):
+            async with embedded(cluster, "app", disk=disk):
+                pass
+        assert disk.list(paths.wal)
+        for directory in (paths.wal, paths.snap):  # as a startup that was killed leaves it
+            for name in disk.list(directory):
+                disk.unlink(f"{directory}/{name}")
+        async with embedded(cluster, "app", disk=disk):
+            assert await roles(cluster) == ["app*", "m1"]
 
     run_scenario(play, members=1)
 

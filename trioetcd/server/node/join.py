@@ -23,7 +23,13 @@ from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
 from trioetcd.server.node.storage.log_damage import Paths
-from trioetcd.server.node.storage.recovery import IdsLost, StartError, first_members, has_joined
+from trioetcd.server.node.storage.recovery import (
+    IdsLost,
+    StartError,
+    first_members,
+    has_joined,
+    has_log,
+)
 from trioetcd.server.peer.join import (
     CannotJoin,
     Joining,
@@ -286,13 +292,19 @@ async def confirm_departure(settings: NodeSettings, seams: Seams, log: Log) -> N
     """Wait until a voter of its own history confirms that a replica has left.
 
     Raises:
-        StartError: voters respond, and none confirms it.  Its data may then be the last copy.
+        StartError: none can, or those that respond do not.  Its data may then be the last copy.
     """
     from trioetcd.server.node.join_request import voter_urls
 
-    own = read_identity(seams.disk, Paths.of(settings).identity)
+    paths = Paths.of(settings)
+    own = read_identity(seams.disk, paths.identity)
     if own is None:
-        return  # an earlier startup has begun to discard the data
+        if has_log(settings, seams.disk):
+            raise StartError(
+                f"{paths.identity} is damaged or missing, so no voter can confirm that this "
+                f"replica has left; to join again, delete the data directory {settings.data_dir}"
+            )
+        return  # an earlier startup has begun to discard the data, with the log
     standing = Standing(own.origin, 0, 0, 0, {}, is_replica=True)
     caller = Introduction(own.cluster_id, own.member_id, 0, standing=standing.encode())
     seconds = PeerTimeouts(settings.election_timeout).connect
