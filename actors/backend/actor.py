@@ -42,6 +42,7 @@ FREED_ROWS = 10_000  # freed in one step: 1 to 2 ms
 # was written, but not so much that the next commit waits too long.
 COPY_FACTOR = 4
 MIN_COPY_BYTES, MAX_COPY_BYTES = 16 << 20, 64 << 20
+QUOTA_COMMITS = 2  # if the quota has space for fewer full commits, snapshots are copied at once
 READ_AHEAD_BYTES = 64 << 20  # between two commits
 BATCH_BYTES = 8 << 20  # of pending changes, which LMDB copies in memory while it commits them
 PAUSE_SECONDS = 0.1  # etcd's time between commits
@@ -508,16 +509,22 @@ class _Committer:
         """Enlarge the map and begin the transaction again; open snapshots are copied first."""
         engine, run = self._engine, self._worker.run
         await run(engine.abort)
-        while copy := engine.next_copy(must=True):
-            await run(copy.step, MAX_COPY_BYTES)
-            copy.settle()
+        await self._release_snapshots()
         engine.grow()
         await run(engine.begin)
 
+    async def _release_snapshots(self) -> None:
+        """Copy all that open snapshots read; those without disk space for a copy are aborted."""
+        while copy := self._engine.next_copy(must=True):
+            await self._worker.run(copy.step, MAX_COPY_BYTES)
+            copy.settle()
+
     async def _copy_for_snapshot(self, written: int) -> None:
         """Copy a part of what a slow snapshot reads, if a snapshot needs it."""
-        copy = self._engine.next_copy(quota=self._schedule.quota_bytes)
-        if copy is not None:
+        quota = self._schedule.quota_bytes
+        if written and 0 <= quota - self._engine.size() < QUOTA_COMMITS * max(written, BATCH_BYTES):
+            await self._release_snapshots()  # the pages that they keep would raise NOSPACE
+        elif copy := self._engine.next_copy(quota=quota):
             size = min(max(COPY_FACTOR * written, MIN_COPY_BYTES), MAX_COPY_BYTES)
             await self._worker.run(copy.step, max(size, written))
             copy.settle()

@@ -90,6 +90,23 @@ async def test_a_slow_snapshot_does_not_fill_the_quota(tmp_path: Path, autojump_
         snapshot.close()
 
 
+@pytest.mark.parametrize("free", [0, 1 << 40])
+async def test_a_snapshot_releases_its_pages_at_once_near_the_quota(
+    tmp_path: Path, autojump_clock, monkeypatch, free: int
+):
+    monkeypatch.setattr("trioetcd.actors.backend.actor.MIN_COPY_BYTES", 1)  # as for a large file
+    monkeypatch.setattr("trioetcd.wire.support.portability.free_bytes", lambda _: free)
+    engine, quota = LMDBEngine(tmp_path, fsync=False), 14 * MIB
+    async with running(engine, quota) as handle:
+        await overwrite(handle, 0)
+        snapshot = engine.snapshot()
+        handle.backend.put("lease", b"0000", b"")
+        await handle.flush()
+        await handle.flush()
+        assert engine.readers() == 1
+        snapshot.close()
+
+
 async def test_writes_during_a_slow_snapshot_reuse_pages(tmp_path: Path, autojump_clock):
     engine = LMDBEngine(tmp_path, fsync=False)
     async with running(engine) as handle:
