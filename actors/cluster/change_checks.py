@@ -16,7 +16,7 @@ from ipaddress import IPv6Address
 from itertools import islice
 
 from trioetcd.actors.cluster.member import Member, auto_promoted_id, member_id
-from trioetcd.actors.cluster.membership import MANY_LEARNERS, Membership
+from trioetcd.actors.cluster.membership import ERA_SERIALS, MANY_LEARNERS, Membership
 from trioetcd.actors.cluster.urls import BadURL, check_urls
 from trioetcd.actors.cluster.versions import REPLICAS, Formats, is_below, parse_version
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType
@@ -30,13 +30,15 @@ from trioetcd.wire.errors import (
     TooManyLearners,
     UnhealthyCluster,
 )
-from trioetcd.wire.replica_ids import has_replica_mark, replica_id, serial_of
+from trioetcd.wire.replica_ids import replica_id
 
 HEALTH_INTERVAL = 5.0  # seconds; etcd's value
 READY_SHARE = 0.9  # share of the leader's log that a learner needs to become a voter; etcd's value
 MAX_REPLICAS = 32  # a new voter must have capacity for them and the voters as callers
 MAX_PEER_URLS = 1000  # of one member, in a request
 REPLICAS_NEED = "etcdserver: replicas need trioetcd 0.4 or later on every voter"
+NAME_TAKEN = "etcdserver: the cluster already has a member named"
+REPLICA_NAME = "replica-name"  # header field of AddReplica, percent-encoded
 _HOST_URL = re.compile(r"(https?|unixs?)://([\w.-]*|\[(?P<ipv6>[\da-f:.]+)\]):\d+", re.ASCII | re.I)
 _PATH_URL = re.compile(r"unixs?:[\w./-]+", re.ASCII)
 
@@ -60,12 +62,27 @@ def new_member(
     return Member(auto_promoted_id(plain) if auto_promote else plain, urls, is_learner)
 
 
-def new_replica(membership: Membership, peer_urls: Iterable[str]) -> Member:
-    """Make a replica to be added, with the next serial number.  Raises InvalidMemberURLs."""
+def new_replica(membership: Membership, name: str, peer_urls: Iterable[str]) -> Member:
+    """Make a replica to be added, with the next serial number.
+
+    It has its name at once, so that its successor finds it even if it never starts.  Concurrent
+    additions get the same id, so only one of them passes the check of the name and is applied.
+
+    Raises:
+        InvalidMemberURLs, Refused
+    """
+    if name and any(member.name == name for member in membership.all):
+        why = f"{NAME_TAKEN} {name!r}: choose another name"
+        raise Refused(Status.FAILED_PRECONDITION, why)
     urls = new_member(peer_urls, is_learner=True, unix_seconds=0).peer_urls
-    used = filter(has_replica_mark, (*membership.members, *membership.removed))
-    last = max(map(serial_of, used), default=membership.cluster_id >> 33)
-    return Member(replica_id(last + 1), urls, is_learner=True)
+    last = membership.last_serial(default=membership.cluster_id >> 33)
+    return Member(replica_id(last + 1), urls, is_learner=True, name=name)
+
+
+def first_of_next_era(membership: Membership) -> Member:
+    """Make a replica whose id is above all that lost entries can have given out."""
+    last = membership.last_serial(default=1 << 31)  # above every first serial number
+    return Member(replica_id((last // ERA_SERIALS + 1) * ERA_SERIALS), is_learner=True)
 
 
 def addition(member: Member) -> ConfChange:

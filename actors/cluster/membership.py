@@ -23,13 +23,14 @@ from trioetcd.wire.errors import (
     PeerURLExists,
     TooManyLearners,
 )
-from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.replica_ids import has_replica_mark, serial_of
 from trioetcd.wire.version import ETCD_VERSION
 
 MEMBERS, REMOVED, CLUSTER = "members", "members_removed", "cluster"
 VERSION_KEY = b"clusterVersion"
 DOWNGRADE_KEY = b"downgrade"
 MANY_LEARNERS = (3, 6, 0)  # cluster version from which --max-learners counts
+ERA_SERIALS = 1 << 20  # of replicas; `--force-new-cluster` skips the rest of the current era
 
 
 class BucketWriter(Protocol):
@@ -83,6 +84,16 @@ class Membership:
         if member_id in self.members or not has_replica_mark(member_id):
             return member_id in self.removed
         return any(member_id <= one for one in self.removed if has_replica_mark(one))
+
+    def last_serial(self, default: int) -> int:
+        """The highest serial number that a replica has had."""
+        used = filter(has_replica_mark, (*self.members, *self.removed))
+        return max(map(serial_of, used), default=default)
+
+    def is_of_earlier_era(self, replica: int) -> bool:
+        """Whether a former replica may have entries that a forced new cluster has lost."""
+        is_earlier = serial_of(replica) // ERA_SERIALS < self.last_serial(0) // ERA_SERIALS
+        return is_earlier and replica not in self.members
 
     def is_replica(self, member_id: int) -> bool:
         known = self.members.get(member_id)

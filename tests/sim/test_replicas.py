@@ -28,7 +28,9 @@ from trioetcd.actors.cluster.versions import QUOTAS
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal import tail
+from trioetcd.actors.wal.disk import Space
 from trioetcd.actors.wal.memory_disk import MemoryDisk
+from trioetcd.server.node import join_request
 from trioetcd.server.node.node import Node, StartError
 from trioetcd.server.node.storage import departure
 from trioetcd.server.node.storage.log_damage import Paths
@@ -595,6 +597,72 @@ def test_an_embedded_replica_keeps_its_data_while_its_cluster_is_down_or_founded
             with pytest.raises(StartError, match="does not know this replica"), trio.fail_after(20):
                 async with embedded(cluster, "app", disk=disk):
                     pass
+
+    run_scenario(play, members=1)
+
+
+@pytest.mark.parametrize("end", ["abandoned", "left", "unknown to the survivor"])
+def test_an_embedded_replica_keeps_its_data_after_a_forced_new_cluster(end):
+    async def play(cluster: Cluster) -> None:
+        leader, disk = await cluster.leader(), MemoryDisk()
+        survivor = next(one for one in cluster.voters if one is not leader)
+        if end == "unknown to the survivor":
+            await kill(survivor)
+        async with embedded(cluster, "app", disk=disk) as node, node.client() as local:
+            wal = Paths.of(node.parts.settings).wal
+            if survivor.is_up:
+                await kill(survivor)
+            await local.put("a", "the last copy")
+            if end == "abandoned":
+                cluster.network.cut(["app"], [one.name for one in cluster.voters])
+        for one in cluster.voters:
+            if one.is_up:
+                await kill(one)
+        await trio.sleep(30)
+        cluster.network.heal()
+        cluster.observer._members = []
+        for is_forced in (True, False):
+            survivor.settings = replace(survivor.settings, force_new_cluster=is_forced)
+            assert await outcome(survivor) == ""
+            async with embedded(cluster, "other", 7000) as other, other.client() as local:
+                await local.put("b", "")
+            with pytest.raises(StartError, match="does not know this replica"), trio.fail_after(30):
+                async with embedded(cluster, "app", disk=disk):
+                    pass
+            assert disk.list(wal)
+            await kill(survivor)
+
+    run_scenario(play)
+
+
+@pytest.mark.parametrize("end", ["moved", "left"])
+def test_a_replica_without_space_to_join_again_keeps_its_place_and_its_data(end, monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        disk, _ = await abandoned(cluster)
+        if end == "left":
+            async with embedded(cluster, "app", disk=disk):
+                pass
+        before = await roles(cluster)
+        monkeypatch.setattr(join_request, "lack_of_room_to_join", lambda *_, **__: 1)
+        monkeypatch.setattr(disk, "space", lambda _: Space(1 << 40, 1 << 41, 1))
+        with pytest.raises(StartError, match="no space left"), trio.fail_after(30):
+            async with embedded(cluster, "app", 7000, disk=disk):
+                pass
+        assert await roles(cluster) == before
+        assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+
+    run_scenario(play, members=1)
+
+
+def test_a_replica_that_was_killed_right_after_its_addition_is_replaced_at_a_new_url():
+    async def play(cluster: Cluster) -> None:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("trioetcd.server.node.node.open_storage", Mock(side_effect=StartError))
+            with pytest.raises(StartError):
+                async with embedded(cluster, "app"):
+                    pass
+        async with embedded(cluster, "app", 7000):
+            assert await roles(cluster) == ["app*", "m1"]
 
     run_scenario(play, members=1)
 

@@ -81,7 +81,9 @@ def test_a_forced_new_cluster_keeps_entries_beyond_its_commit_index():
     storage.lock.release()
     alone = open_storage(replace(settings, force_new_cluster=True), disk, lambda _: MemoryEngine())
     assert acknowledged in alone.entries
-    assert alone.hard_state.commit == alone.entries[-1].index == committed + 1 + 2  # two removed
+    assert (
+        alone.hard_state.commit == alone.entries[-1].index == committed + 1 + 4
+    )  # 2 removed, an era
 
 
 async def test_a_member_without_a_leader_logs_what_it_waits_for(autojump_clock):

@@ -80,6 +80,8 @@ class PeerFilter:
             theirs = Standing.decode(caller.standing)
             if theirs.is_replica:  # not recorded: its history must not stop this member
                 found = relation(self._origins.own, theirs.origin)
+                if self._membership.is_of_earlier_era(caller.sender):
+                    found = Relation.FOREIGN
             else:
                 found = self._origins.compare(caller.sender, theirs.origin)
             if found is Relation.FOREIGN:

@@ -251,20 +251,6 @@ async def require_contact(parts: Components, seams: Seams, log: Log) -> None:
         )
 
 
-async def require_own_name(parts: Components, seams: Seams, log: Log) -> None:
-    """Undo a replica's addition if another process has joined under its name meanwhile.
-
-    Raises:
-        StartError: one has.  A later restart of either would be refused.
-    """
-    from trioetcd.server.node.join_request import withdraw
-
-    name = parts.settings.name
-    if sum(member.name == name for member in parts.membership.all) > 1:
-        await withdraw(parts.settings, seams, log, parts.member_id)
-        raise StartError(f"the cluster already has a member named {name!r}: choose another name")
-
-
 async def require_place(parts: Components, seams: Seams, log: Log) -> None:
     """Wait until the leader calls a replica with data; remove it if the leader calls elsewhere.
 
@@ -282,7 +268,9 @@ async def require_place(parts: Components, seams: Seams, log: Log) -> None:
             raise _unknown_replica(settings, settings.join)
         try:
             is_listed = await vacate_if_moved(settings, seams, parts.member_id)
-        except (CannotJoin, EtcdError) as error:
+        except CannotJoin as error:
+            raise StartError(str(error)) from error
+        except EtcdError as error:
             log.warning("failed to check this replica's place", error=str(error))
         for peer in () if is_listed else parts.links.peers:
             parts.links.reconnect(peer)  # an idle stream would not report a removal
@@ -308,11 +296,12 @@ async def confirm_departure(settings: NodeSettings, seams: Seams, log: Log) -> N
     standing = Standing(own.origin, 0, 0, 0, {}, is_replica=True)
     caller = Introduction(own.cluster_id, own.member_id, 0, standing=standing.encode())
     seconds = PeerTimeouts(settings.election_timeout).connect
-    urls = [url for some in settings.founders.values() for url in some]
+    if not settings.join:
+        settings = _with_members_to_join(settings, seams, first_members(settings).values())
     while True:
-        reason, is_denied = "no voter responds", False
+        reason, is_denied, urls = "no voter responds", False, []
         try:
-            urls = await voter_urls(settings, seams) if settings.join else urls
+            urls = await voter_urls(settings, seams)
         except CannotJoin as error:
             raise StartError(str(error)) from error
         except EtcdError as error:

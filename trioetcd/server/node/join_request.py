@@ -9,10 +9,16 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
+from urllib.parse import quote
 
 import trio
 
-from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL, REPLICAS_NEED
+from trioetcd.actors.cluster.change_checks import (
+    HEALTH_INTERVAL,
+    NAME_TAKEN,
+    REPLICA_NAME,
+    REPLICAS_NEED,
+)
 from trioetcd.actors.cluster.join_checks import (
     JoinRefused,
     awaited_voter,
@@ -22,7 +28,9 @@ from trioetcd.actors.cluster.join_checks import (
     share_url,
 )
 from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.wal.disk import Disk
 from trioetcd.client.client import Client, open_client
+from trioetcd.client.transport.calls import write_with
 from trioetcd.client.transport.endpoints import Retry
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
@@ -97,15 +105,21 @@ async def vacate_if_moved(settings: NodeSettings, seams: Seams, member_id: int) 
         cluster = client.with_timeout(settings.request_timeout).cluster
         own = next((one for one in await cluster.members() if one.id == member_id), None)
         if own and own.is_replica and not share_url(own.peer_urls, settings.peer_urls):
+            await _require_room(client, settings, seams.disk)
             await cluster.remove(member_id)
             return False
         return own is not None
 
 
 async def voter_urls(settings: NodeSettings, seams: Seams) -> list[str]:
-    """The peer URLs of the voters of the cluster at `join`.  Raises CannotJoin, or EtcdError."""
+    """The peer URLs of the voters at `join`, provided that this member has space for their data.
+
+    Raises:
+        CannotJoin, EtcdError
+    """
     async with _open_client(settings, seams) as client:
         members = await client.with_timeout(settings.request_timeout).cluster.members()
+        await _require_room(client, settings, seams.disk)
     return [url for member in members if not member.is_learner for url in member.peer_urls]
 
 
@@ -129,6 +143,27 @@ async def _open_client(settings: NodeSettings, seams: Seams) -> AsyncIterator[Cl
         except (ValueError, TLSError) as error:
             raise CannotJoin(f"cannot use --join: {error}") from error
         yield client
+
+
+async def _require_room(client: Client, settings: NodeSettings, disk: Disk) -> None:
+    """Check that this member's disks can hold the cluster's database.  Raises CannotJoin."""
+    directory = f"{settings.data_dir or ''}/member"
+    try:
+        data, wal = disk.space(directory), disk.space(wal_directory(settings))
+    except OSError as error:
+        raise CannotJoin(f"cannot measure the free disk space: {error}") from error
+    if data is None or wal is None:
+        return
+    request = etcdserverpb.StatusRequest()
+    status = await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
+    size, keeps_copy = status.dbSizeInUse, settings.reserve_defrag_space
+    if lack := lack_of_room_to_join(
+        data, wal, size, has_log=has_log(settings, disk), keeps_copy=keeps_copy
+    ):
+        raise CannotJoin(
+            f"no space left on device to join: the cluster's database has {show_size(size)}, "
+            f"and the disks of {directory} and its log need at least {show_size(lack)} more"
+        )
 
 
 class _JoinRequest:
@@ -211,7 +246,7 @@ class _JoinRequest:
         is_full = sum(member.is_learner for member in asked) >= self._settings.max_learners
         if is_full and not all(member.is_learner for member in leaving):
             raise self._other_learners(reports)  # before a voter is removed in vain
-        await self._require_room()
+        await _require_room(self._client, self._settings, self._seams.disk)
         if any(member.is_started for member in leaving):
             await self._require_own_urls()
         for member in leaving:
@@ -272,27 +307,6 @@ class _JoinRequest:
                 self._timeouts.silence,
             )
 
-    async def _require_room(self) -> None:
-        """Check that this member's disks can hold the cluster's database.  Raises JoinRefused."""
-        settings, disk = self._settings, self._seams.disk
-        directory = f"{settings.data_dir or ''}/member"
-        try:
-            data, wal = disk.space(directory), disk.space(wal_directory(settings))
-        except OSError as error:
-            raise JoinRefused(f"cannot measure the free disk space: {error}") from error
-        if data is None or wal is None:
-            return
-        request = etcdserverpb.StatusRequest()
-        status = await self._client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
-        size, keeps_copy = status.dbSizeInUse, settings.reserve_defrag_space
-        if lack := lack_of_room_to_join(
-            data, wal, size, has_log=has_log(settings, disk), keeps_copy=keeps_copy
-        ):
-            raise JoinRefused(
-                f"no space left on device to join: the cluster's database has {show_size(size)}, "
-                f"and the disks of {directory} and its log need at least {show_size(lack)} more"
-            )
-
     async def _require_own_urls(self) -> None:
         """Check that one of this member's peer URLs leads to an open port, as its own are."""
         failure = "no response"
@@ -313,13 +327,15 @@ class _JoinRequest:
     async def _add_replica(self) -> int:
         request = etcdserverpb.MemberAddRequest(peerURLs=self._own.peer_urls, isLearner=True)
         kind = etcdserverpb.MemberAddResponse
+        name = ((REPLICA_NAME.encode(), quote(self._own.name).encode()),)
         try:
-            added = await self._client.cluster.call(_ADD_REPLICA, request, kind, is_write=True)
+            added = await write_with(self._client.cluster, name, _ADD_REPLICA, request, kind)
         except EtcdError as error:
             if error.status is Status.UNIMPLEMENTED:
                 why = f"{REPLICAS_NEED}, and the member at --join runs etcd or an earlier release"
                 raise JoinRefused(why) from error
-            if error.status is Status.FAILED_PRECONDITION and REPLICAS_NEED in str(error):
+            is_final = REPLICAS_NEED in str(error) or NAME_TAKEN in str(error)
+            if error.status is Status.FAILED_PRECONDITION and is_final:
                 raise JoinRefused(str(error)) from error
             raise
         return added.member.ID

@@ -57,7 +57,6 @@ from trioetcd.server.node.join import (
     publish,
     request_place,
     require_contact,
-    require_own_name,
     require_place,
     uses_lobby,
     wait_in_lobby,
@@ -447,8 +446,9 @@ async def start_node(
                 return await request_place(asked, seams, log, earlier)
 
         if settings.replica and has_departed(settings, seams.disk):
-            await confirm_departure(settings, seams, log)
-            discard_data(settings, seams.disk)
+            async with checked(None):
+                await confirm_departure(settings, seams, log)
+                discard_data(settings, seams.disk)
         is_new = not holds_data(settings, seams.disk, open_engine)
         if is_new and uses_lobby(settings):
             settings, joining = await lobby(join)
@@ -543,8 +543,6 @@ async def _enter_cluster(node: Node, seams: Seams, is_joining: bool, *, is_embed
         if is_joining:
             await require_contact(parts, seams, log)
         await publish(parts, log)
-        if is_joining and parts.is_replica:
-            await require_own_name(parts, seams, log)
         await promote_if_due(parts, node.services.cluster, seams, log)
     parts.begin_revision_times()  # it has caught up
 

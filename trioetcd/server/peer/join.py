@@ -156,10 +156,10 @@ async def ask_if_removed(
 ) -> bool | None:
     """Whether the member at a peer URL has the caller's history, and its removal; None: no answer.
 
-    The call names no receiver, so a member always refuses it, and the reason is the answer.
+    `caller` names no receiver, so a member always refuses it, and the reason is the answer.
     """
     try:
-        await _call(network, tls, rng, url, STANDING, timeout, caller._replace(to=0).headers())
+        await _call(network, tls, rng, url, STANDING, timeout, caller.headers())
     except EtcdError as error:
         if is_removal(error):
             return True

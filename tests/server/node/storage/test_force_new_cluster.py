@@ -295,12 +295,12 @@ async def test_the_next_startup_completes_it_after_a_crash_at_any_point(autojump
         found = recover(disk, WAL, SNAP)
         whole = found.entries[: len(old.entries)]
         assert whole == old.entries
-        assert len(found.entries) - len(old.entries) in (0, 4), "one promoted, three removed"
+        assert len(found.entries) - len(old.entries) in (0, 6), "1 promoted, 3 removed, a new era"
         for _ in range(2):
             again = open_storage(settings, disk, lambda _: MemoryEngine())
             disk.kill()
             assert again.member_id == own
-            assert len(again.entries) == len(old.entries) + 4
+            assert len(again.entries) == len(old.entries) + 6
             assert again.hard_state.commit == again.entries[-1].index
         operations += 1
     assert operations > 10

@@ -11,11 +11,13 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
+from urllib.parse import unquote
 
 import trio
 
 from trioetcd.actors.cluster.change_checks import (
     HEALTH_INTERVAL,
+    REPLICA_NAME,
     addition,
     check_add,
     check_learner_ready,
@@ -170,11 +172,12 @@ class ClusterService:
     async def add_replica(self, call: UnaryCall) -> bytes:
         """Add a replica.  It changes no quorum, so voters may be down."""
         urls = parse(etcdserverpb.MemberAddRequest, call).peerURLs
+        name = unquote(b"".join(call.context.metadata.get(REPLICA_NAME, ())))
         async with self._adding_replica:
             while True:
                 await self._reads.current()
                 check_replica(self._membership, self._raft.status.node_id, self._formats)
-                member = new_replica(self._membership, urls)
+                member = new_replica(self._membership, name, urls)
                 with suppress(MemberExists, MemberNotFound):  # another member has taken the id
                     await self._change(addition(member))
                     return self._added(member)

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import MEMBERS, MEMBERS_REMOVED
-from trioetcd.actors.cluster.change_checks import addition, promotion, update
+from trioetcd.actors.cluster.change_checks import addition, first_of_next_era, promotion, update
 from trioetcd.actors.cluster.member import Member, member_id
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.core.configuration import Configuration
@@ -75,6 +75,9 @@ def go_on_alone(
     changes = list(_changes(own, peer_urls, future))
     if not changes and kept == entries:
         return None
+    # Its id stays among the removed ones, and tells earlier replicas to keep their data.
+    marker = first_of_next_era(future.membership)
+    changes += [addition(marker), ConfChange.removal(marker.id)]
     last_index, last_term = (
         (entries[-1].index, entries[-1].term) if entries else (snapshot.index, snapshot.term)
     )
