@@ -69,7 +69,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "actors/kernel/sampler.py": "a profile is of real time",
         "wire/certificates/flaws.py": "the type of a time handed in",
         "trioetcd/cli/util/certificate_files.py": "the type of a time handed in",
-        "trioetcd/server/node/certificate_check.py": "the type of a time handed in",
+        "trioetcd/server/config/certificate_check.py": "the type of a time handed in",
         "wire/certificates/verification.py": "the type of a time handed in",
         "trioetcd/client/bridge/limits.py": "code that blocks has no other clock",
         "trioetcd/client/recipes/schedule.py": "the default of a schedule's clock",

@@ -24,12 +24,14 @@ from tests.sim.test_scenarios import library
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backend.buckets import MEMBERS, MEMBERS_REMOVED
 from trioetcd.actors.cluster import change_checks, join_checks
+from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.cluster.versions import QUOTAS
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal import tail
 from trioetcd.actors.wal.disk import Space
 from trioetcd.actors.wal.memory_disk import MemoryDisk
+from trioetcd.server.healing.origins import Origins
 from trioetcd.server.node import join_request
 from trioetcd.server.node.node import Node, StartError
 from trioetcd.server.node.storage import departure
@@ -37,7 +39,7 @@ from trioetcd.server.node.storage.log_damage import Paths
 from trioetcd.server.peer import snapshots
 from trioetcd.server.peer.protocol import STANDING
 from trioetcd.testing.network import Route
-from trioetcd.testing.trace import Trace, TraceLog
+from trioetcd.testing.trace import TraceLog
 from trioetcd.wire.errors import EtcdError, NoLeader, NotSupportedForLearner
 from trioetcd.wire.http import HTTPRequest
 
@@ -667,19 +669,20 @@ def test_a_replica_that_was_killed_right_after_its_addition_is_replaced_at_a_new
     run_scenario(play, members=1)
 
 
-def test_a_replica_that_has_left_keeps_its_data_if_it_cannot_say_whose_they_are():
+def test_a_replica_that_has_left_keeps_its_data_if_it_cannot_say_whose_they_are(monkeypatch):
     async def play(cluster: Cluster) -> None:
         disk = MemoryDisk()
         async with embedded(cluster, "app", disk=disk) as node:
             paths = Paths.of(node.parts.settings)
-        disk.unlink(paths.identity)
-        with pytest.raises(StartError, match="identity is damaged or missing"):
-            async with embedded(cluster, "app", disk=disk):
-                pass
+        with monkeypatch.context() as patch:  # no identity file, and the log's beginning is gone
+            patch.setattr(Origins, "own", Origin(is_settled=True))
+            with pytest.raises(StartError, match="does not know this replica"):
+                async with embedded(cluster, "app", disk=disk):
+                    pass
         assert disk.list(paths.wal)
-        for directory in (paths.wal, paths.snap):  # as a startup that was killed leaves it
-            for name in disk.list(directory):
-                disk.unlink(f"{directory}/{name}")
+        disk.create(f"{paths.member}/{departure.DISCARDING}", 0).close()
+        for name in disk.list(paths.wal):  # as a startup that was killed leaves it
+            disk.unlink(f"{paths.wal}/{name}")
         async with embedded(cluster, "app", disk=disk):
             assert await roles(cluster) == ["app*", "m1"]
 
@@ -728,17 +731,6 @@ def test_a_sole_voter_without_data_names_its_replica_as_the_way_out():
         advice = voter.node.parts.gate.damage
         assert f"only replicas respond ({replica.node.member_id:x})" in advice
         assert "--force-new-cluster" in advice
-
-    run_scenario(play, members=1)
-
-
-def test_a_departure_that_cannot_be_recorded_is_logged(monkeypatch):
-    async def play(cluster: Cluster) -> None:
-        lines = []
-        async with embedded(cluster, "app") as node:
-            monkeypatch.setattr(departure, "write_file", Mock(side_effect=OSError("disk full")))
-            node.log = TraceLog(Trace(lines.append), "app")
-        assert "failed to record that this replica has left error=disk full" in lines[-1]
 
     run_scenario(play, members=1)
 

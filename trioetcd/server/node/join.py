@@ -17,30 +17,24 @@ from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.api.services.cluster import ClusterService
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.healing.identity import read_identity
-from trioetcd.server.healing.standing import Standing
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
-from trioetcd.server.node.storage.log_damage import Paths
 from trioetcd.server.node.storage.recovery import (
     IdsLost,
     StartError,
     first_members,
     has_joined,
-    has_log,
 )
 from trioetcd.server.peer.join import (
     CannotJoin,
     Joining,
     JoinStalled,
-    ask_if_removed,
     ask_members,
     find_cluster,
     started_member,
 )
 from trioetcd.server.peer.lobby import Lobby
-from trioetcd.server.peer.protocol import Introduction
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
@@ -113,7 +107,7 @@ async def wait_in_lobby(
                     "--data-dir, or give --join and --replace instead of founding a second cluster"
                 )
             members = [member for one in seen for member in one.members]
-            joining = _with_members_to_join(settings, seams, members)
+            joining = with_members_to_join(settings, seams, members)
             try:
                 return joining, await join(joining)
             except StartError as error:
@@ -123,7 +117,7 @@ async def wait_in_lobby(
     return settings, None
 
 
-def _with_members_to_join(
+def with_members_to_join(
     settings: NodeSettings, seams: Seams, members: Iterable[Member]
 ) -> NodeSettings:
     voters = [member for member in members if not member.is_learner]
@@ -251,81 +245,6 @@ async def require_contact(parts: Components, seams: Seams, log: Log) -> None:
         )
 
 
-async def require_place(parts: Components, seams: Seams, log: Log) -> None:
-    """Wait until the leader calls a replica with data; remove it if the leader calls elsewhere.
-
-    Raises:
-        StartError: the cluster has no record of it.  Its data may then be the last copy.
-    """
-    from trioetcd.server.node.join_request import vacate_if_moved
-
-    settings, is_listed = parts.settings, True
-    if not settings.join:
-        settings = _with_members_to_join(settings, seams, parts.membership.voters)
-    # A removal cancels this wait.
-    while not await _finds_leader(parts, log, parts.links.timeouts.connect):
-        if not is_listed:
-            raise _unknown_replica(settings, settings.join)
-        try:
-            is_listed = await vacate_if_moved(settings, seams, parts.member_id)
-        except CannotJoin as error:
-            raise StartError(str(error)) from error
-        except EtcdError as error:
-            log.warning("failed to check this replica's place", error=str(error))
-        for peer in () if is_listed else parts.links.peers:
-            parts.links.reconnect(peer)  # an idle stream would not report a removal
-
-
-async def confirm_departure(settings: NodeSettings, seams: Seams, log: Log) -> None:
-    """Wait until a voter of its own history confirms that a replica has left.
-
-    Raises:
-        StartError: none can, or those that respond do not.  Its data may then be the last copy.
-    """
-    from trioetcd.server.node.join_request import voter_urls
-
-    paths = Paths.of(settings)
-    own = read_identity(seams.disk, paths.identity)
-    if own is None:
-        if has_log(settings, seams.disk):
-            raise StartError(
-                f"{paths.identity} is damaged or missing, so no voter can confirm that this "
-                f"replica has left; to join again, delete the data directory {settings.data_dir}"
-            )
-        return  # an earlier startup has begun to discard the data, with the log
-    standing = Standing(own.origin, 0, 0, 0, {}, is_replica=True)
-    caller = Introduction(own.cluster_id, own.member_id, 0, standing=standing.encode())
-    seconds = PeerTimeouts(settings.election_timeout).connect
-    if not settings.join:
-        settings = _with_members_to_join(settings, seams, first_members(settings).values())
-    while True:
-        reason, is_denied, urls = "no voter responds", False, []
-        try:
-            urls = await voter_urls(settings, seams)
-        except CannotJoin as error:
-            raise StartError(str(error)) from error
-        except EtcdError as error:
-            reason = str(error)
-        for url in urls:
-            is_removed = await ask_if_removed(
-                seams.network, seams.peer_tls, seams.rng, url, caller, seconds
-            )
-            if is_removed:
-                return
-            is_denied |= is_removed is not None
-        if is_denied:
-            raise _unknown_replica(settings, urls)
-        log.warning("failed to check this replica's place", error=reason)
-        await trio.sleep(PUBLISH_RETRY)
-
-
-def _unknown_replica(settings: NodeSettings, urls: Iterable[str]) -> StartError:
-    return StartError(
-        f"the cluster at {','.join(urls)} does not know this replica: it was restored or founded "
-        f"again, or is another one; to join it, delete the data directory {settings.data_dir}"
-    )
-
-
 async def publish(parts: Components, log: Log) -> None:
     """Propose this member's name and client URLs until they are applied; then it has joined."""
     settings = parts.settings
@@ -391,11 +310,11 @@ async def promote_if_due(
 
 async def _wait_for_leader(parts: Components, log: Log) -> None:
     """Wait for a leader.  A new member has none until another member calls it."""
-    while not await _finds_leader(parts, log, LEADERLESS_SECONDS):
+    while not await finds_leader(parts, log, LEADERLESS_SECONDS):
         pass
 
 
-async def _finds_leader(parts: Components, log: Log, seconds: float) -> bool:
+async def finds_leader(parts: Components, log: Log, seconds: float) -> bool:
     with trio.move_on_after(seconds):
         await parts.raft.wait_leader()
         return True

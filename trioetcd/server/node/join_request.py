@@ -25,7 +25,6 @@ from trioetcd.actors.cluster.join_checks import (
     check_peer_urls,
     displaced_replicas,
     predecessors,
-    share_url,
 )
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.wal.disk import Disk
@@ -82,49 +81,21 @@ async def request_join(settings: NodeSettings, seams: Seams, log: Log, earlier: 
         CannotJoin: the cluster refuses, or an obstacle has lasted too long.
     """
     own = Member(earlier, settings.peer_urls, name=settings.name)
-    async with _open_client(settings, seams) as client:
+    async with open_join_client(settings, seams) as client:
         return await _JoinRequest(client, own, settings, seams, log).run()
 
 
 async def withdraw(settings: NodeSettings, seams: Seams, log: Log, member_id: int) -> None:
     """Remove this learner again, so that it does not keep other members from joining."""
-    async with _open_client(settings, seams) as client:
+    async with open_join_client(settings, seams) as client:
         try:
             await client.with_timeout(settings.request_timeout).cluster.remove(member_id)
         except EtcdError as error:
             log.warning("failed to remove this learner; the next join will", error=str(error))
 
 
-async def vacate_if_moved(settings: NodeSettings, seams: Seams, member_id: int) -> bool:
-    """Remove this replica if it is listed with other peer URLs; return whether it stays listed.
-
-    Raises:
-        CannotJoin, EtcdError
-    """
-    async with _open_client(settings, seams) as client:
-        cluster = client.with_timeout(settings.request_timeout).cluster
-        own = next((one for one in await cluster.members() if one.id == member_id), None)
-        if own and own.is_replica and not share_url(own.peer_urls, settings.peer_urls):
-            await _require_room(client, settings, seams.disk)
-            await cluster.remove(member_id)
-            return False
-        return own is not None
-
-
-async def voter_urls(settings: NodeSettings, seams: Seams) -> list[str]:
-    """The peer URLs of the voters at `join`, provided that this member has space for their data.
-
-    Raises:
-        CannotJoin, EtcdError
-    """
-    async with _open_client(settings, seams) as client:
-        members = await client.with_timeout(settings.request_timeout).cluster.members()
-        await _require_room(client, settings, seams.disk)
-    return [url for member in members if not member.is_learner for url in member.peer_urls]
-
-
 @asynccontextmanager
-async def _open_client(settings: NodeSettings, seams: Seams) -> AsyncIterator[Client]:
+async def open_join_client(settings: NodeSettings, seams: Seams) -> AsyncIterator[Client]:
     """Raises CannotJoin if the URLs or the TLS files cannot be used."""
     async with AsyncExitStack() as stack:
         try:
@@ -145,7 +116,7 @@ async def _open_client(settings: NodeSettings, seams: Seams) -> AsyncIterator[Cl
         yield client
 
 
-async def _require_room(client: Client, settings: NodeSettings, disk: Disk) -> None:
+async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> None:
     """Check that this member's disks can hold the cluster's database.  Raises CannotJoin."""
     directory = f"{settings.data_dir or ''}/member"
     try:
@@ -246,7 +217,7 @@ class _JoinRequest:
         is_full = sum(member.is_learner for member in asked) >= self._settings.max_learners
         if is_full and not all(member.is_learner for member in leaving):
             raise self._other_learners(reports)  # before a voter is removed in vain
-        await _require_room(self._client, self._settings, self._seams.disk)
+        await require_room(self._client, self._settings, self._seams.disk)
         if any(member.is_started for member in leaving):
             await self._require_own_urls()
         for member in leaving:

@@ -49,7 +49,6 @@ from trioetcd.server.node.embedded_node import (
     peer_tls_of,
 )
 from trioetcd.server.node.join import (
-    confirm_departure,
     find_own_ids,
     find_place,
     missing_voters,
@@ -57,7 +56,6 @@ from trioetcd.server.node.join import (
     publish,
     request_place,
     require_contact,
-    require_place,
     uses_lobby,
     wait_in_lobby,
 )
@@ -71,7 +69,7 @@ from trioetcd.server.node.ports import (
 from trioetcd.server.node.preflight import preflight
 from trioetcd.server.node.seams import open_engine, real_seams
 from trioetcd.server.node.services import Services
-from trioetcd.server.node.storage.departure import discard_data, has_departed, record_departure
+from trioetcd.server.node.storage.departure import discard_data, is_discarding
 from trioetcd.server.node.storage.recovery import (
     IdsLost,
     StartError,
@@ -171,8 +169,6 @@ class Node:
                     self.stopped.set()  # no member needs its last responses
                 if not self._is_leaving:
                     self.log.warning("this replica failed to leave; its next startup replaces it")
-            if parts.settings.replica and self._is_leaving:
-                record_departure(parts.settings, parts.disk, self.log)
 
     async def _try_to_leave(self, deadline: float) -> bool:
         """Return whether this member is removed.  Raises EtcdError after the deadline."""
@@ -252,7 +248,8 @@ class Node:
         await trio.sleep(pause)
         if parts.raft.status.is_leader or not (had_leader or parts.is_replica):
             await trio.sleep(FAREWELL_TIMEOUTS * timeout - pause)
-        say("the data-dir used by this member must be removed")
+        if not parts.settings.replica:  # an embedded one decides that at startup (`rejoin.py`)
+            say("the data-dir used by this member must be removed")
         self.end_block(self.why_removed)
         scope.cancel()
 
@@ -378,7 +375,7 @@ async def open_node(
         )
         async with (
             real_seams(settings, network, between.client, disk, password_worker, rng) as seams,
-            _again_if_displaced(partial(start, seams)) as node,
+            _again_if_displaced(partial(start, seams), settings, seams.disk) as node,
             node.leaving_if_replica() if is_embedded else nullcontext(),
             accepting(node, places, certificate),
             handing_over(node),
@@ -393,17 +390,18 @@ async def open_node(
 
 
 class _Displaced(StartError):
-    """An embedded replica has lost its place in the cluster, and has given up its data."""
+    """An embedded replica has lost its place in the cluster, and may discard its data."""
 
 
 @asynccontextmanager
 async def _again_if_displaced(
-    start: Callable[[], AbstractAsyncContextManager[Node]],
+    start: Callable[[], AbstractAsyncContextManager[Node]], settings: NodeSettings, disk: Disk
 ) -> AsyncIterator[Node]:
     async with AsyncExitStack() as stack:
         try:
             node = await stack.enter_async_context(start())
         except _Displaced:
+            discard_data(settings, disk)
             node = await stack.enter_async_context(start())
         yield node
 
@@ -445,10 +443,8 @@ async def start_node(
             ):
                 return await request_place(asked, seams, log, earlier)
 
-        if settings.replica and has_departed(settings, seams.disk):
-            async with checked(None):
-                await confirm_departure(settings, seams, log)
-                discard_data(settings, seams.disk)
+        if settings.replica and is_discarding(settings, seams.disk):
+            discard_data(settings, seams.disk)
         is_new = not holds_data(settings, seams.disk, open_engine)
         if is_new and uses_lobby(settings):
             settings, joining = await lobby(join)
@@ -531,10 +527,12 @@ async def _enter_cluster(node: Node, seams: Seams, is_joining: bool, *, is_embed
     """The last steps of a startup.  Raises StartError."""
     parts, log = node.parts, node.log
     may_rejoin = is_embedded and parts.settings.replica and not is_joining
-    may_rejoin &= parts.peer_filter.standing().is_replica
-    async with _unless_removed(node, may_rejoin=may_rejoin):
-        if may_rejoin:
-            await require_place(parts, seams, log)
+    if may_rejoin and parts.peer_filter.standing().is_replica:
+        from trioetcd.server.node.rejoin import keeps_place  # loads the whole client
+
+        if not await keeps_place(parts, seams, log):
+            raise _Displaced(node.why_removed)
+    async with _unless_removed(node):
         await parts.gate.until_undamaged()
         await node.defragment_at_start()
         if parts.settings.check_initially:
@@ -581,15 +579,13 @@ async def _named(node: Node) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _unless_removed(node: Node, *, may_rejoin: bool) -> AsyncIterator[None]:
+async def _unless_removed(node: Node) -> AsyncIterator[None]:
     """Cancel the block, and raise StartError, if the member ends because it was removed."""
     async with background_tasks() as nursery:
         nursery.start_soon(_cancel_when, node.stopped, nursery.cancel_scope)
         yield
     if node.stopped.is_set():
-        if may_rejoin:
-            record_departure(node.parts.settings, node.parts.disk, node.log)
-        raise (_Displaced if may_rejoin else StartError)(node.why_removed)
+        raise StartError(node.why_removed)
 
 
 async def _check(node: Node) -> None:

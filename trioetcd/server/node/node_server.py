@@ -313,7 +313,7 @@ def _look_at_certificates(config: ServerConfig, log: Log) -> None:
     """Raises StartError."""
     if config.listen.client_tls.cert_file or config.listen.peer_tls.cert_file:
         # Imported on demand: slow to load.
-        from trioetcd.server.node.certificate_check import warn_of_certificates
+        from trioetcd.server.config.certificate_check import warn_of_certificates
 
         try:
             refusals = warn_of_certificates(config, datetime.datetime.now(datetime.UTC), log)

@@ -29,9 +29,9 @@ from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, gather_facts
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.errors import CommandFailed
+from trioetcd.server.config.certificate_check import warn_of_certificates
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
-from trioetcd.server.node.certificate_check import warn_of_certificates
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import TLSError
 from trioetcd.wire.version import ETCD_VERSION

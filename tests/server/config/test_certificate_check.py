@@ -23,7 +23,7 @@ from tests.wire.certificates.forge import (
     write_certificates,
 )
 from tests.wire.ports import LinesLog
-from trioetcd.server.node.certificate_check import warn_of_certificates
+from trioetcd.server.config.certificate_check import warn_of_certificates
 
 ROOT = authority("root")
 Line = tuple[str, str]
