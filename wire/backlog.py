@@ -188,6 +188,7 @@ class Backlogs:
         self.limit = limit
         self.held = 0
         self.peak = 0  # of `held`, since its reader last reset it
+        self.admitted = 0  # bytes of large requests; see `RequestAdmission`
         self._holders: dict[Backlog, None] = {}
         self._enforced_at = -math.inf
 

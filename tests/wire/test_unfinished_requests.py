@@ -30,6 +30,7 @@ from tests.wire.http1.test_tiny_pieces import CHUNKED, UPGRADE, handle
 from tests.wire.ports import LinesLog
 from tests.wire.single_connection import serve_alone
 from trioetcd.server.node.memory import without_collections
+from trioetcd.wire.grpc.server.request_admission import OVERDRAFT
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.http1 import server as http1
 from trioetcd.wire.http2.frames import PREFACE
@@ -132,7 +133,7 @@ async def test_unread_messages_fill_their_connection_as_decompressed(autojump_cl
     async with open_clients(Limits(unread_bytes=UNIT)) as clients:
         apart = data(1, packed, end=False) + window_update(0, 1)  # adjacent DATA is read at once
         await clients.connect("packed", start + apart * 30)
-        assert 0 < clients.registry.received_bytes < 10 * UNIT
+        assert 0 < clients.registry.received_bytes < (OVERDRAFT + 2) * UNIT
 
 
 async def never_answer(*_: object) -> NoReturn:
@@ -168,6 +169,14 @@ async def test_requests_that_wait_for_the_member_close_no_connection(kind, autoj
             await clients.connect(number, WAITING_FOR_THE_MEMBER[kind])
         await trio.sleep(10)
         assert not clients.closed
+
+
+async def test_all_requests_of_a_client_that_has_abandoned_one_count(autojump_clock):
+    sent = WAITING_FOR_THE_MEMBER["window"] + headers(5) + frames(message(b"abc")[:-1], 5)
+    async with open_clients(Limits(unread_bytes=20 * UNIT)) as clients:
+        await clients.connect("frozen", sent)
+        await trio.sleep(5)
+        assert clients.closed == ["frozen"]
 
 
 async def test_input_is_seen_while_it_waits_in_the_socket():

@@ -22,7 +22,7 @@ class Limits(NamedTuple):
     open_streams: int = 20_000  # enforced whatever is announced; one may cost 10 KiB
     connection_window: int = 4 << 20  # bytes that the peer may have in flight
     stream_window: int = 1 << 20
-    unread_bytes: int = 32 << 20  # of large requests that are not answered; others wait
+    unread_bytes: int = 16 << 20  # of large requests that are not answered; others wait
     calls_in_batch: int = 512  # given to a handler at once
     header_block_bytes: int = 1 << 20  # of one block that a client receives
     header_frames: int = 80  # HEADERS and CONTINUATION of such a block

@@ -301,9 +301,10 @@ class Connection:
         return bool(self._streams.admission.buffered_bytes or self._protocol.header_bytes)
 
     def _check_input(self) -> None:
-        unfinished = self._protocol.header_bytes
-        if self._has_requests:
-            unfinished += sum(stream.unfinished for stream in self._streams.by_id.values())
+        """If one request is unfinished all count, since the others may be waiting for it."""
+        streams, unfinished = self._streams, self._protocol.header_bytes
+        if self._has_requests and any(stream.is_unfinished for stream in streams.by_id.values()):
+            unfinished += streams.admission.buffered_bytes
         self.backlog.check_input(unfinished, has_input(self._stream), self._now)
 
     def _block(self, task: Callable[..., Awaitable[None]], *arguments: object) -> None:

@@ -4,6 +4,8 @@ Clients send large requests concurrently, and each is buffered until it is compl
 order all of them could be half received when the limit is reached, and none could ever be
 completed.  So a request that needs more than its stream's initial window is admitted when all of it
 fits, first come, first served, and only then its window is opened.
+While all connections together have admitted ADMITTED_BYTES, each has a part of its capacity only.
+That part is always free, so no connection waits for another.
 
 Requests that fit into the initial window need no admission.  That window is large, which saves most
 requests a round trip; once a connection buffers many bytes, `shrink_windows` makes it small.
@@ -15,11 +17,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
+from trioetcd.wire.backlog import Backlogs
 from trioetcd.wire.errors import Refused, Status
 
 SMALL_WINDOW = 16_384  # bytes that a stream of a crowded connection begins with: one frame
 CROWDED_PART = 4  # a connection is crowded when it buffers more than capacity / CROWDED_PART
-OVERDRAFT = 8  # times the capacity, for requests that need no admission
+ADMITTED_BYTES = 128 << 20
+BUSY_PART = 16  # beyond them, a connection admits capacity / BUSY_PART
+OVERDRAFT = 16  # times the capacity, for requests that need no admission
 
 BUFFER_FULL = Refused(
     Status.RESOURCE_EXHAUSTED, "grpc: too many bytes of incomplete requests on one connection"
@@ -40,12 +45,13 @@ class RequestAdmission:
     Invariant: all admitted requests together fit into the capacity, or there is only one.
     """
 
-    def __init__(self, capacity: int, shrink_windows: Callable[[], None]) -> None:
+    def __init__(self, capacity: int, total: Backlogs, shrink_windows: Callable[[], None]) -> None:
         """`capacity` in bytes, for admitted requests; `shrink_windows` announces SMALL_WINDOW."""
         self.buffered_bytes = 0  # of requests that are not answered; of messages not received
         self.shrink_windows = shrink_windows
         self.max_bytes = capacity * OVERDRAFT  # exceeded only if the client ignores windows
         self._capacity = capacity
+        self._total = total
         self.is_crowded = False
         self._admitted: dict[WaitingRequest, int] = {}  # with their sizes in bytes
         self._waiting: dict[WaitingRequest, int] = {}  # oldest first
@@ -74,7 +80,7 @@ class RequestAdmission:
     def leave(self, request: WaitingRequest) -> None:
         """Release the capacity of a request that is answered or closed, if it holds any."""
         if request in self._admitted:
-            self._reserved -= self._admitted.pop(request)
+            self._reserve(-self._admitted.pop(request))
         elif request in self._waiting:
             del self._waiting[request]
         self._admit()
@@ -82,9 +88,14 @@ class RequestAdmission:
     def _admit(self) -> None:
         while self._waiting:
             request, size = next(iter(self._waiting.items()))
-            if self._admitted and self._reserved + size > self._capacity:
+            part = BUSY_PART if self._total.admitted >= ADMITTED_BYTES else 1
+            if self._admitted and (self._reserved + size) * part > self._capacity:
                 break
             del self._waiting[request]
             self._admitted[request] = size
-            self._reserved += size
+            self._reserve(size)
             request.open_window()
+
+    def _reserve(self, size: int) -> None:
+        self._reserved += size
+        self._total.admitted += size

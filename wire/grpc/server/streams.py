@@ -70,7 +70,9 @@ class Streams:
         self.backlog = transport.backlog
         self.by_id: dict[int, Stream] = {}
         self.resets = ResetBudget(limits.resets, limits.open_streams)
-        self.admission = RequestAdmission(limits.unread_bytes, self._shrink_windows)
+        self.admission = RequestAdmission(
+            limits.unread_bytes, registry.backlogs, self._shrink_windows
+        )
         self.ready: list[CallBatch] = []  # batches that have calls
         self.has_cancelled = False  # a call was closed that may be in one of them
         self.soonest = math.inf  # no open call has a deadline before this Trio time
@@ -178,10 +180,10 @@ class Stream:
         raise NotImplementedError
 
     @property
-    def unfinished(self) -> int:
-        """The bytes of a request or message whose rest the client is free to send."""
+    def is_unfinished(self) -> bool:
+        """Whether it has a part of a request or message whose rest the client is free to send."""
         can_send = not self.ended and self.h2.inbound_flow_control_window > 0
-        return self._incomplete_bytes() if can_send else 0
+        return can_send and self._incomplete_bytes() > 0
 
     def _incomplete_bytes(self) -> int:
         return self._kept
