@@ -16,16 +16,17 @@ from tests.server.api.pipeline.test_reads import EVERYTHING, KEYS, RANGE, READIN
 from tests.server.node.caller import Caller, submit
 from trioetcd.actors.mvcc.ranges import RangeCursor
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.server.api.gateway import responses
+from trioetcd.server.api.gateway import handler, responses
 from trioetcd.server.api.pipeline import clients as module
+from trioetcd.server.api.pipeline import write_queues
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.local_calls import call_unary
-from trioetcd.server.api.pipeline.write_queues import RECHECK_SECONDS, WRITE_WINDOW
+from trioetcd.server.api.pipeline.write_queues import MEMBER_WINDOW, RECHECK_SECONDS, WRITE_WINDOW
 from trioetcd.server.api.services import lease
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.testing.nodes import open_cluster
-from trioetcd.wire.errors import InvalidAuthToken, Stopped
+from trioetcd.wire.errors import InvalidAuthToken, Stopped, TooManyRequests
 from trioetcd.wire.grpc.server.service import Context, UnaryCall
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.net.network import Peer
@@ -325,6 +326,66 @@ async def test_queued_writes_time_out_without_a_quorum(autojump_clock):
         assert len(greedy.errors) == 100
         assert "" not in greedy.errors
         assert greedy.client.is_idle
+
+
+def slow_disk(node: Node, monkeypatch, seconds: float) -> None:
+    """Let each transaction that writes and lists take so long."""
+    flush = node.parts.backend.flush
+
+    async def slow_flush() -> int:
+        await trio.sleep(seconds)
+        return await flush()
+
+    monkeypatch.setattr(node.parts.backend, "flush", slow_flush)
+
+
+async def test_all_clients_together_have_one_window_in_flight(node, monkeypatch, autojump_clock):
+    await Caller(node).put(b"a")
+    slow_disk(node, monkeypatch, 0.5)
+    crowd = [Greedy(node) for _ in range(40)]
+    for greedy in crowd:
+        await greedy.flood(TXN, PUT_AND_LIST, 2)
+    assert sum(greedy.client.writing for greedy in crowd) < MEMBER_WINDOW + 2 * WRITE_WINDOW
+    with trio.fail_after(0.5 * (2 + MEMBER_WINDOW // WRITE_WINDOW)):
+        await Caller(node).put(b"a")
+    await trio.sleep(21)
+    assert all(greedy.errors for greedy in crowd)  # they take turns
+    await trio.sleep(21)
+    assert [greedy.errors for greedy in crowd] == [["", ""]] * 40
+
+
+async def test_past_the_bound_only_the_longer_queues_are_refused(node, monkeypatch, autojump_clock):
+    monkeypatch.setattr(write_queues, "QUEUED_BYTES", 100_000)
+    await Caller(node).put(b"a")
+    slow_disk(node, monkeypatch, 1)
+    greedy, modest = Greedy(node), Greedy(node)
+    for one in (greedy, modest):
+        await one.flood(TXN, PUT_AND_LIST, 1)
+    for one, asked in [(greedy, LARGE), (modest, SMALL)] * 2:
+        await one.flood(PUT, asked, 1)
+    assert (greedy.errors, greedy.client.refused) == ([str(TooManyRequests())], 1)
+    await trio.sleep(3)
+    assert (greedy.errors[1:], modest.errors) == ([""] * 2, [""] * 3)
+    assert (await Caller(node).get(b"g")).kvs[0].version == 3
+
+
+async def test_a_pass_of_the_loop_decodes_one_large_body(node, monkeypatch, autojump_clock):
+    decoded, statuses, read = [], [], handler.read_first
+    monkeypatch.setattr(handler, "read_first", lambda body: decoded.append(1) or read(body))
+    gateway = gateway_of(node.registry)
+    asked = HTTPRequest("POST", "/v3/kv/put", (), b'{"key":"aw==","value":"%s"}' % (b"A" * 200_000))
+
+    async def put() -> None:
+        statuses.append((await gateway.handle(asked)).status)
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(16):
+            nursery.start_soon(put)
+        for _ in range(40):
+            await trio.lowlevel.checkpoint()
+            assert len(decoded) <= 2  # the order of tasks changes between passes
+            decoded.clear()
+    assert statuses == [200] * 16
 
 
 async def test_a_lost_proposal_only_delays_the_next_writes(node, autojump_clock):

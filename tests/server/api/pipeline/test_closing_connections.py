@@ -30,4 +30,4 @@ async def test_a_write_is_proposed_at_once_or_never(count: int, ending: bytes, t
         pending = node.parts.dispatcher.pending
         while len(pending):  # those that were proposed
             await wait_all_tasks_blocked()
-        assert pending.cost() == 0
+        assert pending.writing == 0

@@ -266,12 +266,13 @@ async def test_unread_watches_starve_no_watch_that_is_read(
 ):
     monkeypatch.setattr(backlog, "STREAMS_BYTES", LIMIT, raising=False)
     async with not_reading(node) as peer:
-        last = (await watch_history(node, peer, protocol))[-1]
-        watches = node.parts.hub.watches
-        before = watches.events_total
-        await peer.send(window_update(0, 1 << 30), window_update(last, 1 << 30))
-        await trio.sleep(0.1)
-        assert watches.events_total == before + HISTORY
+        sent = await watch_history(node, peer, protocol)
+        assert node.parts.hub.watches.events_total < WATCHES * HISTORY / 2
+        await peer.send(window_update(0, 1 << 30))
+        for stream in sent[::-10]:  # few of them, if any, have been given their events
+            await peer.send(window_update(stream, 1 << 30))
+            with trio.fail_after(0.1):
+                await peer.until(lambda at=stream: len(peer.bodies(at)) > HISTORY * VALUE)
 
 
 async def test_a_closed_json_watch_keeps_no_events(node, autojump_clock):

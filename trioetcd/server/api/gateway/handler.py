@@ -41,7 +41,10 @@ from trioetcd.wire.grpc.server.service import Context, Method, Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, ResponseHolder
 from trioetcd.wire.pb.etcdserverpb import TxnRequest
 
-STEP_VALUES = 2000  # of a body that is converted at once; a longer one takes turns
+STEP_VALUES, STEP_BYTES = (
+    2000,
+    128 << 10,
+)  # of a body that is converted at once; else it takes turns
 BYTES_PER_VALUE = 8  # of the largest request, for each JSON value that a body may have
 
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
@@ -180,7 +183,7 @@ class Gateway:
                 yield
 
         values = count_values(body) if len(body) > STEP_VALUES else 0
-        if values <= STEP_VALUES and len(body) <= limit:
+        if values <= STEP_VALUES and len(body) <= STEP_BYTES:
             run_to_end(convert())
         elif values <= limit // BYTES_PER_VALUE:
             slices = (None for _ in islice(convert(), 0, None, PIECE_MESSAGES))

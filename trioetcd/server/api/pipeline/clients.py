@@ -37,7 +37,6 @@ class Client:
 
     __slots__ = (
         "_clients",
-        "_paused",
         "bytes",
         "calls",
         "delayed",
@@ -72,7 +71,6 @@ class Client:
         self.waiting = 0  # tasks
         self.waiting_since = 0.0
         self._clients = clients
-        self._paused: trio.lowlevel.ParkingLot | None = None
 
     @property
     def is_idle(self) -> bool:
@@ -92,27 +90,6 @@ class Client:
                 await trio.lowlevel.checkpoint()
         finally:
             turns.release(self)
-
-    async def wait_for_window(self, window: int, seconds: float) -> None:
-        """Wait until less than `window` is `writing`, for `seconds` at most."""
-        if self.writing < window:
-            return
-        if self._paused is None:
-            self._paused = trio.lowlevel.ParkingLot()
-        self.begin_wait()
-        try:
-            with trio.move_on_after(seconds):
-                while self.writing >= window:
-                    await self._paused.park()
-        finally:
-            self.end_wait()
-
-    def wrote(self, cost: int, seconds: float) -> None:
-        """Writes of this cost are answered; applying them took `seconds`."""
-        self.writing -= cost
-        self.used += seconds
-        if self._paused:
-            self._paused.unpark_all()
 
     def note_delay(self, seconds: float, now: float) -> None:
         """It has waited for a slot that another program held."""

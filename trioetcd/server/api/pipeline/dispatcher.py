@@ -32,7 +32,7 @@ from trioetcd.server.api.pipeline.proposals import PendingProposals, Proposals, 
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.response_sizes import returns
 from trioetcd.server.api.pipeline.write_costs import BYTES_PER_COST
-from trioetcd.server.api.pipeline.write_queues import WRITE_WINDOW, WriteQueues
+from trioetcd.server.api.pipeline.write_queues import WriteQueues
 from trioetcd.wire.errors import EtcdError, NoSpace, Stopped
 from trioetcd.wire.grpc.metadata import Metadata
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
@@ -166,6 +166,7 @@ class Dispatcher:
         """Hold the tasks of calls that wait, and answer the writes that time out."""
         async with trio.open_nursery() as self._nursery:
             self._nursery.start_soon(self._submit_resumed)
+            self._nursery.start_soon(self._queues.run)
             task_status.started()
             try:
                 await self.pending.run(self._nursery)
@@ -194,12 +195,7 @@ class Dispatcher:
             for call in calls:
                 client.bytes += len(call.payload)
         if batch.entries:
-            # A single write may be larger than the window.
-            needed = batch.cost if len(batch.entries) > 1 else 1
-            if (client.queued or client.writing + needed > WRITE_WINDOW) and self._nursery:
-                self._queues.add(batch.entries, batch.writers, client, batch.cost, self._nursery)
-            else:
-                self.pending.add(batch.entries, batch.writers, client, batch.cost)
+            self._queues.add(batch.entries, batch.writers, client, batch.cost)
         if batch.gathered:
             for consumer, items in batch.gathered.items():
                 consumer(items)
@@ -279,7 +275,7 @@ class Dispatcher:
 
     def unapplied_bytes(self) -> int:
         """At least the size of the writes that were admitted and have no result yet."""
-        return self.pending.cost() * BYTES_PER_COST + self._queues.queued_bytes()
+        return self.pending.writing * BYTES_PER_COST + self._queues.queued_bytes
 
     # -- For handlers
 

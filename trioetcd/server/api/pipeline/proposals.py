@@ -8,6 +8,7 @@ Source: etcd server/etcdserver/v3_server.go (processInternalRaftRequestOnce).
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain
@@ -158,6 +159,9 @@ class PendingProposals:
         slow: SlowRequestLog,
         apply_times: ApplyTimes,
     ) -> None:
+        self.writing = 0  # cost of the writes that wait for their results
+        self.applied_at = -math.inf  # when a batch last got results
+        self.answered = trio.lowlevel.ParkingLot()  # unparked when `writing` falls
         self._apply_times = apply_times
         self._proposals = proposals
         self._raft = proposals.raft
@@ -176,14 +180,10 @@ class PendingProposals:
         """The number of calls that wait for their results."""
         return sum(len(calls) for calls, _ in self._open.values())
 
-    def cost(self) -> int:
-        """The cost of the writes that wait for their results."""
-        batches = (self._charges, *(charges for _, charges in self._open.values()))
-        return sum(cost for charges in batches for _, cost, _ in charges)
-
     def add(self, entries: list[bytes], calls: list[UnaryCall], client: Client, cost: int) -> None:
         """Add one connection's writes to the next batch; `propose` has to follow."""
         client.writing += cost
+        self.writing += cost
         self._entries += entries
         self._calls += calls
         self._charges.append((client, cost, len(calls)))
@@ -213,12 +213,16 @@ class PendingProposals:
             message.reply.refuse(stopped)
 
     def _close(self, timing: ProposalTiming, entry_seconds: float = 0.0) -> list[UnaryCall]:
-        """Remove a batch and reopen its clients' windows; return its calls if it was open."""
+        """Remove a batch and reopen the windows; return its calls if it was open."""
         if timing not in self._open:
             return []
         calls, charges = self._open.pop(timing)
         for client, cost, count in charges:
-            client.wrote(cost, count * entry_seconds)
+            client.writing -= cost
+            client.used += count * entry_seconds
+            self.writing -= cost
+        if self.answered:
+            self.answered.unpark()
         return calls
 
     def _applied(self, timing: ProposalTiming, results: Results) -> None:
@@ -226,6 +230,7 @@ class PendingProposals:
         if not calls:
             return  # `give_up` has refused them
         connection, header = calls[0].connection, self._header
+        self.applied_at = self._now()
         self._times.responding = timing
         connection.cork()
         for call, answer in zip(calls, results, strict=True):
