@@ -32,6 +32,7 @@ INBOX_CALLS = 16_384  # a few for each connection
 REVOKES_IN_FLIGHT = 16  # proposals at a time; etcd's value
 CLEARS_PER_ENTRY = 1000  # leases whose checkpoint one entry resets
 MAX_WAITING_RENEWALS = 10_000  # renewals that wait for the log; more are refused
+PAUSE_SECONDS = 0.1  # by which a step is late if the process has not run, as in a stalled sync
 
 Propose = Callable[[str, bytes, int], Awaitable[tuple[int, bytes]]]
 """Proposes a request ("lease_revoke", its bytes, the term), and waits until it is applied.
@@ -222,7 +223,7 @@ async def run_lessor(
             try:
                 # Tasks of this nursery propose revokes and checkpoints; a new role cancels them.
                 async with trio.open_nursery() as role:
-                    await lessor.inbox.serve(_Role(state, term, role))
+                    await lessor.inbox.serve(_Role(state, term, role, election_timeout))
             finally:
                 if term is not None:
                     state.give_up_leadership()
@@ -234,10 +235,16 @@ async def run_lessor(
 class _Role:
     """The actor while this member leads in `term`, or while it does not lead (None)."""
 
-    def __init__(self, state: _State, term: int | None, nursery: trio.Nursery) -> None:
+    def __init__(
+        self, state: _State, term: int | None, nursery: trio.Nursery, grace: float
+    ) -> None:
+        """After a pause, leases live `grace` seconds, in which renewals are read from sockets."""
         self._state = state
         self._term = term
         self._nursery = nursery
+        self._grace = grace
+        self._stepped_at = trio.current_time()
+        self._due_at = self.deadline  # of the next step
 
     @property
     def deadline(self) -> float:
@@ -246,12 +253,15 @@ class _Role:
     def step(self, messages: list[object]) -> None:
         """Handle messages; on the leader, also revoke expired leases and propose checkpoints."""
         state, now = self._state, trio.current_time()
+        if now > self._due_at + PAUSE_SECONDS:
+            state.queue.postpone(self._stepped_at, now + self._grace)
         state.handle(messages, now)
         if state.term != self._term:
             self._nursery.cancel_scope.cancel()
         elif self._term is not None:
             state.start_revokes(now, self._term, self._nursery)
             state.start_checkpoint(now, self._term, self._nursery)
+            self._stepped_at, self._due_at = now, max(now, self.deadline)
 
 
 @dataclass

@@ -44,6 +44,7 @@ class QueuedLease:
     ttl: int
     remaining_ttl: int  # from the last checkpoint; 0: there is none, so the whole TTL counts
     deadline: float = NEVER
+    postponed_to: float = NEVER  # the deadline that `postpone` has last given it
     has_checkpoint_planned: bool = False
 
     @property
@@ -139,6 +140,12 @@ class LeaseQueue:
         for lease in sorted(self._leases.values(), key=_deadline):
             slot = max(lease.deadline, slot + 1 / EXPIRIES_PER_SECOND_PROMOTED)
             lease.deadline = slot
+
+    def postpone(self, after: float, until: float) -> None:
+        """Move the deadlines between two times to the later one, but none of them twice."""
+        for lease in self._leases.values():
+            if after < lease.deadline < until and lease.deadline != lease.postponed_to:
+                lease.deadline = lease.postponed_to = until
 
     def demote(self) -> None:
         """Stop being primary: leases have no deadline on this member."""

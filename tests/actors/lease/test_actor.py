@@ -138,6 +138,38 @@ async def test_an_expired_lease_is_revoked_through_the_log(log, autojump_clock):
         assert log.lessor.expired_total == 1
 
 
+@pytest.mark.parametrize("pause", [3.5, 30])
+async def test_renewals_that_waited_during_a_pause_of_the_member_count(log, pause, autojump_clock):
+    async with log.running() as lessor:
+        log.grant(7, 5)
+        log.grant(8, 5)
+        await trio.sleep(2)
+        autojump_clock.jump(pause)
+        await trio.sleep(ELECTION / 2)
+        assert await renewed(lessor, 7) == 5
+        await trio.sleep(ELECTION)
+        assert log.revoked() == [(2 + pause + ELECTION, 8)]
+
+
+async def test_pauses_postpone_an_expiry_only_once(log, autojump_clock):
+    async with log.running():
+        log.grant(7, 5)
+        for _ in range(2):
+            await trio.sleep(0.01)
+            autojump_clock.jump(6)
+        await trio.sleep(0.01)
+        assert not log.table.exists(7)
+
+
+async def test_a_pause_revives_no_lease_that_was_seen_to_expire(log, autojump_clock):
+    log.gate = trio.Event()
+    async with log.running() as lessor:
+        log.grant(7, 5)
+        await trio.sleep(6)
+        autojump_clock.jump(10)
+        assert (await time_to_live(lessor, 7)).remaining == -11
+
+
 async def test_a_revoke_is_proposed_only_in_the_term_of_its_leader(log, autojump_clock):
     async with log.running(term=5, checkpoint_interval=10.0) as lessor:
         log.grant(7, 20)
