@@ -38,7 +38,6 @@ MAX_REPLICAS = 32  # a new voter must have capacity for them and the voters as c
 MAX_PEER_URLS = 1000  # of one member, in a request
 REPLICAS_NEED = "etcdserver: replicas need trioetcd 0.4 or later on every voter"
 NAME_TAKEN = "etcdserver: the cluster already has a member named"
-REPLICA_NAME = "replica-name"  # header field of AddReplica, percent-encoded
 _HOST_URL = re.compile(r"(https?|unixs?)://([\w.-]*|\[(?P<ipv6>[\da-f:.]+)\]):\d+", re.ASCII | re.I)
 _PATH_URL = re.compile(r"unixs?:[\w./-]+", re.ASCII)
 

@@ -21,7 +21,6 @@ from trioetcd.client.transport.endpoints import (
 )
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
-from trioetcd.wire.http2.headers import Headers
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -63,15 +62,6 @@ async def call(
     """`Calls.call` with explicit endpoints."""
     call_kind = WRITE if is_write else LOCAL
     return await endpoints.call(path, request.SerializeToString(), kind, call_kind)
-
-
-async def write_with(
-    service: Calls, fields: Headers, path: str, request: Message, kind: Kind[A]
-) -> A:
-    """Like `Calls.call` for a write, with further header fields; the token is not renewed."""
-    endpoints = service._endpoints
-    given = (*await endpoints.metadata(), *fields)
-    return await endpoints.call(path, request.SerializeToString(), kind, WRITE, given)
 
 
 def is_resumable(error: EtcdError) -> bool:

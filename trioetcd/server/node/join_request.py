@@ -9,16 +9,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from urllib.parse import quote
 
 import trio
 
-from trioetcd.actors.cluster.change_checks import (
-    HEALTH_INTERVAL,
-    NAME_TAKEN,
-    REPLICA_NAME,
-    REPLICAS_NEED,
-)
+from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL, NAME_TAKEN, REPLICAS_NEED
 from trioetcd.actors.cluster.join_checks import (
     JoinRefused,
     awaited_voter,
@@ -29,7 +23,6 @@ from trioetcd.actors.cluster.join_checks import (
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.client.client import Client, open_client
-from trioetcd.client.transport.calls import write_with
 from trioetcd.client.transport.endpoints import Retry
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
@@ -48,7 +41,7 @@ from trioetcd.wire import errors
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import parse_url
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb import etcdserverpb, learnerpb
 from trioetcd.wire.replica_ids import has_replica_mark
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import TLSError
@@ -296,11 +289,10 @@ class _JoinRequest:
         )
 
     async def _add_replica(self) -> int:
-        request = etcdserverpb.MemberAddRequest(peerURLs=self._own.peer_urls, isLearner=True)
+        request = learnerpb.AddReplicaRequest(peerURLs=self._own.peer_urls, name=self._own.name)
         kind = etcdserverpb.MemberAddResponse
-        name = ((REPLICA_NAME.encode(), quote(self._own.name).encode()),)
         try:
-            added = await write_with(self._client.cluster, name, _ADD_REPLICA, request, kind)
+            added = await self._client.cluster.call(_ADD_REPLICA, request, kind, is_write=True)
         except EtcdError as error:
             if error.status is Status.UNIMPLEMENTED:
                 why = f"{REPLICAS_NEED}, and the member at --join runs etcd or an earlier release"

@@ -26,7 +26,15 @@ from trioetcd.wire.errors import (
 )
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer
-from trioetcd.wire.pb import authpb, etcdserverpb, healthpb, quotapb, v3electionpb, v3lockpb
+from trioetcd.wire.pb import (
+    authpb,
+    etcdserverpb,
+    healthpb,
+    learnerpb,
+    quotapb,
+    v3electionpb,
+    v3lockpb,
+)
 
 pb = etcdserverpb
 CALLERS = ("no token", "bad token", "expired token", "bob", "alice", "root")
@@ -84,7 +92,9 @@ TABLE: dict[str, Row] = {
     "etcdserverpb.Cluster/MemberList": Row(pb.MemberListRequest(linearizable=True), KNOWN),
     "etcdserverpb.Cluster/MemberAdd": Row(pb.MemberAddRequest(peerURLs=["http://x:1"]), ROOT),
     "learnerpb.Learners/Add": Row(pb.MemberAddRequest(peerURLs=["http://y:1"]), ROOT),
-    "learnerpb.Learners/AddReplica": Row(pb.MemberAddRequest(peerURLs=["http://z:1"]), ROOT),
+    "learnerpb.Learners/AddReplica": Row(
+        learnerpb.AddReplicaRequest(peerURLs=["http://z:1"]), ROOT
+    ),
     "etcdserverpb.Cluster/MemberRemove": Row(pb.MemberRemoveRequest(ID=9), ROOT),
     "etcdserverpb.Cluster/MemberUpdate": Row(pb.MemberUpdateRequest(ID=9), ROOT),
     "etcdserverpb.Cluster/MemberPromote": Row(pb.MemberPromoteRequest(ID=9), ROOT),

@@ -10,7 +10,7 @@ from types import ModuleType
 
 from google.protobuf.message import DecodeError, Message
 
-from trioetcd.wire.pb import etcdserverpb, quotapb, v3electionpb, v3lockpb
+from trioetcd.wire.pb import etcdserverpb, learnerpb, quotapb, v3electionpb, v3lockpb
 from trioetcd.wire.pb.pool import word_of
 
 MAX_CHARACTERS = 500  # in a description; a transaction may have hundreds of operations
@@ -34,7 +34,8 @@ _NAMED: tuple[tuple[str, ModuleType, str], ...] = (
         "RoleDelete:AuthRoleDelete RoleGrantPermission:AuthRoleGrantPermission "
         "RoleRevokePermission:AuthRoleRevokePermission",
     ),
-    ("learnerpb.Learners", etcdserverpb, "Add:MemberAdd AddReplica:MemberAdd"),
+    ("learnerpb.Learners", etcdserverpb, "Add:MemberAdd"),
+    ("learnerpb.Learners", learnerpb, "AddReplica"),
     ("quotapb.Quotas", quotapb, "Set Remove"),
     ("v3lockpb.Lock", v3lockpb, "Lock Unlock"),
     ("v3electionpb.Election", v3electionpb, "Campaign Proclaim Leader Observe:Leader Resign"),

@@ -11,13 +11,11 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from urllib.parse import unquote
 
 import trio
 
 from trioetcd.actors.cluster.change_checks import (
     HEALTH_INTERVAL,
-    REPLICA_NAME,
     addition,
     check_add,
     check_learner_ready,
@@ -62,7 +60,7 @@ from trioetcd.wire.errors import (
 )
 from trioetcd.wire.grpc.client.errors import TimedOut, Unavailable
 from trioetcd.wire.grpc.server.service import Context, Registry, UnaryCall
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.pb import etcdserverpb, learnerpb
 from trioetcd.wire.support.log import Log
 
 _SERVICE = "/etcdserverpb.Cluster"
@@ -171,13 +169,12 @@ class ClusterService:
 
     async def add_replica(self, call: UnaryCall) -> bytes:
         """Add a replica.  It changes no quorum, so voters may be down."""
-        urls = parse(etcdserverpb.MemberAddRequest, call).peerURLs
-        name = unquote(b"".join(call.context.metadata.get(REPLICA_NAME, ())))
+        request = parse(learnerpb.AddReplicaRequest, call)
         async with self._adding_replica:
             while True:
                 await self._reads.current()
                 check_replica(self._membership, self._raft.status.node_id, self._formats)
-                member = new_replica(self._membership, name, urls)
+                member = new_replica(self._membership, request.name, request.peerURLs)
                 with suppress(MemberExists, MemberNotFound):  # another member has taken the id
                     await self._change(addition(member))
                     return self._added(member)
