@@ -45,6 +45,19 @@ async def background_tasks(*tasks: Callable[[], Awaitable[object]]) -> AsyncIter
 
 
 @asynccontextmanager
+async def move_on_when(event: trio.Event) -> AsyncIterator[None]:
+    """Cancel the block once `event` is set, as `trio.move_on_after` does at a time."""
+
+    async def cancel(scope: trio.CancelScope) -> None:
+        await event.wait()
+        scope.cancel()
+
+    async with background_tasks() as nursery:
+        nursery.start_soon(cancel, nursery.cancel_scope)
+        yield
+
+
+@asynccontextmanager
 async def outer_nursery() -> AsyncIterator[trio.Nursery]:
     """A nursery for tasks that the block needs until its very end.
 

@@ -85,7 +85,14 @@ from trioetcd.server.peer.protocol import Removed
 from trioetcd.wire.errors import EtcdError, LogIncomplete, TimeoutLeaderTransfer
 from trioetcd.wire.net.network import Network, RealNetwork
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.tasks import AS_IT_IS, background_tasks, is_in_trio, outer_nursery, split
+from trioetcd.wire.support.tasks import (
+    AS_IT_IS,
+    background_tasks,
+    is_in_trio,
+    move_on_when,
+    outer_nursery,
+    split,
+)
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:
@@ -147,8 +154,7 @@ class Node:
         deadline = trio.current_time() + parts.links.timeouts.join
         self._is_leaving = True
         try:
-            async with background_tasks() as nursery:
-                nursery.start_soon(_cancel_when, parts.removed, nursery.cancel_scope)
+            async with move_on_when(parts.removed):
                 while not await self._try_to_leave(deadline):  # noqa: ASYNC110
                     await trio.sleep(LEAVE_RETRY)
                 parts.removed.set()
@@ -562,11 +568,6 @@ async def handing_over(node: Node) -> AsyncIterator[None]:
         await node.stopped.wait()  # see `_leave_when_removed`
 
 
-async def _cancel_when(event: trio.Event, scope: trio.CancelScope) -> None:
-    await event.wait()
-    scope.cancel()
-
-
 @asynccontextmanager
 async def _named(node: Node) -> AsyncIterator[None]:
     """Raise the failure that ended a member with the tree's names, without the nursery's group."""
@@ -581,8 +582,7 @@ async def _named(node: Node) -> AsyncIterator[None]:
 @asynccontextmanager
 async def _unless_removed(node: Node) -> AsyncIterator[None]:
     """Cancel the block, and raise StartError, if the member ends because it was removed."""
-    async with background_tasks() as nursery:
-        nursery.start_soon(_cancel_when, node.stopped, nursery.cancel_scope)
+    async with move_on_when(node.stopped):
         yield
     if node.stopped.is_set():
         raise StartError(node.why_removed)

@@ -21,7 +21,7 @@ from trioetcd.server.peer.join import CannotJoin, ask_if_removed
 from trioetcd.server.peer.protocol import Introduction
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.tasks import background_tasks
+from trioetcd.wire.support.tasks import move_on_when
 
 
 async def keeps_place(parts: Components, seams: Seams, log: Log) -> bool:
@@ -51,13 +51,7 @@ async def keeps_place(parts: Components, seams: Seams, log: Log) -> bool:
 async def _is_called(parts: Components, log: Log) -> bool:
     """Wait briefly for the leader's call, which a removed replica does not get."""
     if not parts.removed.is_set():
-        async with background_tasks() as nursery:
-
-            async def wait() -> None:
-                await parts.removed.wait()
-                nursery.cancel_scope.cancel()
-
-            nursery.start_soon(wait)
+        async with move_on_when(parts.removed):
             return await finds_leader(parts, log, parts.links.timeouts.connect)
     return False
 
