@@ -485,6 +485,14 @@ def test_the_way_out_is_named_when_no_majority_has_an_intact_log():
     assert "start all other members" not in found
 
 
+def test_a_voter_that_has_not_started_may_complete_a_majority_of_intact_logs():
+    facts = ClusterFacts([member(1, leader=0), abstaining(2)])
+    facts.unstarted.append(pb.Member(ID=3, peerURLs=["http://m3"]))
+    found = said_of(facts)
+    assert "no majority has an intact log" not in found
+    assert "start all other members" in found
+
+
 def test_endpoints_are_not_taken_for_the_voters_when_the_members_are_unknown():
     facts = ClusterFacts([abstaining(1), MemberFacts("http://m2", error="timeout")], [], "timeout")
     found = said_of(facts)

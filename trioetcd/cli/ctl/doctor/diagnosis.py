@@ -25,7 +25,6 @@ from trioetcd.wire.errors import (
     PermissionDenied,
     UserEmpty,
 )
-from trioetcd.wire.pb import etcdserverpb
 
 # 99th percentiles that etcd's documentation calls good.
 FSYNC_SECONDS, COMMIT_SECONDS = 0.010, 0.025
@@ -85,8 +84,8 @@ _STRANGERS = {error.text for error in (UserEmpty, AuthFailed, PermissionDenied, 
 def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
     running = ("", MemberDamaged.text, LogIncomplete.text, OtherHistory.text, MemberDiskFull.text)
     lost = [one for one in facts.members if one.error not in running]
-    absent = len([one for one in lost if not one.is_learner]) + len(_unstarted_voters(facts))
-    is_majority_absent = absent * 2 >= _voters(facts) > 0
+    absent = len([one for one in lost if not one.is_learner]) + len(facts.unstarted_voters)
+    is_majority_absent = absent * 2 >= facts.voter_count > 0
     # Without a majority the leader steps down.  So if there is a leader, silent members of the
     # majority run, and only this client cannot reach them.
     is_quorum_lost = is_majority_absent and not facts.has_leader
@@ -187,7 +186,9 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
     for (revision, _), group in differing.items():
         shown = ", ".join(f"{name_of(one)}: {value:x}" for one, value in group)
         votes = Counter(value for one, value in group if not one.is_learner)
-        right = next((value for value, count in votes.items() if count * 2 > _voters(facts)), None)
+        right = next(
+            (value for value, count in votes.items() if count * 2 > facts.voter_count), None
+        )
         if right is None or facts.list_error:  # without the list, the voters are unknown
             what = f"members hold different data at revision {revision}, and no majority agrees"
             yield Finding(Severity.CRITICAL, what, shown, (*_KEEP_ALL_DATA, *disarm))
@@ -321,7 +322,7 @@ def _membership(facts: ClusterFacts) -> Iterator[Finding]:
                 "it does not vote",
                 (_promote(one, facts),),
             )
-    voters = _voters(facts)
+    voters = facts.voter_count
     if voters > 1 and voters % 2 == 0 and not facts.list_error:
         yield Finding(
             Severity.ADVICE,
@@ -392,16 +393,6 @@ def _reload_failures(facts: ClusterFacts) -> Iterator[Finding]:
                     "# copy a certificate together with its key, and let the service read both",
                 ),
             )
-
-
-def _unstarted_voters(facts: ClusterFacts) -> list[etcdserverpb.Member]:
-    return [one for one in facts.unstarted if not one.isLearner]
-
-
-def _voters(facts: ClusterFacts) -> int:
-    """Without a member list the endpoints count; with one, those of another history do not."""
-    listed = [one for one in facts.members if one.member_id or facts.list_error]
-    return sum(not one.is_learner for one in listed) + len(_unstarted_voters(facts))
 
 
 def _remove(member_id: int) -> str:

@@ -45,9 +45,9 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
     check_disk = "# unless its volume was replaced, check its disk: dmesg, smartctl"
-    voters = [one for one in facts.members if not one.is_learner]
-    incomplete = [one for one in voters if one.error == LogIncomplete.text]
-    is_stuck = 2 * len(incomplete) >= len(voters) and not (facts.has_leader or facts.list_error)
+    errors = [one.error for one in facts.members if not one.is_learner]
+    is_majority_lost = 2 * errors.count(LogIncomplete.text) >= facts.voter_count
+    is_stuck = is_majority_lost and not (facts.has_leader or facts.list_error)
     wait = _WAIT if facts.has_leader else (*_WAIT, _IF_LOST)
     for one in facts.members:
         if one.error == LogIncomplete.text:

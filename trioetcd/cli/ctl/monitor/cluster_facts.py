@@ -77,6 +77,16 @@ class ClusterFacts:
         """Whether any member knows a leader; without one, calls that need a quorum fail."""
         return any(one.status is not None and one.status.leader for one in self.members)
 
+    @property
+    def unstarted_voters(self) -> list[etcdserverpb.Member]:
+        return [one for one in self.unstarted if not one.isLearner]
+
+    @property
+    def voter_count(self) -> int:
+        """Without a member list the endpoints count; with one, those of another history do not."""
+        listed = [one for one in self.members if one.member_id or self.list_error]
+        return sum(not one.is_learner for one in listed) + len(self.unstarted_voters)
+
 
 async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFacts:
     """Query all members; one that does not respond is recorded with its error.
