@@ -41,12 +41,10 @@ def predecessors(members: Sequence[Member], own: Member, *, replace: bool) -> li
     found = []
     for member in members:
         has_name, has_url = member.name == own.name, share_url(member.peer_urls, own.peer_urls)
-        has_either, has_both = has_name or has_url, has_name and has_url
-        is_former_self = has_either if member.is_replica else has_both and member.is_learner
-        if not member.is_started or (member.is_replica and member.id == own.id):
-            if has_url or member.id == own.id:
+        if member.is_replica or not member.is_started:
+            if has_url or member.id == own.id or (has_name and member.is_replica):
                 found.append(member)
-        elif is_former_self or (has_name and replace):
+        elif has_name and (replace or (has_url and member.is_learner)):
             found.append(member)
         elif has_name:
             raise JoinRefused(
