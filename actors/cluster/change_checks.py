@@ -78,10 +78,10 @@ def new_replica(membership: Membership, name: str, peer_urls: Iterable[str]) -> 
     return Member(replica_id(last + 1), urls, is_learner=True, name=name)
 
 
-def first_of_next_era(membership: Membership) -> Member:
-    """Make a replica whose id is above all that lost entries can have given out."""
+def first_of_next_era(membership: Membership) -> int:
+    """A replica's id above all that lost entries can have given out."""
     last = membership.last_serial(default=1 << 31)  # above every first serial number
-    return Member(replica_id((last // ERA_SERIALS + 1) * ERA_SERIALS), is_learner=True)
+    return replica_id((last // ERA_SERIALS + 1) * ERA_SERIALS)
 
 
 def addition(member: Member) -> ConfChange:

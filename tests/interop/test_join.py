@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.free_port import free_port
+from tests.interop.moving_cluster import moving_cluster
 from tests.interop.processes import GO, Server, clean_environment, running
 from tests.system.cluster import PATIENCE
 
@@ -74,3 +75,13 @@ def test_a_learner_that_runs_etcd_is_promoted_by_the_leader(tmp_path: Path):
             while voters(seed) != ["a", "b"]:
                 assert time.monotonic() < deadline
             assert learner.is_running
+
+
+@pytest.mark.parametrize("kind", GO)
+def test_etcd_replays_the_log_of_a_forced_new_cluster(kind: str, tmp_path: Path):
+    with moving_cluster([kind, "trioetcd"], tmp_path) as (cluster, load):
+        load.stop()
+        cluster.wait_for_version()
+        cluster.force("m2")
+        cluster.add(kind)
+        cluster.check_hashes()

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.free_port import free_port
 from tests.interop.processes import ROOT, running
 from tests.interop.snapshots import PEER_URL, fill, restored, save, state_of
 from tests.interop.test_join import join_and_replace
@@ -238,3 +239,16 @@ async def test_a_member_that_cannot_store_long_names_is_refused(first_release: s
 @pytest.mark.parametrize("release", RELEASES)
 def test_members_join_a_cluster_of_an_earlier_release(release: str, sources, tmp_path: Path):
     join_and_replace(f"trioetcd:{sources[release]}", tmp_path)
+
+
+def test_the_last_release_replays_a_forced_new_cluster(sources, tmp_path: Path):
+    with running("trioetcd", tmp_path, peer_url=PEER_URL) as server:
+        server.etcdctl("put", "before", "1")
+        server.etcdctl("member", "add", "lost", f"--peer-urls=http://127.0.0.1:{free_port()}")
+        server.flags = ["--force-new-cluster"]
+        server.restart()
+        server.etcdctl("put", "after", "2")
+        server.kind, server.flags = f"trioetcd:{sources[RELEASES[-1]]}", []
+        server.restart()
+        assert server.etcdctl("get", "--prefix", "").stdout.split() == ["after", "2", "before", "1"]
+        assert len(server.etcdctl("member", "list").stdout.splitlines()) == 1

@@ -37,6 +37,8 @@ from trioetcd.actors.raft.types import (
 )
 from trioetcd.wire.errors import EtcdError
 
+NOWHERE = ("http://127.0.0.2:0",)  # peer URLs of no member; etcd panics on an addition without any
+
 
 class NothingToGoOnWith(Exception):
     """The member has no data from its cluster."""
@@ -76,7 +78,7 @@ def go_on_alone(
     if not changes and kept == entries:
         return None
     # Its id stays among the removed ones, and tells earlier replicas to keep their data.
-    marker = first_of_next_era(future.membership)
+    marker = Member(first_of_next_era(future.membership), NOWHERE, is_learner=True)
     changes += [addition(marker), ConfChange.removal(marker.id)]
     last_index, last_term = (
         (entries[-1].index, entries[-1].term) if entries else (snapshot.index, snapshot.term)
@@ -162,8 +164,8 @@ def _changes(own: int, peer_urls: Sequence[str], future: _Future) -> Iterator[An
         yield tried(ConfChangeV2())
     known = membership.members.get(own)
     if known is None:
-        # Added without URLs, because another member may have them by now.
-        yield tried(addition(Member(own)))
+        # Its own URLs come last, because another member may have them by now.
+        yield tried(addition(Member(own, NOWHERE)))
     elif known.is_learner:
         yield tried(promotion(own))
     if not future.configuration.is_voter(own):
