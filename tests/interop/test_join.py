@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
 import time
 from pathlib import Path
+from urllib.request import urlopen
 
 import pytest
 
@@ -26,6 +28,21 @@ def voters(server: Server, *flags: str) -> list[str]:
 def ctl(server: Server, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "trioetcd", "ctl", f"--endpoints={server.address}", *arguments]
     return subprocess.run(command, env=clean_environment(), capture_output=True, text=True)
+
+
+def cluster_version(server: Server) -> str:
+    with urlopen(f"http://{server.address}/version") as response:
+        return json.load(response)["etcdcluster"]
+
+
+def joining_flags(added: subprocess.CompletedProcess[str], url: str) -> list[str]:
+    printed = dict(line.split("=", 1) for line in added.stdout.splitlines() if "=" in line)
+    return [
+        f"--listen-peer-urls={url}",
+        f"--initial-advertise-peer-urls={url}",
+        "--initial-cluster=" + printed["ETCD_INITIAL_CLUSTER"].strip('"'),
+        "--initial-cluster-state=existing",
+    ]
 
 
 def join_and_replace(kind: str, home: Path, *flags: str) -> None:
@@ -63,14 +80,7 @@ def test_a_learner_that_runs_etcd_is_promoted_by_the_leader(tmp_path: Path):
     url = f"http://127.0.0.1:{free_port()}"
     with running("trioetcd", tmp_path / "a", ["--reported-version=3.5.1"], name="a") as seed:
         added = ctl(seed, "member", "add", "b", f"--peer-urls={url}", "--learner", "--auto-promote")
-        printed = dict(line.split("=", 1) for line in added.stdout.splitlines() if "=" in line)
-        flags = [
-            f"--listen-peer-urls={url}",
-            f"--initial-advertise-peer-urls={url}",
-            "--initial-cluster=" + printed["ETCD_INITIAL_CLUSTER"].strip('"'),
-            "--initial-cluster-state=existing",
-        ]
-        with running("etcd-3.5.1", tmp_path / "b", flags, name="b") as learner:
+        with running("etcd-3.5.1", tmp_path / "b", joining_flags(added, url), name="b") as learner:
             deadline = time.monotonic() + PATIENCE
             while voters(seed) != ["a", "b"]:
                 assert time.monotonic() < deadline
@@ -85,3 +95,27 @@ def test_etcd_replays_the_log_of_a_forced_new_cluster(kind: str, tmp_path: Path)
         cluster.force("m2")
         cluster.add(kind)
         cluster.check_hashes()
+
+
+def test_etcd_joins_a_cluster_that_has_had_two_replicas(tmp_path: Path):
+    """Their additions exceed its limit of learners, so it must not replay them."""
+    with running("trioetcd", tmp_path / "a", name="a") as seed:
+        given = [f"--join=http://{seed.address}", "--replica"]
+        for name in ("r1", "r2"):
+            with running("trioetcd", tmp_path / name, given, name=name):
+                seed.etcdctl("put", "greeting", "hello")
+        for line in seed.etcdctl("member", "list").stdout.splitlines():
+            if line.endswith("true"):
+                seed.etcdctl("member", "remove", line.partition(",")[0])
+        assert ctl(seed, "downgrade", "enable", "3.5").returncode == 0
+        seed.flags = ["--reported-version=3.5.1"]
+        seed.restart()
+        deadline = time.monotonic() + PATIENCE
+        while not cluster_version(seed).startswith("3.5"):
+            assert time.monotonic() < deadline
+            time.sleep(0.1)
+        url = f"http://127.0.0.1:{free_port()}"
+        added = ctl(seed, "member", "add", "b", f"--peer-urls={url}")
+        with running("etcd-3.5.1", tmp_path / "b", joining_flags(added, url), name="b") as joined:
+            assert joined.etcdctl("get", "greeting").stdout == "greeting\nhello\n"
+            assert voters(joined) == ["a", "b"]

@@ -64,6 +64,8 @@ class Config:
     min_kept_bytes: int = 64 * MIB
     max_kept_bytes: int = 256 * MIB
     catch_up_seconds: float = 30.0  # after the snapshot's arrival; etcd's value
+    # Whether a follower with an empty log gets a snapshot, because it cannot apply old entries.
+    skips_history: Callable[[NodeID], bool] = lambda peer: False
 
     def __post_init__(self) -> None:
         invariant(self.node_id != NO_NODE, "a member has an id")

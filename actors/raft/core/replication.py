@@ -140,7 +140,7 @@ class Replication:
         raft, log, config = self._raft, self._raft.log, self._raft.config
         before, commit = progress.next - 1, log.safe_commit
         log_term = log.term(before)
-        if log_term is None:
+        if log_term is None or (not before and config.skips_history(peer)):
             self._send_snapshot(peer, progress)
             return False
         entries: list[Entry] = []

@@ -18,7 +18,7 @@ from trioetcd.actors.apply.alarms import DISKS, NOSPACE
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.tokens import JWTSettings, NoTokens
 from trioetcd.actors.backend.actor import BackendActor
-from trioetcd.actors.cluster.versions import Formats, is_below
+from trioetcd.actors.cluster.versions import QUOTAS, Formats, is_below
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.lease.actor import Lessor
 from trioetcd.actors.lease.ended import EndedLeases
@@ -136,6 +136,7 @@ class Components:
                 commit_delay=COMMIT_DELAY,
                 cpus_are_busy=seams.cpus_are_busy,
                 snapshot_bytes=self.rows.engine.size_in_use,
+                skips_history=self._skips_history,
                 has_room_for=lambda entries: self.disk_space.has_room_for(entries),
                 pre_vote=settings.pre_vote,
             ),
@@ -169,6 +170,10 @@ class Components:
         self.shipper = _make_shipper(self, seams)
         self.history = HistoryMeter(self.store, self.clients.own, self.gate)
         self.reclaimer = Reclaimer(self)
+
+    def _skips_history(self, peer: int) -> bool:
+        """etcd would reject the additions of replicas as too many learners, and then panic."""
+        return self.formats.of(peer) < QUOTAS and self.membership.last_serial(default=0) > 0
 
     def _build_state(self, settings: NodeSettings, seams: Seams) -> None:
         """Build the replicated state from the backend."""
