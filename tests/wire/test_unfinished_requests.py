@@ -33,6 +33,7 @@ from trioetcd.server.node.memory import without_collections
 from trioetcd.wire.grpc.server.request_admission import OVERDRAFT
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.http1 import server as http1
+from trioetcd.wire.http1.uploads import HELD_BYTES
 from trioetcd.wire.http2.frames import PREFACE
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.net.streams import has_input
@@ -78,7 +79,11 @@ class Clients:
             )
         else:
             serve = partial(
-                http1.serve_http1, theirs, self._handler, backlogs=self.registry.backlogs
+                http1.serve_http1,
+                theirs,
+                self._handler,
+                backlogs=self.registry.backlogs,
+                uploads=self.registry.uploads,
             )
 
         async def run() -> None:
@@ -177,6 +182,31 @@ async def test_all_requests_of_a_client_that_has_abandoned_one_count(autojump_cl
         await clients.connect("frozen", sent)
         await trio.sleep(5)
         assert clients.closed == ["frozen"]
+
+
+@pytest.mark.parametrize("kind", ["body", "websocket"])
+async def test_large_requests_stay_in_their_sockets_while_the_member_is_behind(
+    kind, autojump_clock
+):
+    received = []
+
+    async def note(request: HTTPRequest) -> HTTPResponse:
+        async def serve(socket: WebSocket) -> None:
+            received.append(len(await socket.receive()))
+
+        if not request.asks_for_websocket:
+            received.append(len(request.body))
+        return HTTPResponse(websocket=serve)
+
+    async with open_clients(handler=note) as clients:
+        await clients.connect("frozen", UNFINISHED[kind](SIZE))
+        with clients.registry.uploads.holding(HELD_BYTES):
+            await clients.connect("large", WAITING_FOR_THE_MEMBER[kind])
+            await clients.connect("small", POST % 1 + b"x")
+            await trio.sleep(2 * http1.REQUEST_SECONDS)
+            assert received == [1]
+        await trio.sleep(1)
+        assert received == [1, SIZE]
 
 
 async def test_input_is_seen_while_it_waits_in_the_socket():

@@ -26,6 +26,7 @@ from trioetcd.wire.http import (
 )
 from trioetcd.wire.http1.requests import BadRequest, BodyTooLarge, Head, NotHTTP, RequestReader
 from trioetcd.wire.http1.responses import CLOSE, LongLivedResponses, ResponseWriter, phrase_of
+from trioetcd.wire.http1.uploads import LARGE_BYTES, Uploads
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.net.streams import Receive, WaitReadable, end_and_drain, has_input, receiver_of
 from trioetcd.wire.support.log import Log
@@ -64,6 +65,7 @@ async def serve_http1(
     refuse_body: BodyRefusal = plain_refusal,
     answers_other_protocols: bool = True,
     backlogs: Backlogs | None = None,
+    uploads: Uploads | None = None,
 ) -> None:
     """Serve requests until either side closes the connection; then close the stream.
 
@@ -77,7 +79,16 @@ async def serve_http1(
     sender = ResponseSender(stream, backlogs or Backlogs(), log, peer)
     read = receiver_of(stream, wait_readable)
     connection = _Connection(
-        sender, read, handler, log, peer, draining, turn, body_bytes, refuse_body
+        sender,
+        read,
+        handler,
+        log,
+        peer,
+        draining,
+        turn,
+        body_bytes,
+        refuse_body,
+        uploads or Uploads(),
     )
     try:
         await connection.run(initial, answers_other_protocols)
@@ -99,7 +110,9 @@ class _Connection:
         turn: Turn,
         body_bytes: int,
         refuse_body: BodyRefusal,
+        uploads: Uploads,
     ) -> None:
+        self._uploads = uploads
         self._sender = sender
         self._stream = sender.stream
         self._handler = handler
@@ -117,6 +130,7 @@ class _Connection:
         self._serving = trio.CancelScope()
         self._backlog = sender.backlog(self._serving)  # of an unfinished request
         self._unfinished = 0  # bytes of that request, while a read waits for its rest
+        self._is_uploading = False  # the latest read was for a large request
         self._is_checking = False  # `_check_input` runs
         self._is_idle = False  # no request is under way, so draining closes the connection
         self._is_answering = False
@@ -251,8 +265,14 @@ class _Connection:
         return not self._eof
 
     async def _read_more(self, unfinished: int) -> bytes | bytearray:
-        """Read, with `unfinished` bytes of a request; a long one may count in `Backlogs`."""
-        if unfinished > READ_BYTES and not self._is_checking:
+        """Read, with `unfinished` bytes of a request; a large one may wait, and may lag."""
+        is_large = unfinished > LARGE_BYTES
+        if is_large and not self._is_uploading:
+            seconds, self._due = self._due - self._now(), math.inf
+            await self._uploads.wait()
+            self._set_timer(seconds)
+        self._is_uploading = is_large
+        if is_large and not self._is_checking:
             self._is_checking = True
             self._nursery.start_soon(self._check_input)
         self._unfinished = unfinished

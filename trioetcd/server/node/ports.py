@@ -221,6 +221,7 @@ class _Connections:
             body_bytes=self.answers.limits.http_body_bytes,
             refuse_body=self.refuse_body,
             backlogs=self.answers.registry.backlogs,
+            uploads=self.answers.registry.uploads,
             # As in etcd, a plain client port closes without a response.
             answers_other_protocols=peer.secure or self.answers.whose != "client",
         )

@@ -20,6 +20,7 @@ from typing import Any, Protocol
 from trioetcd.wire.backlog import LIST_BYTES, Account, Backlog, Backlogs
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import Metadata, first
+from trioetcd.wire.http1.uploads import Uploads
 from trioetcd.wire.net.network import Peer
 
 GRPC = b"application/grpc"
@@ -317,6 +318,7 @@ class Registry:
         """Without `fast_path`, h2 reads and writes every frame."""
         self.fast_path = fast_path
         self.backlogs = backlogs or Backlogs()
+        self.uploads = Uploads()
         self.methods: dict[bytes, Method] = {}
         self._services: set[str] = set()
         self.received_bytes = 0  # of request messages

@@ -29,6 +29,7 @@ from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import InvalidAuthToken, Stopped, TooManyRequests
 from trioetcd.wire.grpc.server.service import Context, UnaryCall
 from trioetcd.wire.http import HTTPRequest
+from trioetcd.wire.http1 import uploads
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -386,6 +387,22 @@ async def test_a_pass_of_the_loop_decodes_one_large_body(node, monkeypatch, auto
             assert len(decoded) <= 2  # the order of tasks changes between passes
             decoded.clear()
     assert statuses == [200] * 16
+
+
+async def test_a_large_json_request_delays_uploads_until_it_is_answered(
+    node, monkeypatch, autojump_clock
+):
+    monkeypatch.setattr(uploads, "HELD_BYTES", 100_000)
+    await Caller(node).put(b"a")
+    slow_disk(node, monkeypatch, 3)
+    await Greedy(node).flood(TXN, PUT_AND_LIST, 1)
+    asked = HTTPRequest("POST", "/v3/kv/put", (), b'{"key":"aw==","value":"%s"}' % (b"A" * 200_000))
+    began = trio.current_time()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(gateway_of(node.registry).handle, asked)
+        await trio.sleep(1)
+        await node.registry.uploads.wait()
+        assert 3 <= trio.current_time() - began < 4
 
 
 async def test_a_lost_proposal_only_delays_the_next_writes(node, autojump_clock):

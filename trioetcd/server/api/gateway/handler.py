@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable
+from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 from itertools import islice
@@ -39,6 +40,7 @@ from trioetcd.wire.errors import EtcdError, Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.framing import too_large
 from trioetcd.wire.grpc.server.service import Context, Method, Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, ResponseHolder
+from trioetcd.wire.http1.uploads import LARGE_BYTES
 from trioetcd.wire.pb.etcdserverpb import TxnRequest
 
 STEP_VALUES, STEP_BYTES = (
@@ -94,7 +96,7 @@ class Gateway:
                 # Imported on demand: slow to load and rarely used.
                 from trioetcd.server.api.gateway.websocket_calls import LiveStream, WebSocketCall
 
-                unary = partial(self._unary, method, context, convert, None)
+                unary = partial(self._unary, route, method, context, convert, None)
                 live = LiveStream(context, self._registry.backlogs)
                 decode = partial(self._decode, route, context, read_values)
                 talk = WebSocketCall(method, route, live, convert, decode, unary)
@@ -110,7 +112,7 @@ class Gateway:
             if route.waits:
                 waiting = WaitingCall(method, context, convert, payload)
                 return HTTPResponse(stream_body=waiting.respond, long_lived=True, stop=waiting.stop)
-            body = await self._unary(method, context, convert, request.holder, payload)
+            body = await self._unary(route, method, context, convert, request.holder, payload)
             return HTTPResponse(200, body, [JSON, GRPC])
         except BadJSON as error:
             return refusal(Refused(Status.INVALID_ARGUMENT, str(error)))
@@ -130,6 +132,7 @@ class Gateway:
 
     async def _unary(
         self,
+        route: Route,
         method: Method,
         context: Context,
         convert: ToJSON,
@@ -138,8 +141,12 @@ class Gateway:
     ) -> bytes:
         """Make a unary call, and return its response as JSON.  Raises EtcdError."""
         conversion = _Conversion(self._unconverted)
+        # Over HTTP/2, and for a lock or an election, the call may wait for a client.
+        is_upload = len(payload) > LARGE_BYTES and holder is None and not route.waits
         try:
-            return await convert(await call_unary(method, context, payload, holder or conversion))
+            with self._registry.uploads.holding(len(payload)) if is_upload else nullcontext():
+                response = await call_unary(method, context, payload, holder or conversion)
+            return await convert(response)
         finally:
             conversion.end()
 
@@ -187,7 +194,8 @@ class Gateway:
             run_to_end(convert())
         elif values <= limit // BYTES_PER_VALUE:
             slices = (None for _ in islice(convert(), 0, None, PIECE_MESSAGES))
-            await self._in_turns(self._decoders, context, slices)
+            with self._registry.uploads.holding(len(body)):
+                await self._in_turns(self._decoders, context, slices)
         elif route.request is TxnRequest:
             raise TooManyOperations
         else:
