@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
@@ -628,13 +629,70 @@ def test_an_embedded_replica_keeps_its_data_after_a_forced_new_cluster(end):
             assert await outcome(survivor) == ""
             async with embedded(cluster, "other", 7000) as other, other.client() as local:
                 await local.put("b", "")
-            with pytest.raises(StartError, match="does not know this replica"), trio.fail_after(30):
+            with pytest.raises(StartError, match="restored, forced"), trio.fail_after(30):
                 async with embedded(cluster, "app", disk=disk):
                     pass
             assert disk.list(wal)
             await kill(survivor)
 
     run_scenario(play)
+
+
+@pytest.mark.parametrize(("later_puts", "is_founded"), [(0, False), (5, False), (0, True)])
+@pytest.mark.parametrize("end", ["moved", "left"])
+def test_a_replica_keeps_data_that_its_voter_has_lost_with_an_old_disk(end, later_puts, is_founded):
+    founded = {"founders": {"m1": ("http://m1:2380",)}, "initial_cluster": {}}
+    how = {"join": ()} if is_founded else {}
+
+    async def play(cluster: Cluster) -> None:
+        [voter], (disk, _) = cluster.voters, await abandoned(cluster)
+        await kill(voter)
+        old = deepcopy((voter.disk, voter._engine), {id(voter._engine._mount): None})
+        assert await outcome(voter) == ""
+        async with embedded(cluster, "app", disk=disk) as node, node.client() as local:
+            await local.put("a", "the last copy")
+            await local.put("b", "")
+            await local.delete("b")
+            await trio.sleep(1)
+            if end == "moved":
+                cluster.network.cut(["app"], ["m1"])
+        await kill(voter)
+        await trio.sleep(30)
+        cluster.network.heal()
+        (voter.disk, voter._engine), cluster.observer._members = old, []
+        assert await outcome(voter) == ""
+        await put(cluster, later_puts)
+        if end == "left":
+            async with embedded(cluster, "app", 7001):
+                pass  # it takes the old one's place, and leaves
+        before = await roles(cluster)
+        with pytest.raises(StartError, match="lacks writes"), trio.fail_after(30):
+            async with embedded(cluster, "app", 7000, disk=disk, **how):
+                pass
+        assert await roles(cluster) == before
+        assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+
+    run_scenario(play, members=1, **(founded if is_founded else {}))
+
+
+@pytest.mark.parametrize("user", ["", "ann"])
+def test_a_replica_without_the_right_to_join_again_keeps_its_data(user):
+    async def play(cluster: Cluster) -> None:
+        disk = MemoryDisk()
+        async with embedded(cluster, "app", disk=disk):
+            pass
+        async with library(cluster, cluster.voters[0]) as client:
+            for name in ("root", "ann"):
+                await client.auth.add_user(name, "secret")
+            await client.auth.grant_role("root", "root")
+            await client.auth.enable()
+        login = {"join_user": user, "join_password": user and "secret"}
+        with pytest.raises(StartError, match="with the role root"), trio.fail_after(30):
+            async with embedded(cluster, "app", disk=disk, **login):
+                pass
+        assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+
+    run_scenario(play, members=1)
 
 
 @pytest.mark.parametrize("end", ["moved", "left"])

@@ -109,6 +109,12 @@ async def open_join_client(settings: NodeSettings, seams: Seams) -> AsyncIterato
         yield client
 
 
+async def cluster_status(client: Client) -> etcdserverpb.StatusResponse:
+    """The status of any member.  Raises EtcdError."""
+    request = etcdserverpb.StatusRequest()
+    return await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
+
+
 async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> None:
     """Check that this member's disks can hold the cluster's database.  Raises CannotJoin."""
     directory = f"{settings.data_dir or ''}/member"
@@ -118,9 +124,7 @@ async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> No
         raise CannotJoin(f"cannot measure the free disk space: {error}") from error
     if data is None or wal is None:
         return
-    request = etcdserverpb.StatusRequest()
-    status = await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
-    size, keeps_copy = status.dbSizeInUse, settings.reserve_defrag_space
+    size, keeps_copy = (await cluster_status(client)).dbSizeInUse, settings.reserve_defrag_space
     if lack := lack_of_room_to_join(
         data, wal, size, has_log=has_log(settings, disk), keeps_copy=keeps_copy
     ):
@@ -128,6 +132,15 @@ async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> No
             f"no space left on device to join: the cluster's database has {show_size(size)}, "
             f"and the disks of {directory} and its log need at least {show_size(lack)} more"
         )
+
+
+def raise_if_not_root(error: EtcdError) -> None:
+    """Raise CannotJoin if the cluster has refused this member's credentials."""
+    if isinstance(error, _NOT_ROOT):
+        raise CannotJoin(
+            f"joining needs a user with the role root ({error}): give --join-user and "
+            "ETCD_JOIN_PASSWORD, or --join-cert and --join-key"
+        ) from error
 
 
 class _JoinRequest:
@@ -166,11 +179,7 @@ class _JoinRequest:
             await trio.sleep(RETRY_SECONDS)
 
     def _raise_if_final(self, error: EtcdError) -> None:
-        if isinstance(error, _NOT_ROOT):
-            raise CannotJoin(
-                f"joining needs a user with the role root ({error}): give --join-user and "
-                "ETCD_JOIN_PASSWORD, or --join-cert and --join-key"
-            ) from error
+        raise_if_not_root(error)
         if error.status is Status.UNIMPLEMENTED and self._settings.founders:
             raise CannotJoin(
                 f"cannot join the cluster: {error}: its members were started without --founders; "
