@@ -8,6 +8,7 @@ ever be elected.
 from __future__ import annotations
 
 import datetime
+import sys
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
@@ -41,6 +42,10 @@ if TYPE_CHECKING:
     from trioetcd.server.config.server import ListenSettings, ServerConfig
 
 OpenNode = Callable[..., AbstractAsyncContextManager[Node]]
+
+# A thread demands the interpreter lock only after waiting this long, and each system call of the
+# event loop restarts that wait.  With Python's 5 ms, slices of long work can starve the log's sync.
+SWITCH_SECONDS = 0.001
 
 
 @dataclass
@@ -95,6 +100,7 @@ async def serve_node(config: ServerConfig, log: Log, open_node: OpenNode) -> Asy
             built=spare_collector,
         ) as node:
             keep_freed_memory()
+            sys.setswitchinterval(SWITCH_SECONDS)
             node.transport.start("client-port", _client_ports(config, node, places, tls, log))
             _announce(config, places, log)
             async with background_tasks(partial(return_freed_memory, node.registry.backlogs)):
