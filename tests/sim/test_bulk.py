@@ -6,7 +6,7 @@ import pytest
 
 from tests.sim.bulk import Bulk, simulate_bulk
 from trioetcd.testing.trace import Trace
-from trioetcd.wire.errors import Compacted
+from trioetcd.wire.errors import Compacted, FutureRevision
 
 ONE, THREE = 8, 5  # seeds of one member, and of three
 
@@ -34,4 +34,6 @@ def test_members_keep_what_they_promised_in_bulk(members: int, seed: int):
     except Exception as error:
         error.add_note(f"python scripts/simulate.py --bulk --members {members} --seed {seed}")
         raise
-    assert set(outcome.refusals) <= {Compacted.text}
+    # A serializable list may be ahead of a follower; `check_listings` rejects any other.
+    expected = {Compacted.text, FutureRevision.text} if members > 1 else {Compacted.text}
+    assert set(outcome.refusals) <= expected
