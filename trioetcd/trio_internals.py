@@ -13,7 +13,9 @@ Source: trio/_core/_run.py (unrolled_run, Deadlines, CancelStatus, _hypothesis_p
 from __future__ import annotations
 
 import heapq
+import random
 import sys
+import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import count
@@ -55,22 +57,28 @@ def repeatable(seed: int) -> Iterator[None]:
     run: Any = _run
     with ExitStack() as stack:
         try:
-            state = run._r.getstate()
             for patched in _ordered_scheduling(run):
                 stack.enter_context(patched)
         except AttributeError as error:
             raise RuntimeError(f"a seed cannot repeat a run of Trio {trio.__version__}") from error
         run._r.seed(seed)
-        try:
-            yield
-        finally:
-            run._r.setstate(state)
+        yield
+
+
+class _ThreadRandom(threading.local):
+    """Trio's scheduler has one generator, from which a blocking client's thread would draw too."""
+
+    def __init__(self) -> None:
+        rng = random.Random()
+        self.seed, self.shuffle = rng.seed, rng.shuffle
+        self.random, self.uniform = rng.random, rng.uniform
 
 
 def _ordered_scheduling(run: Any) -> Iterator[Any]:
     """Patches that make Trio process tasks, scopes and deadlines in the order of their creation."""
     from unittest.mock import patch  # slow to import, and only simulations need it
 
+    yield patch.object(run, "_r", _ThreadRandom())
     numbers = count()
     status = run.CancelStatus
     make_status = status.__init__

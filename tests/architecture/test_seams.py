@@ -60,6 +60,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/client/bridge/limits.py": "each thread has limits of its own",
         "trioetcd/cli/ctl/commands/watch.py": "reads what is typed while watches go on",
         "trioetcd/cli/ctl/ui/keys.py": "compares long texts beside the page's other requests",
+        "trioetcd/trio_internals.py": "a generator for each thread, and none made",
     },
     "clock": {
         "actors/backup/s3.py": "pauses between the attempts of a request, on its thread",
@@ -102,6 +103,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/serve/main.py": "hands a generator in",
         "trioetcd/client/client.py": "hands a generator in",
         "trioetcd/testing/simulation.py": "makes all generators from the seed",
+        "trioetcd/trio_internals.py": "seeds the scheduler of a simulation",
         "trioetcd/cli/ctl/ui/command.py": "the secrets that open the page",
     },
 }

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import random
+import threading
+from collections.abc import Callable
 from contextlib import suppress
 
 import pytest
@@ -78,6 +80,24 @@ def test_a_seed_finds_a_stale_read_and_finds_it_again():
     again, same_lines = run(seed, is_fast=True)
     assert (str(again), same_lines) == (str(error), lines)
     assert run(seed, is_fast=False)[0] is None
+
+
+def test_trio_on_another_thread_does_not_change_a_run():
+    """The blocking client has such a thread."""
+
+    def run_beside(other: Callable[[], object]) -> list[str]:
+        lines: list[str] = []
+
+        async def program(cluster: SimulatedCluster) -> None:
+            thread = threading.Thread(target=other)
+            thread.start()
+            thread.join()
+            await use_setting(cluster, is_fast=False)
+
+        simulate(program, seed=0, trace=lines.append)
+        return lines
+
+    assert run_beside(lambda: trio.run(trio.sleep, 0)) == run_beside(lambda: None)
 
 
 def test_members_and_ways_fail_and_come_back():
