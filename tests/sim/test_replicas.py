@@ -831,3 +831,13 @@ def test_a_voter_of_an_earlier_release_refuses_replicas_with_the_reason():
         assert await roles(cluster) == ["m1", "m2", "m3"]
 
     run_scenario(play)
+
+
+def test_a_removed_replica_without_a_data_directory_is_not_told_to_delete_one():
+    async def play(cluster: Cluster) -> None:
+        async with library(cluster, cluster.voters[0]) as client, embedded(cluster, "app") as node:
+            await client.cluster.remove(node.member_id)
+            await trio.sleep(0.3)
+            assert node.why_removed.endswith("to join as a new member, start it again")
+
+    run_scenario(play, members=1)

@@ -208,6 +208,8 @@ class Node:
         if self._is_leaving:
             return "the member has left the cluster"
         remedy = f"delete its data directory {self.parts.settings.data_dir or ''}".rstrip()
+        if self.parts.settings.replica and self.parts.settings.data_dir is None:
+            remedy = "start it again"
         if is_last_founder(self.parts.settings, self.parts.membership, self.member_id):
             remedy = f"{NEW_FOUNDERS}, or it would found a second cluster; then {remedy}"
         return f"{Removed.text}; to join as a new member, {remedy}"
