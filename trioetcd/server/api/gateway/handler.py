@@ -43,10 +43,8 @@ from trioetcd.wire.http import HTTPRequest, HTTPResponse, ResponseHolder
 from trioetcd.wire.http1.uploads import LARGE_BYTES
 from trioetcd.wire.pb.etcdserverpb import TxnRequest
 
-STEP_VALUES, STEP_BYTES = (
-    2000,
-    128 << 10,
-)  # of a body that is converted at once; else it takes turns
+# Of a body that is converted at once; a longer one takes turns.
+STEP_VALUES, STEP_BYTES = 2000, 128 << 10
 BYTES_PER_VALUE = 8  # of the largest request, for each JSON value that a body may have
 
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
