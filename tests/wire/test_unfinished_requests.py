@@ -135,10 +135,10 @@ async def test_unread_messages_fill_their_connection_as_decompressed(autojump_cl
     head = block(request_fields(SLOW_STREAM, (b"grpc-encoding", b"gzip")))
     packed = b"\1" + message(gzip.compress(bytes(UNIT)))[1:]
     start = HTTP2 + raw(1, 4, 1, head)
-    async with open_clients(Limits(unread_bytes=UNIT)) as clients:
+    async with open_clients(Limits(unread_bytes=8 * UNIT // OVERDRAFT)) as clients:
         apart = data(1, packed, end=False) + window_update(0, 1)  # adjacent DATA is read at once
         await clients.connect("packed", start + apart * 30)
-        assert 0 < clients.registry.received_bytes < (OVERDRAFT + 2) * UNIT
+        assert 0 < clients.registry.received_bytes < 10 * UNIT
 
 
 async def never_answer(*_: object) -> NoReturn:
