@@ -24,10 +24,12 @@ from tests.sim.test_join import joining, kill, outcome, roles, writing
 from tests.sim.test_scenarios import library
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backend.buckets import MEMBERS, MEMBERS_REMOVED
+from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.cluster import change_checks, join_checks
 from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.cluster.versions import QUOTAS
 from trioetcd.actors.kernel import InlineWorker
+from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal import tail
 from trioetcd.actors.wal.disk import Space
@@ -629,7 +631,10 @@ def test_an_embedded_replica_keeps_its_data_after_a_forced_new_cluster(end):
             assert await outcome(survivor) == ""
             async with embedded(cluster, "other", 7000) as other, other.client() as local:
                 await local.put("b", "")
-            with pytest.raises(StartError, match="restored, forced"), trio.fail_after(30):
+            with (
+                pytest.raises(StartError, match=r"(know|writes of) this replica"),
+                trio.fail_after(30),
+            ):
                 async with embedded(cluster, "app", disk=disk):
                     pass
             assert disk.list(wal)
@@ -673,6 +678,20 @@ def test_a_replica_keeps_data_that_its_voter_has_lost_with_an_old_disk(end, late
         assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
 
     run_scenario(play, members=1, **(founded if is_founded else {}))
+
+
+def test_a_replica_keeps_data_that_it_cannot_compare(monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        disk = MemoryDisk()
+        async with embedded(cluster, "app", disk=disk) as node, node.client() as local:
+            await local.put("a", "perhaps the last copy")
+        monkeypatch.setattr(Store, "events", Mock(side_effect=DatabaseDamaged("a bad page")))
+        with pytest.raises(StartError, match="cannot be compared"), trio.fail_after(30):
+            async with embedded(cluster, "app", disk=disk):
+                pass
+        assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+
+    run_scenario(play, members=1)
 
 
 @pytest.mark.parametrize("user", ["", "ann"])

@@ -102,6 +102,9 @@ async def _lacks_last_writes(client: Client, store: Store) -> bool:
     """Whether the cluster differs at the store's last revisions, as far as both still have them.
 
     Ids cannot tell that: a cluster that was set back gives them out again.
+
+    Raises:
+        CannotJoin, EtcdError
     """
     try:
         await client.get("any", revision=store.revision)
@@ -113,8 +116,13 @@ async def _lacks_last_writes(client: Client, store: Store) -> bool:
                     return True
     except FutureRevision:
         return True
-    except (Compacted, DatabaseDamaged, DecodeError):
+    except Compacted:
         pass
+    except (DatabaseDamaged, DecodeError) as error:
+        raise CannotJoin(
+            f"this replica's data are damaged ({error}) and cannot be compared with the cluster's; "
+            "to join again, delete its data directory"
+        ) from error
     return False
 
 
