@@ -141,7 +141,7 @@ class FakeIncoming:
 
 
 class OpenFilter:
-    def require_same_origin(self, caller: object) -> None:
+    async def require_same_history(self, caller: object) -> None:
         pass
 
     async def admit(self, caller: object) -> Callable[[], None]:

@@ -30,6 +30,7 @@ from trioetcd.actors.cluster.origin import (
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.standing import Standing, ask_standings
 from trioetcd.server.peer.join import already_bootstrapped
+from trioetcd.server.peer.protocol import ForeignReplica
 from trioetcd.wire.errors import OtherHistory
 
 if TYPE_CHECKING:
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
 LOOK_SECONDS = 1.0  # between looks at the log, while the origin is not known
 ASK_SECONDS = 0.1  # between inquiries of a new member, while a caller waits
 WARN_SECONDS = 10.0  # between log lines that name the members that are waited for
+_DISOWNED = Origin(is_settled=True)  # in `foreign`, until that voter's refusals end
 
 
 class Origins:
@@ -103,7 +105,7 @@ class Origins:
         found = relation(own, origin)
         self._callers[peer] = origin
         if found is Relation.FOREIGN:
-            if self.foreign.get(peer) != origin:
+            if self.foreign.get(peer) not in (origin, _DISOWNED):
                 self._log.error(
                     "refused a member whose data have another history: it was founded or restored "
                     "apart from this one; keep the data of both, and run `trioetcd ctl doctor`",
@@ -111,14 +113,24 @@ class Origins:
                     remote_origin=str(origin),
                     local_origin=str(own),
                 )
-            self.foreign[peer], self._refused_at[peer] = origin, trio.current_time()
-            self._has_refused.unpark_all()
-        else:
+            self._note_foreign(peer, origin)
+        elif self.foreign.get(peer) != _DISOWNED:
             self.foreign.pop(peer, None)
-        self._update_gate()
+            self._update_gate()
         if found is Relation.SAME and own.is_settled and origin.is_settled:
             self.adopt(origin)
         return found
+
+    def note_disowned(self, voter: NodeID) -> None:
+        """Record that a voter lacks writes of this replica, whatever its origin."""
+        if voter not in self.foreign:
+            self._log.error(ForeignReplica.text, remote_peer_id=f"{voter:x}")
+        self._note_foreign(voter, _DISOWNED)
+
+    def _note_foreign(self, peer: NodeID, origin: Origin) -> None:
+        self.foreign[peer], self._refused_at[peer] = origin, trio.current_time()
+        self._has_refused.unpark_all()
+        self._update_gate()
 
     def adopt(self, origin: Origin) -> None:
         """Fill in what this member does not know from a settled origin of its history."""
@@ -140,6 +152,8 @@ class Origins:
                 f"its data have another history than those of {_show(others)}: they were founded "
                 "or restored apart; this member keeps its data, and serves nothing"
             )
+            if _DISOWNED in self.foreign.values():
+                reason = ForeignReplica.text
             self._gate.close_streams(OtherHistory)
         self._gate.set_damage(reason, OtherHistory)
 

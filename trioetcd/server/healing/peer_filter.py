@@ -5,6 +5,8 @@ have run under a member's name before it was healed.  Every stream tells its rec
 members were healed, and entries travel only on streams that are newer than this knowledge.  So a
 member that has an entry from after a healing knows of it.
 
+A replica is refused by a voter that lacks what it has committed; see `RequestDigests`.
+
 etcd and earlier releases send no standing, and are accepted.
 """
 
@@ -19,7 +21,7 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Relation, relation
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.standing import Standing
-from trioetcd.server.peer.protocol import Introduction
+from trioetcd.server.peer.protocol import ForeignReplica, Introduction
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.replica_ids import has_replica_mark
 
@@ -29,10 +31,12 @@ if TYPE_CHECKING:
     from trioetcd.actors.raft.core.raft import Raft
     from trioetcd.server.healing.identity import IdentityFile
     from trioetcd.server.healing.origins import Origins
+    from trioetcd.server.healing.request_digests import RequestDigests
     from trioetcd.server.peer.links import Links
 
 FOREIGN = "the data of the two members have different histories"
-_START_AGAIN = "; if the cluster was restored or founded again, start the replica without data"
+_BEHIND = "this member is behind the replica"
+_UNCHECKED = "this replica waits until the caller has compared their logs"
 _UNPROVEN = "the caller has no data of this cluster, and may have lost them"
 _ABSTAINS = "one of the two members abstains: its log is incomplete"
 _OUTDATED = "another process was healed under the caller's name, or its disk is an older copy"
@@ -49,6 +53,7 @@ class PeerFilter:
         core: Raft,
         membership: Membership,
         links: Links,
+        digests: RequestDigests,
         *,
         is_in_memory: bool,
     ) -> None:
@@ -60,33 +65,42 @@ class PeerFilter:
         self._core = core
         self._membership = membership
         self._links = links
+        self._digests = digests
 
     def standing(self) -> Standing:
         core = self._core
         token = core.abstainer.token if core.abstainer else 0
         is_replica = has_replica_mark(core.id) and not core.configuration.is_voter(core.id)
         origin, commit = self._origins.own, core.log.committed
-        return Standing(
+        own = Standing(
             origin, commit, core.leader, token, self._healed_at, is_replica, self._is_in_memory
         )
+        return own._replace(last_request=self._digests.last()) if is_replica else own
 
     async def report_standing(self, request: bytes) -> bytes:
         """The RPC `STANDING`."""
         return self.standing().encode()
 
-    def require_same_origin(self, caller: Introduction) -> None:
+    async def require_same_history(self, caller: Introduction) -> None:
         """Raises Refused."""
         if caller.standing:
             theirs = Standing.decode(caller.standing)
             if theirs.is_replica:  # not recorded: its history must not stop this member
-                found = relation(self._origins.own, theirs.origin)
-                if self._membership.is_of_earlier_era(caller.sender):
-                    found = Relation.FOREIGN
-            else:
-                found = self._origins.compare(caller.sender, theirs.origin)
-            if found is Relation.FOREIGN:
-                remedy = _START_AGAIN if theirs.is_replica else ""
-                raise Refused(Status.FAILED_PRECONDITION, FOREIGN + remedy)
+                await self._require_writes_of(caller, theirs)
+            elif self._origins.compare(caller.sender, theirs.origin) is Relation.FOREIGN:
+                raise Refused(Status.FAILED_PRECONDITION, FOREIGN)
+
+    async def _require_writes_of(self, replica: Introduction, theirs: Standing) -> None:
+        """Check that this member's log has all that a replica has committed."""
+        core = self._core
+        is_foreign = relation(self._origins.own, theirs.origin) is Relation.FOREIGN
+        if is_foreign or self._membership.is_of_earlier_era(replica.sender):
+            raise ForeignReplica
+        if theirs.commit > core.log.last_index or await self._digests.differs(*theirs.last_request):
+            if core.leading_term or theirs.commit <= core.log.committed:
+                raise ForeignReplica
+            self._links.add_caller(replica.sender, replica.urls)  # this one may have lost its data
+            raise Refused(Status.UNAVAILABLE, _BEHIND)
 
     async def admit(self, caller: Introduction) -> Callable[[], None]:
         """Wait until a stream of this caller may begin, and return the check for its messages.
@@ -97,8 +111,9 @@ class PeerFilter:
         core, healed_at, sender = self._core, self._healed_at, caller.sender
         theirs = Standing.decode(caller.standing) if caller.standing else None
         if theirs is not None:
-            await self._require_history(caller, theirs)
+            await self._require_origin(caller, theirs)
             await self.note_healed(theirs.healed_at)
+            self._require_checked_by(sender)
 
         def check() -> None:
             if core.abstainer is not None or (theirs is not None and theirs.token):
@@ -108,8 +123,16 @@ class PeerFilter:
 
         return check
 
-    async def _require_history(self, caller: Introduction, theirs: Standing) -> None:
-        """Check that both members have the same history, unless this one abstains."""
+    def _require_checked_by(self, voter: NodeID) -> None:
+        """A replica with entries listens only to a voter that has accepted its stream."""
+        own = self.standing()
+        is_checked = self._links.active_since(voter) is not None
+        if own.is_replica and own.commit and not (own.token or is_checked):
+            self._links.retry()
+            raise Refused(Status.UNAVAILABLE, _UNCHECKED)
+
+    async def _require_origin(self, caller: Introduction, theirs: Standing) -> None:
+        """Check that both members have the same origin, unless this one abstains."""
         origins = self._origins
         if theirs.origin.is_settled and not theirs.is_replica:
             with trio.move_on_after(self._links.timeouts.request):

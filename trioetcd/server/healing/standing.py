@@ -26,6 +26,7 @@ class Standing(NamedTuple):
     healed_at: dict[NodeID, int]  # see `Identity`
     is_replica: bool = False  # the receiver may not list it
     is_in_memory: bool = False  # it has no data directory
+    last_request: tuple[int, int] = (0, 0)  # of a replica; see `RequestDigests.last`
 
     def encode(self) -> bytes:
         fields = self._asdict() | {"healed_at": list(self.healed_at.items())}
@@ -37,14 +38,16 @@ class Standing(NamedTuple):
         try:
             fields = json.loads(data)
             seed, first, is_settled = fields["origin"]
+            index, digest = fields.get("last_request", (0, 0))
             return cls(
                 Origin(int(seed), int(first), bool(is_settled)),
                 int(fields["commit"]),
                 int(fields["leader"]),
                 int(fields["token"]),
-                {int(member): int(index) for member, index in fields["healed_at"]},
+                {int(member): int(at) for member, at in fields["healed_at"]},
                 bool(fields.get("is_replica")),
                 bool(fields.get("is_in_memory")),
+                (int(index), int(digest)),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None

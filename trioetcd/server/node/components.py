@@ -47,6 +47,7 @@ from trioetcd.server.healing.healer import Healer
 from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.healing.origins import Origins
 from trioetcd.server.healing.peer_filter import PeerFilter
+from trioetcd.server.healing.request_digests import RequestDigests
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
 from trioetcd.server.node.duties.monitor import Monitor
 from trioetcd.server.node.duties.reclaimer import Reclaimer
@@ -346,6 +347,7 @@ class Components:
             core,
             self.membership,
             links,
+            RequestDigests(core.log, self.disk, self.log.directory, self.backend_worker),
             is_in_memory=not settings.data_dir,
         )
         self.healer = Healer(
@@ -412,6 +414,7 @@ class Components:
                 release=self.settings.release,
                 standing=lambda: self.peer_filter.standing().encode(),
                 is_replica=self.membership.is_replica,
+                disowned=lambda voter: self.origins.note_disowned(voter),
                 catch_up=catch_up.replaces_snapshot,
             )
         )

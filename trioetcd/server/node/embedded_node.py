@@ -25,6 +25,7 @@ from trioetcd.server.node.ports import Answers, PeerTLS, Transport, make_port
 from trioetcd.server.node.services import Services
 from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.server.peer.lobby import ask_clusters
+from trioetcd.server.peer.protocol import ForeignReplica
 from trioetcd.wire.errors import NoAnswer, OtherHistory
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
@@ -149,6 +150,8 @@ async def ending_with(node: RunningNode, *, is_embedded: bool) -> AsyncIterator[
 
 def _other_history(parts: Components) -> str:
     """Why the member must not serve next to members with another history; empty if it may."""
+    if parts.gate.damage == ForeignReplica.text:
+        return f"the member has stopped: {parts.gate.damage}"
     if parts.gate.damage and parts.gate.refusal is OtherHistory:
         return (
             f"the member has stopped: {parts.gate.damage}; to take the history of the others, "

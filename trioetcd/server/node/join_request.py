@@ -109,7 +109,7 @@ async def open_join_client(settings: NodeSettings, seams: Seams) -> AsyncIterato
         yield client
 
 
-async def cluster_status(client: Client) -> etcdserverpb.StatusResponse:
+async def _cluster_status(client: Client) -> etcdserverpb.StatusResponse:
     """The status of any member.  Raises EtcdError."""
     request = etcdserverpb.StatusRequest()
     return await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
@@ -124,7 +124,7 @@ async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> No
         raise CannotJoin(f"cannot measure the free disk space: {error}") from error
     if data is None or wal is None:
         return
-    size, keeps_copy = (await cluster_status(client)).dbSizeInUse, settings.reserve_defrag_space
+    size, keeps_copy = (await _cluster_status(client)).dbSizeInUse, settings.reserve_defrag_space
     if lack := lack_of_room_to_join(
         data, wal, size, has_log=has_log(settings, disk), keeps_copy=keeps_copy
     ):

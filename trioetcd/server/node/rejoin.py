@@ -1,42 +1,29 @@
 """What an embedded replica with old data does at startup.
 
 It starts with its data, and keeps its place if the leader calls it.  Otherwise it gives up the data
-only when it has the right and the disk space to join again, the cluster has its last writes, and a
-voter of its own history confirms its removal.  A cluster that is down, or was restored, forced, set
-back or founded again, may lack what this directory holds.
+only when a voter confirms that the cluster has them, and it has the right and the disk space to
+join again.  A cluster that is down, or was restored, forced, set back or founded again, may lack
+what this directory holds.
 
 The member has started by then, so its ports, files and settings have passed their checks.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 import trio
-from google.protobuf.message import DecodeError
 
-from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.cluster.join_checks import share_url
-from trioetcd.actors.mvcc.store import Store
 from trioetcd.client.client import Client
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.join import PUBLISH_RETRY, finds_leader, with_members_to_join
-from trioetcd.server.node.join_request import (
-    cluster_status,
-    open_join_client,
-    raise_if_not_root,
-    require_room,
-)
+from trioetcd.server.node.join_request import open_join_client, raise_if_not_root, require_room
 from trioetcd.server.node.storage.recovery import StartError, first_members
-from trioetcd.server.peer.join import CannotJoin, ask_if_removed
+from trioetcd.server.peer.join import CannotJoin, Verdict, ask_about_replica
 from trioetcd.server.peer.protocol import Introduction
-from trioetcd.wire.errors import Compacted, EtcdError, FutureRevision
-from trioetcd.wire.pb.mvccpb import KeyValue
+from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import move_on_when
-
-COMPARED_REVISIONS = 16  # the last ones may be deletions, which prove little
 
 
 async def keeps_place(parts: Components, seams: Seams, log: Log) -> bool:
@@ -51,11 +38,10 @@ async def keeps_place(parts: Components, seams: Seams, log: Log) -> bool:
         settings = with_members_to_join(settings, seams, known)
     while not await _is_called(parts, log):
         try:
-            urls = await _vacate(parts, settings, seams, log)
+            if await _vacate(parts, settings, seams, log):
+                return False
         except CannotJoin as error:
             raise StartError(str(error)) from error
-        if await _confirms_removal(parts, seams, urls):
-            return False
         await trio.sleep(PUBLISH_RETRY)
     return True
 
@@ -68,8 +54,8 @@ async def _is_called(parts: Components, log: Log) -> bool:
     return False
 
 
-async def _vacate(parts: Components, settings: NodeSettings, seams: Seams, log: Log) -> list[str]:
-    """Remove this replica if it has moved; return the voters' peer URLs, or none if it may stay.
+async def _vacate(parts: Components, settings: NodeSettings, seams: Seams, log: Log) -> bool:
+    """Remove this replica if it has moved, and return whether it has no place any more.
 
     Raises:
         CannotJoin: it must keep its data.
@@ -79,75 +65,62 @@ async def _vacate(parts: Components, settings: NodeSettings, seams: Seams, log: 
         try:
             members = await client.cluster.members()
             own = next((one for one in members if one.id == parts.member_id), None)
-            if own and (not own.is_replica or share_url(own.peer_urls, settings.peer_urls)):
-                return []
-            await require_room(client, settings, seams.disk)
-            if parts.settings.join:
-                await client.auth.roles()  # like joining, this needs the role root
-                is_behind = await _lacks_last_writes(client, parts.store)
-            else:  # the peer ports of founders have no users and show no keys
-                is_behind = (await cluster_status(client)).header.revision < parts.store.revision
-            if is_behind:
-                raise CannotJoin(_refusal(settings, settings.join, "lacks writes of this replica"))
-            if own and own.name == settings.name:  # in another history, the id may be another's
+            voters = {url: one.id for one in members if not one.is_learner for url in one.peer_urls}
+            if own and not own.is_replica:
+                return False  # it was promoted
+            if not await _is_confirmed(parts, seams, voters, is_listed=own is not None):
+                return False
+            if own and share_url(own.peer_urls, settings.peer_urls):
+                return False
+            await _require_fit_to_join(parts, client, settings, seams)
+            if own:
                 await client.cluster.remove(own.id)
         except EtcdError as error:
             raise_if_not_root(error)
             log.warning("waiting for most voters, to check this replica's place", error=str(error))
-            return []
-    return [url for one in members if not one.is_learner for url in one.peer_urls]
+            return False
+    return True
 
 
-async def _lacks_last_writes(client: Client, store: Store) -> bool:
-    """Whether the cluster differs at the store's last revisions, as far as both still have them.
+async def _is_confirmed(
+    parts: Components, seams: Seams, voters: dict[str, int], *, is_listed: bool
+) -> bool:
+    """Whether a voter has this replica's writes, and knows it; False if none responds.
 
-    Ids cannot tell that: a cluster that was set back gives them out again.
-
-    Raises:
-        CannotJoin, EtcdError
-    """
-    try:
-        await client.get("any", revision=store.revision)
-        for revision in range(store.revision, 1, -1)[:COMPARED_REVISIONS]:
-            for event in store.events(revision, revision, 1):
-                theirs = await client.get(event.key, revision=revision)
-                ours = None if event.dead else (revision, KeyValue.FromString(event.keyvalue).value)
-                if ours != (theirs and (theirs.mod_revision, theirs.value)):
-                    return True
-    except FutureRevision:
-        return True
-    except Compacted:
-        pass
-    except (DatabaseDamaged, DecodeError) as error:
-        raise CannotJoin(
-            f"this replica's data are damaged ({error}) and cannot be compared with the cluster's; "
-            "to join again, delete its data directory"
-        ) from error
-    return False
-
-
-async def _confirms_removal(parts: Components, seams: Seams, urls: list[str]) -> bool:
-    """Whether a voter of this history has the removal; False if none responds.
+    `voters` are ids by peer URL.
 
     Raises:
-        StartError: those that respond deny it, or the history of the data is unknown.
+        CannotJoin: those that respond deny it.
     """
-    standing = parts.peer_filter.standing()
-    caller = Introduction(parts.cluster_id, parts.member_id, 0, standing=standing.encode())
-    seconds, denials = parts.links.timeouts.connect, []
-    for url in urls:
-        found = await ask_if_removed(seams.network, seams.peer_tls, seams.rng, url, caller, seconds)
-        if found and standing.origin.is_settled and standing.origin.first:
+    standing, seconds = parts.peer_filter.standing().encode(), parts.links.timeouts.connect
+    is_denied = False
+    for url, voter in voters.items():
+        caller = Introduction(parts.cluster_id, parts.member_id, voter, standing=standing)
+        found = await ask_about_replica(
+            seams.network, seams.peer_tls, seams.rng, url, caller, seconds
+        )
+        if found is Verdict.REMOVED or (found is Verdict.ACCEPTED and is_listed):
             return True
-        if found is not None:
-            denials.append(url)
-    if denials:
-        raise StartError(_refusal(parts.settings, denials, "does not know this replica"))
+        is_denied |= found is not None
+    if is_denied:
+        raise _refusal(parts.settings, f"at {','.join(voters)} lacks writes of this replica")
     return False
 
 
-def _refusal(settings: NodeSettings, urls: Sequence[str], finding: str) -> str:
-    return (
-        f"the cluster at {','.join(urls)} {finding}: it was restored, forced, set back or founded "
-        f"again, or is another one; to join it, delete the data directory {settings.data_dir}"
+async def _require_fit_to_join(
+    parts: Components, client: Client, settings: NodeSettings, seams: Seams
+) -> None:
+    """Raises CannotJoin, EtcdError."""
+    origin = parts.origins.own
+    if not (origin.is_settled and origin.first):  # then any cluster with these ids confirms
+        raise _refusal(settings, "does not know this replica")
+    await require_room(client, settings, seams.disk)
+    if parts.settings.join:  # the peer ports of founders have no users
+        await client.auth.roles()  # like joining, this needs the role root
+
+
+def _refusal(settings: NodeSettings, finding: str) -> CannotJoin:
+    return CannotJoin(
+        f"the cluster {finding}: it was restored, forced, set back or founded again, or is another "
+        f"one; to join it, delete the data directory {settings.data_dir}"
     )

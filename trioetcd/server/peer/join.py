@@ -10,6 +10,7 @@ import random
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from enum import Enum
 
 import trio
 from google.protobuf.message import DecodeError
@@ -96,7 +97,7 @@ async def ask_members(
 ) -> etcdserverpb.MemberListResponse | None:
     """Ask the member at a peer URL for its cluster; None if it does not respond in time."""
     try:
-        return await _call(network, tls, rng, url, MEMBERS, timeout)
+        return await _call_for_members(network, tls, rng, url, MEMBERS, timeout)
     except (BadURL, TimedOut):
         return None  # an etcd member would have refused the call at once
     except _FAILURES:
@@ -122,7 +123,7 @@ async def ask_reports(
     async def ask(url: str) -> PeerReport:
         response: etcdserverpb.MemberListResponse | None
         try:
-            response = await _call(network, tls, rng, url, CONNECTED, timeout)
+            response = await _call_for_members(network, tls, rng, url, CONNECTED, timeout)
             report = PeerReport(connected=frozenset(one.ID for one in response.members))
         except (BadURL, *_FAILURES) as error:
             if _lacks_grpc(error) and await passes_only_http1(network, tls, rng, url, timeout):
@@ -146,28 +147,32 @@ async def ask_reports(
     return reports
 
 
-async def ask_if_removed(
+class Verdict(Enum):
+    ACCEPTED = "accepted"  # the voter has the replica's writes
+    REMOVED = "removed"  # and its removal
+    FOREIGN = "foreign"
+
+
+async def ask_about_replica(
     network: Network,
     tls: ClientTLS | None,
     rng: random.Random,
     url: str,
     caller: Introduction,
     timeout: float,  # noqa: ASYNC109
-) -> bool | None:
-    """Whether the member at a peer URL has the caller's history, and its removal; None: no answer.
-
-    `caller` names no receiver, so a member always refuses it, and the reason is the answer.
-    """
+) -> Verdict | None:
+    """What the voter at a peer URL makes of a replica's standing; None: no answer."""
     try:
         await _call(network, tls, rng, url, STANDING, timeout, caller.headers())
     except EtcdError as error:
         if is_removal(error):
-            return True
+            return Verdict.REMOVED
         if error.status in (Status.FAILED_PRECONDITION, Status.UNIMPLEMENTED):  # the latter: 0.3
-            return False
+            return Verdict.FOREIGN
+        return None
     except (BadURL, *_FAILURES):
-        pass
-    return None
+        return None
+    return Verdict.ACCEPTED
 
 
 async def passes_only_http1(
@@ -186,7 +191,7 @@ async def passes_only_http1(
         is_trioetcd = FORMAT_HEADER in response.headers or response.status == 404  # 404: a lobby
     try:
         if is_trioetcd:
-            await _call(network, tls, rng, url, MEMBERS, timeout)
+            await _call_for_members(network, tls, rng, url, MEMBERS, timeout)
     except _FAILURES as error:
         return _lacks_grpc(error)
     return False
@@ -198,6 +203,19 @@ def _lacks_grpc(error: Exception) -> bool:
     return is_foreign and not isinstance(error, Unreachable)
 
 
+async def _call_for_members(
+    network: Network,
+    tls: ClientTLS | None,
+    rng: random.Random,
+    url: str,
+    path: str,
+    timeout: float,  # noqa: ASYNC109
+) -> etcdserverpb.MemberListResponse:
+    """Raises BadURL, or one of _FAILURES."""
+    data = await _call(network, tls, rng, url, path, timeout)
+    return etcdserverpb.MemberListResponse.FromString(data)
+
+
 async def _call(
     network: Network,
     tls: ClientTLS | None,
@@ -206,8 +224,8 @@ async def _call(
     path: str,
     timeout: float,  # noqa: ASYNC109
     headers: Headers = (),
-) -> etcdserverpb.MemberListResponse:
-    """Call a trioetcd member for a list of members.  Raises BadURL, or one of _FAILURES."""
+) -> bytes:
+    """Call a trioetcd member.  Raises BadURL, or one of _FAILURES."""
     from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
 
     address = parse_url(url)
@@ -215,8 +233,7 @@ async def _call(
     used = tls if address.secure else None
     async with open_channel(network, address, rng, tls=used, options=options) as channel:
         try:
-            data = await channel.unary(path, b"", metadata=headers, timeout=timeout)
-            return etcdserverpb.MemberListResponse.FromString(data)
+            return await channel.unary(path, b"", metadata=headers, timeout=timeout)
         except _FAILURES as error:
             failure = error
     raise failure  # outside the channel's nursery, which would wrap it in a group

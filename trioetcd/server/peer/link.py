@@ -31,6 +31,7 @@ from trioetcd.server.peer.protocol import (
     MAX_MESSAGE_BYTES,
     MESSAGES,
     VERSION,
+    ForeignReplica,
     Introduction,
     TooOld,
     etcd_name,
@@ -96,6 +97,7 @@ class LinkSettings:
     release: str  # reported to etcd members
     standing: Callable[[], bytes]  # what streams tell about this member's log
     is_replica: Callable[[NodeID], bool] = lambda _: False
+    disowned: Callable[[NodeID], None] = lambda _: None  # a member has sent `ForeignReplica`
     # Tried before a snapshot to a replica; see `CatchUp.replaces_snapshot`.
     catch_up: Callable[[PeerLink, int, Pause], Awaitable[bool]] | None = None
     turns: SnapshotTurns = field(default_factory=SnapshotTurns)
@@ -415,6 +417,8 @@ class PeerLink(MemberLink):
             if is_removal(error):
                 self._settings.removed()
             reason = str(error)
+            if reason == ForeignReplica.text:
+                self._settings.disowned(self.peer)
         finally:
             self._closed(queue, reason)
         return reason

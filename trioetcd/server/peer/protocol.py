@@ -128,6 +128,18 @@ class Removed(Refused):
         super().__init__(Status.PERMISSION_DENIED, self.text)
 
 
+class ForeignReplica(Refused):
+    """The caller is a replica whose data this member's history does not continue."""
+
+    text = (
+        "the cluster lacks writes of this replica: it was restored, forced, set back or founded "
+        "again; save what you need, and start the replica without data"
+    )
+
+    def __init__(self) -> None:
+        super().__init__(Status.FAILED_PRECONDITION, self.text)
+
+
 def is_removal(error: EtcdError) -> bool:
     """Whether an error reports that this member was removed."""
     return error.status is Status.PERMISSION_DENIED and str(error) == Removed.text

@@ -65,7 +65,7 @@ class Links(Protocol):
 class Filter(Protocol):
     """Decides from a caller's log whether it may reach raft.  Its methods raise EtcdError."""
 
-    def require_same_origin(self, caller: Introduction) -> None: ...
+    async def require_same_history(self, caller: Introduction) -> None: ...
 
     async def admit(self, caller: Introduction) -> Callable[[], None]:
         """Wait until a stream may begin, and return the check for each batch of messages."""
@@ -114,7 +114,7 @@ class PeerService:
         for path, handler in rpcs.items():
             registry.unary(path, self._checked(handler))
 
-    def validate_caller(self, context: Context) -> Introduction:
+    async def validate_caller(self, context: Context) -> Introduction:
         """Check a call's metadata, and record the caller.  Raises EtcdError."""
         caller = Introduction.of(context.metadata)
         if caller.cluster_id != self._cluster_id:
@@ -133,7 +133,7 @@ class PeerService:
                 local_member_server_version=ETCD_VERSION,
             )
             raise Refused(Status.FAILED_PRECONDITION, "incompatible version")
-        self._filter.require_same_origin(caller)  # another history's removals do not count
+        await self._filter.require_same_history(caller)  # another history's removals do not count
         if self._members.is_removed(caller.sender):
             raise Removed
         if caller.to != self._own:
@@ -153,7 +153,7 @@ class PeerService:
 
     def _checked(self, handler: RPCHandler) -> Callable[[UnaryCall], Awaitable[bytes]]:
         async def handle(call: UnaryCall) -> bytes:
-            self.validate_caller(call.context)
+            await self.validate_caller(call.context)
             return await handler(call.payload)
 
         return handle
@@ -163,7 +163,7 @@ class PeerService:
 
         Those that do not fit into raft's inbox are dropped, because their sender resends them.
         """
-        caller = self.validate_caller(stream.context)
+        caller = await self.validate_caller(stream.context)
         check = await self._filter.admit(caller)
         check()
         await stream.send(b"")  # tells the sender that the stream is accepted
@@ -194,7 +194,7 @@ class PeerService:
 
     async def snapshot(self, stream: ServerStream) -> None:
         """Receive a snapshot, one at a time.  Raft gets the message once the data is durable."""
-        caller = self.validate_caller(stream.context)
+        caller = await self.validate_caller(stream.context)
         await self._filter.admit(caller)
         self._require_idle()
         message = await receive_announcement(stream)

@@ -1,0 +1,535 @@
+"""Read replicas: how they come and go, and when they give up their data."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+import trio
+
+from tests.sim.cluster import Cluster
+from tests.sim.test_join import kill, outcome, roles
+from tests.sim.test_replicas import (
+    SHORT_LOG,
+    embedded,
+    page,
+    put,
+    replicas,
+    run_scenario,
+    settings_of,
+)
+from tests.sim.test_scenarios import library
+from trioetcd import NodeStopped
+from trioetcd.actors.backend.buckets import MEMBERS_REMOVED
+from trioetcd.actors.cluster import change_checks, join_checks
+from trioetcd.actors.cluster.origin import Origin
+from trioetcd.actors.cluster.versions import QUOTAS
+from trioetcd.actors.wal.disk import Space
+from trioetcd.actors.wal.memory_disk import MemoryDisk
+from trioetcd.server.healing.origins import Origins
+from trioetcd.server.node import join_request
+from trioetcd.server.node.node import StartError
+from trioetcd.server.node.storage import departure
+from trioetcd.server.node.storage.log_damage import Paths
+from trioetcd.server.peer.protocol import STANDING
+from trioetcd.testing.trace import TraceLog
+from trioetcd.wire.errors import OtherHistory
+
+
+def test_a_replica_without_data_takes_the_place_of_its_name_or_its_url():
+    async def play(cluster: Cluster) -> None:
+        [replica] = await replicas(cluster, "r1")
+        twin = cluster.add(settings_of(cluster, "twin"))
+        twin.settings = replace(twin.settings, name="r1")
+        assert "is running" in await outcome(twin)
+        for more in ({}, {"peer_urls": ("http://r1:7",)}, {"name": "r2"}):
+            await kill(replica)
+            replica.replace_disk(replace(replica.settings, **more))
+            assert await outcome(replica) == ""
+            assert await roles(cluster) == ["m1", f"{replica.settings.name}*"]
+
+    run_scenario(play, members=1)
+
+
+def test_replicas_that_start_together_do_not_share_a_name():
+    async def play(cluster: Cluster) -> None:
+        refusals = []
+
+        async def run(port: int) -> None:
+            try:
+                async with embedded(cluster, "app", port):
+                    await trio.sleep(20)
+            except StartError as error:
+                refusals.append(str(error))
+
+        async with trio.open_nursery() as nursery:
+            for port in (7000, 7001):
+                nursery.start_soon(run, port)
+            await trio.sleep(15)
+            assert (await roles(cluster)).count("app*") == 2 - len(refusals) <= 1
+        assert all("already has a member named 'app'" in one for one in refusals)
+
+    run_scenario(play, members=1)
+
+
+def test_a_replica_never_takes_the_place_of_a_voter():
+    async def play(cluster: Cluster) -> None:
+        lost = cluster.voters[2]
+        settings = settings_of(cluster, "m3")
+        await kill(lost)
+        lost.replace_disk(settings)
+        assert "already has a member named 'm3'" in await outcome(lost)
+        await replicas(cluster, "r1")  # while a voter is down
+
+    run_scenario(play, strict_reconfig_check=True)
+
+
+def test_at_the_limit_a_dead_replica_makes_way(monkeypatch):
+    for module in (change_checks, join_checks):
+        monkeypatch.setattr(module, "MAX_REPLICAS", 2)
+
+    async def play(cluster: Cluster) -> None:
+        _, second = await replicas(cluster, "r1", "r2")
+        third = cluster.add(settings_of(cluster, "r3"))
+        assert "2 replicas, which is the limit" in await outcome(third)
+        await kill(second)
+        assert await outcome(third) == ""
+        assert await roles(cluster) == ["m1", "r1*", "r3*"]
+        assert "removed from the cluster" in await outcome(second)
+
+    run_scenario(play, members=1)
+
+
+def test_embedded_replicas_leave_at_any_orderly_exit_and_leave_nothing_behind():
+    async def play(cluster: Cluster) -> None:
+        await put(cluster, 1)
+        parts = cluster.voters[0].node.parts
+        for number in range(3):
+            with trio.CancelScope() as scope:
+                async with embedded(cluster, f"w{number}", 7000 + number) as node:
+                    async with node.client() as client:
+                        assert await client.get("key/0", serializable=True) is not None
+                    assert parts.membership.members[node.member_id].client_urls == ()
+                    began = trio.current_time()
+                    if number % 2:
+                        scope.cancel()
+                        await trio.sleep_forever()
+            assert trio.current_time() - began < 0.5
+            assert await roles(cluster) == ["m1"]
+            assert parts.membership.is_removed(node.member_id)
+        await trio.sleep(4)
+        assert len(list(parts.rows.scan(MEMBERS_REMOVED))) == len(parts.membership.removed) == 1
+        kept = parts.links.traffic.members, parts.formats._versions, parts.origins._callers
+        assert (parts.links.peers, *kept) == ([], {}, {}, {})
+
+    run_scenario(play, members=1)
+
+
+def test_the_directory_of_a_replica_that_has_left_starts_again():
+    async def play(cluster: Cluster) -> None:
+        disk, ids = MemoryDisk(), set()
+        for _ in range(2):
+            async with embedded(cluster, "app", disk=disk) as node:
+                ids.add(node.member_id)
+        assert len(ids) == 2
+
+    run_scenario(play, members=1)
+
+
+async def abandoned(cluster: Cluster, **more) -> tuple[MemoryDisk, int]:
+    """The disk and the id of an embedded replica that has failed to leave."""
+    disk = MemoryDisk()
+    async with embedded(cluster, "app", disk=disk, **more) as node:
+        cluster.network.cut(["app"], ["m1"])
+    await trio.sleep(30)  # or its request to leave would still arrive
+    cluster.network.heal()
+    return disk, node.member_id
+
+
+@pytest.mark.parametrize("event", ["none", "moved", "updated", "replaced", "removed"])
+def test_the_directory_of_an_embedded_replica_starts_again_whatever_became_of_its_place(event):
+    async def play(cluster: Cluster) -> None:
+        disk, earlier = await abandoned(cluster)
+        port = 7000 if event in ("moved", "updated") else 2380
+        async with library(cluster, cluster.voters[0]) as client:
+            if event == "updated":
+                await client.cluster.update(earlier, "http://app:7000")
+            elif event == "replaced":
+                async with embedded(cluster, "app", 7001):
+                    pass
+            elif event == "removed":
+                async with embedded(cluster, "app", disk=disk):
+                    await client.cluster.remove(earlier)
+                    await trio.sleep(0.3)
+            await client.put("a", "new")
+        with trio.fail_after(10):
+            async with embedded(cluster, "app", port, disk=disk) as node, node.client() as local:
+                assert (await local.get("a", serializable=True)).text == "new"
+                assert (node.member_id == earlier) == (event in ("none", "updated"))
+                assert await roles(cluster) == ["app*", "m1"]
+
+    run_scenario(play, members=1)
+
+
+@pytest.mark.parametrize("end", ["abandoned", "left", "removed"])
+def test_an_embedded_replica_keeps_its_data_while_its_cluster_is_down_or_founded_again(end):
+    async def play(cluster: Cluster) -> None:
+        [voter], disk = cluster.voters, MemoryDisk()
+        if end == "abandoned":
+            disk, _ = await abandoned(cluster)
+        else:
+            async with embedded(cluster, "app", disk=disk) as node:
+                if end == "removed":
+                    async with library(cluster, voter) as client:
+                        await client.cluster.remove(node.member_id)
+                    await trio.sleep(0.3)
+        await kill(voter)
+        with trio.move_on_after(30):
+            async with embedded(cluster, "app", disk=disk):
+                pytest.fail("it has started without a cluster")
+        voter.replace_disk(voter.settings)
+        assert await outcome(voter) == ""
+        cluster.observer._members = []
+        for _ in range(2):
+            with pytest.raises(StartError, match="lacks writes"), trio.fail_after(20):
+                async with embedded(cluster, "app", disk=disk):
+                    pass
+
+    run_scenario(play, members=1)
+
+
+@pytest.mark.parametrize("end", ["abandoned", "left", "unknown to the survivor"])
+def test_an_embedded_replica_keeps_its_data_after_a_forced_new_cluster(end):
+    async def play(cluster: Cluster) -> None:
+        leader, disk = await cluster.leader(), MemoryDisk()
+        survivor = next(one for one in cluster.voters if one is not leader)
+        if end == "unknown to the survivor":
+            await kill(survivor)
+        async with embedded(cluster, "app", disk=disk) as node, node.client() as local:
+            wal = Paths.of(node.parts.settings).wal
+            if survivor.is_up:
+                await kill(survivor)
+            await local.put("a", "the last copy")
+            if end == "abandoned":
+                cluster.network.cut(["app"], [one.name for one in cluster.voters])
+        for one in cluster.voters:
+            if one.is_up:
+                await kill(one)
+        await trio.sleep(30)
+        cluster.network.heal()
+        cluster.observer._members = []
+        for is_forced in (True, False):
+            survivor.settings = replace(survivor.settings, force_new_cluster=is_forced)
+            assert await outcome(survivor) == ""
+            async with embedded(cluster, "other", 7000) as other, other.client() as local:
+                await local.put("b", "")
+            with (
+                pytest.raises(StartError, match="lacks writes"),
+                trio.fail_after(30),
+            ):
+                async with embedded(cluster, "app", disk=disk):
+                    pass
+            assert disk.list(wal)
+            await kill(survivor)
+
+    run_scenario(play)
+
+
+@pytest.mark.parametrize(("later_puts", "is_founded"), [(0, False), (5, False), (0, True)])
+@pytest.mark.parametrize("end", ["moved", "left"])
+def test_a_replica_keeps_data_that_its_voter_has_lost_with_an_old_disk(end, later_puts, is_founded):
+    founded = {"founders": {"m1": ("http://m1:2380",)}, "initial_cluster": {}}
+    how = {"join": ()} if is_founded else {}
+
+    async def play(cluster: Cluster) -> None:
+        [voter], (disk, _) = cluster.voters, await abandoned(cluster)
+        await kill(voter)
+        old = deepcopy((voter.disk, voter._engine), {id(voter._engine._mount): None})
+        assert await outcome(voter) == ""
+        async with embedded(cluster, "app", disk=disk) as node, node.client() as local:
+            await local.put("a", "the last copy")
+            await local.put("b", "")
+            await local.delete("b")
+            await trio.sleep(1)
+            if end == "moved":
+                cluster.network.cut(["app"], ["m1"])
+        await kill(voter)
+        await trio.sleep(30)
+        cluster.network.heal()
+        (voter.disk, voter._engine), cluster.observer._members = old, []
+        assert await outcome(voter) == ""
+        await put(cluster, later_puts)
+        if end == "left":
+            async with embedded(cluster, "app", 7001):
+                pass  # it takes the old one's place, and leaves
+        before = await roles(cluster)
+        with pytest.raises(StartError, match="lacks writes"), trio.fail_after(30):
+            async with embedded(cluster, "app", 7000, disk=disk, **how):
+                pass
+        assert await roles(cluster) == before
+        assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+
+    run_scenario(play, members=1, **(founded if is_founded else {}))
+
+
+async def set_back(cluster: Cluster, old: list, later_puts: int) -> None:
+    """Start the voters from `copies`, and write; replicas that are cut off stay so until then."""
+    for voter, copy in zip(cluster.voters, old, strict=True):
+        await kill(voter)
+        voter.disk, voter._engine = copy
+    await trio.sleep(5)  # the connections time out
+    cluster.observer._members = []
+    for voter in cluster.voters:
+        voter.boot()
+    assert {await outcome(voter) for voter in cluster.voters} == {""}
+    await put(cluster, later_puts)
+    cluster.network.heal()
+
+
+async def copies(cluster: Cluster) -> list:
+    """The voters' disks, copied at a restart: the term after it is then used twice."""
+    for voter in cluster.voters:
+        await kill(voter)
+    old = [
+        deepcopy((one.disk, one._engine), {id(one._engine._mount): None}) for one in cluster.voters
+    ]
+    for voter in cluster.voters:
+        voter.boot()
+    assert {await outcome(voter) for voter in cluster.voters} == {""}
+    return old
+
+
+# The voters' logs end before the lost writes, after them, and so far after that they are on disk.
+@pytest.mark.parametrize(("members", "later_puts"), [(1, 0), (1, 5), (1, 60), (3, 0)])
+def test_a_replica_serves_nothing_and_keeps_its_data_when_the_voters_are_set_back(
+    members, later_puts
+):
+    async def play(cluster: Cluster) -> None:
+        [replica] = await replicas(cluster, "r1")
+        old, parts = await copies(cluster), replica.node.parts
+        async with library(cluster, replica) as client:
+            for _ in range(3):
+                await client.put("a", "lost")
+            cluster.network.cut(["r1"], [one.name for one in cluster.voters])
+            last = parts.core.log.last_index
+            await set_back(cluster, old, later_puts)
+            await trio.sleep(2)
+            assert parts.raft.status.leader == 0
+            assert (await page(replica, "/readyz"))[0] == 503
+            await put(cluster, 10)
+            await trio.sleep(2)
+            with pytest.raises(OtherHistory):
+                await client.get("a", serializable=True)
+        assert parts.core.log.last_index == last
+
+    run_scenario(play, members=members, retention=SHORT_LOG)
+
+
+@pytest.mark.parametrize("later_puts", [0, 20])
+def test_an_embedded_replica_stops_and_does_not_start_when_its_voter_is_set_back(later_puts):
+    async def run_through_it(cluster: Cluster, disk: MemoryDisk) -> None:
+        async with embedded(cluster, "app", disk=disk) as node, node.client() as local:
+            old = await copies(cluster)
+            await local.put("a", "the last copy")
+            cluster.network.cut(["app"], ["m1"])
+            await set_back(cluster, old, later_puts)
+            await trio.sleep(5)
+
+    async def play(cluster: Cluster) -> None:
+        disk = MemoryDisk()
+        with pytest.raises(NodeStopped, match="lacks writes of this replica"):
+            await run_through_it(cluster, disk)
+        with pytest.raises(StartError, match="lacks writes of this replica"), trio.fail_after(30):
+            async with embedded(cluster, "app", disk=disk):
+                pass
+        assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+
+    run_scenario(play, members=1)
+
+
+def test_a_replica_that_the_voters_have_disowned_serves_again_when_their_disks_are_back():
+    async def play(cluster: Cluster) -> None:
+        [replica], [voter] = await replicas(cluster, "r1"), cluster.voters
+        old = await copies(cluster)
+        await put(cluster, 3)
+        await trio.sleep(1)
+        right = voter.disk, voter._engine
+        await set_back(cluster, old, 0)
+        await trio.sleep(3)
+        assert replica.node.parts.gate.refusal is OtherHistory
+        await set_back(cluster, [right], 4)
+        await trio.sleep(2 * voter.settings.request_timeout)
+        async with library(cluster, replica) as client:
+            assert await client.get("key/3") is not None
+
+    run_scenario(play, members=1)
+
+
+@pytest.mark.parametrize("user", ["", "ann"])
+def test_a_replica_without_the_right_to_join_again_keeps_its_data(user):
+    async def play(cluster: Cluster) -> None:
+        disk = MemoryDisk()
+        async with embedded(cluster, "app", disk=disk):
+            pass
+        async with library(cluster, cluster.voters[0]) as client:
+            for name in ("root", "ann"):
+                await client.auth.add_user(name, "secret")
+            await client.auth.grant_role("root", "root")
+            await client.auth.enable()
+        login = {"join_user": user, "join_password": user and "secret"}
+        with pytest.raises(StartError, match="with the role root"), trio.fail_after(30):
+            async with embedded(cluster, "app", disk=disk, **login):
+                pass
+        assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+
+    run_scenario(play, members=1)
+
+
+@pytest.mark.parametrize("end", ["moved", "left"])
+def test_a_replica_without_space_to_join_again_keeps_its_place_and_its_data(end, monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        disk, _ = await abandoned(cluster)
+        if end == "left":
+            async with embedded(cluster, "app", disk=disk):
+                pass
+        before = await roles(cluster)
+        monkeypatch.setattr(join_request, "lack_of_room_to_join", lambda *_, **__: 1)
+        monkeypatch.setattr(disk, "space", lambda _: Space(1 << 40, 1 << 41, 1))
+        with pytest.raises(StartError, match="no space left"), trio.fail_after(30):
+            async with embedded(cluster, "app", 7000, disk=disk):
+                pass
+        assert await roles(cluster) == before
+        assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+
+    run_scenario(play, members=1)
+
+
+def test_a_replica_that_was_killed_right_after_its_addition_is_replaced_at_a_new_url():
+    async def play(cluster: Cluster) -> None:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("trioetcd.server.node.node.open_storage", Mock(side_effect=StartError))
+            with pytest.raises(StartError):
+                async with embedded(cluster, "app"):
+                    pass
+        async with embedded(cluster, "app", 7000):
+            assert await roles(cluster) == ["app*", "m1"]
+
+    run_scenario(play, members=1)
+
+
+def test_a_replica_that_has_left_keeps_its_data_if_it_cannot_say_whose_they_are(monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        disk = MemoryDisk()
+        async with embedded(cluster, "app", disk=disk) as node:
+            paths = Paths.of(node.parts.settings)
+        with monkeypatch.context() as patch:  # no identity file, and the log's beginning is gone
+            patch.setattr(Origins, "own", Origin(is_settled=True))
+            with pytest.raises(StartError, match="does not know this replica"):
+                async with embedded(cluster, "app", disk=disk):
+                    pass
+        assert disk.list(paths.wal)
+        disk.create(f"{paths.member}/{departure.DISCARDING}", 0).close()
+        for name in disk.list(paths.wal):  # as a startup that was killed leaves it
+            disk.unlink(f"{paths.wal}/{name}")
+        async with embedded(cluster, "app", disk=disk):
+            assert await roles(cluster) == ["app*", "m1"]
+
+    run_scenario(play, members=1)
+
+
+def test_a_replica_that_has_left_does_not_wait_for_voters_of_an_earlier_release():
+    async def play(cluster: Cluster) -> None:
+        disk = MemoryDisk()
+        async with embedded(cluster, "app", disk=disk):
+            pass
+        del cluster.voters[0].node.services.peer_registry.methods[STANDING.encode()]
+        with pytest.raises(StartError, match="lacks writes"), trio.fail_after(20):
+            async with embedded(cluster, "app", disk=disk):
+                pass
+
+    run_scenario(play, members=1)
+
+
+def test_a_running_replica_logs_why_a_cluster_that_was_founded_again_refuses_it(monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        await replicas(cluster, "r1")
+        [voter] = cluster.voters
+        await kill(voter)
+        await trio.sleep(3)  # its first warning names a refused connection
+        cluster.network.cut(["r1"], ["m1"])
+        voter.replace_disk(voter.settings)
+        assert await outcome(voter) == ""
+        cluster.observer._members = []
+        monkeypatch.setattr(TraceLog, "warning", warning := Mock())
+        cluster.network.heal()
+        await trio.sleep(5)
+        errors = [call.kwargs.get("error", "") for call in warning.mock_calls]
+        assert sum("start the replica without data" in error for error in errors) == 1
+
+    run_scenario(play, members=1)
+
+
+def test_a_sole_voter_without_data_names_its_replica_as_the_way_out():
+    async def play(cluster: Cluster) -> None:
+        [replica] = await replicas(cluster, "r1")
+        [voter] = cluster.voters
+        await kill(voter)
+        voter.replace_disk(voter.settings)
+        assert await outcome(voter) == ""
+        advice = voter.node.parts.gate.damage
+        assert f"only replicas respond ({replica.node.member_id:x})" in advice
+        assert "--force-new-cluster" in advice
+
+    run_scenario(play, members=1)
+
+
+def test_a_replica_that_is_cut_off_exits_soon_and_is_replaced_by_its_next_startup():
+    async def play(cluster: Cluster) -> None:
+        async with embedded(cluster, "app"):
+            cluster.network.cut(["app"], ["m1"])
+            began = trio.current_time()
+        assert trio.current_time() - began < 6
+        cluster.network.kill("app")
+        cluster.network.heal()
+        cluster.network.power_on("app")
+        async with embedded(cluster, "app", 7000):
+            assert await roles(cluster) == ["app*", "m1"]
+
+    run_scenario(play, members=1)
+
+
+def test_replicas_join_and_move_through_founders():
+    founders = {"m1": ("http://m1:2380",)}
+
+    async def play(cluster: Cluster) -> None:
+        await replicas(cluster, "r1", join=())
+        disk, _ = await abandoned(cluster, join=())
+        async with embedded(cluster, "app", 7000, disk=disk, join=()):
+            assert await roles(cluster) == ["app*", "m1", "r1*"]
+
+    run_scenario(play, members=1, founders=founders, initial_cluster={})
+
+
+def test_a_voter_of_an_earlier_release_refuses_replicas_with_the_reason():
+    async def play(cluster: Cluster) -> None:
+        first, second, _ = cluster.voters
+        old = second.node.member_id
+        await kill(second)
+        first.node.parts.formats.note(old, QUOTAS)
+        replica = cluster.add(settings_of(cluster, "r1", join=("http://m1:2379",)))
+        assert "0.4 or later on every voter, and m2 runs" in await outcome(replica)
+        assert await roles(cluster) == ["m1", "m2", "m3"]
+
+    run_scenario(play)
+
+
+def test_a_removed_replica_without_a_data_directory_is_not_told_to_delete_one():
+    async def play(cluster: Cluster) -> None:
+        async with library(cluster, cluster.voters[0]) as client, embedded(cluster, "app") as node:
+            await client.cluster.remove(node.member_id)
+            await trio.sleep(0.3)
+            assert node.why_removed.endswith("to join as a new member, start it again")
+
+    run_scenario(play, members=1)
