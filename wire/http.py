@@ -13,7 +13,7 @@ from urllib.parse import unquote
 
 import trio
 
-from trioetcd.wire.backlog import REPORT_SECONDS, Account, Backlog, Backlogs
+from trioetcd.wire.back_pressure.backlog import REPORT_SECONDS, Account, Backlog, Backlogs
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.support.log import Log
 

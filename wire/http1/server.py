@@ -14,7 +14,8 @@ from http import HTTPStatus
 
 import trio
 
-from trioetcd.wire.backlog import REPORT_SECONDS, Backlogs
+from trioetcd.wire.back_pressure.backlog import REPORT_SECONDS, Backlogs
+from trioetcd.wire.back_pressure.request_limits import LARGE_BYTES
 from trioetcd.wire.http import (
     BodyRefusal,
     BodySender,
@@ -26,7 +27,7 @@ from trioetcd.wire.http import (
 )
 from trioetcd.wire.http1.requests import BadRequest, BodyTooLarge, Head, NotHTTP, RequestReader
 from trioetcd.wire.http1.responses import CLOSE, LongLivedResponses, ResponseWriter, phrase_of
-from trioetcd.wire.http1.uploads import LARGE_BYTES, Uploads
+from trioetcd.wire.http1.uploads import Uploads
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.net.streams import Receive, WaitReadable, end_and_drain, has_input, receiver_of
 from trioetcd.wire.support.log import Log

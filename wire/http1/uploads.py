@@ -1,8 +1,4 @@
-"""Back-pressure for large requests over HTTP/1.1 and WebSockets, which have no windows.
-
-They are left in their sockets while the member has too many that it has yet to work off.  Only
-complete requests count, so a slow or frozen client delays no other.
-"""
+"""Where large requests over HTTP/1.1 and WebSockets wait; the rule is in `request_limits.py`."""
 
 from __future__ import annotations
 
@@ -11,8 +7,7 @@ from contextlib import contextmanager
 
 import trio
 
-HELD_BYTES = 64 << 20
-LARGE_BYTES = 64 << 10  # of a request that are read before it waits
+from trioetcd.wire.back_pressure.request_limits import may_upload
 
 
 class Uploads:
@@ -26,7 +21,7 @@ class Uploads:
     async def wait(self) -> None:
         """Wait before reading a large request.  They go on one by one, not all in one pass."""
         async with self._order:
-            while self._held >= HELD_BYTES:
+            while not may_upload(self._held):
                 await self._released.park()
 
     @contextmanager

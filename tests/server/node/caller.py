@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import trio
 
 from trioetcd.server.node.node import Node
-from trioetcd.wire.backlog import Backlog
+from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES
 from trioetcd.wire.grpc.metadata import Metadata

@@ -37,7 +37,7 @@ def test_copies_of_values_use_the_memory_of_earlier_ones():
 DROP_RESPONSES = """
 import trio, trio.testing
 from trioetcd.server.node.memory import keep_freed_memory, return_freed_memory
-from trioetcd.wire.backlog import Backlog, Backlogs
+from trioetcd.wire.back_pressure.backlog import Backlog, Backlogs
 
 def pages():
     with open("/proc/self/statm") as numbers:

@@ -8,7 +8,7 @@ import h11
 import pytest
 import trio
 
-from trioetcd.wire.backlog import Backlogs
+from trioetcd.wire.back_pressure.backlog import Backlogs
 from trioetcd.wire.http import ResponseSender
 from trioetcd.wire.http1.requests import BadRequest, RequestReader
 from trioetcd.wire.http1.responses import ResponseWriter

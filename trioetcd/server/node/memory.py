@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 
 import trio
 
-from trioetcd.wire.backlog import Backlogs
+from trioetcd.wire.back_pressure.backlog import Backlogs
 from trioetcd.wire.support.timing import LongSteps, long_steps
 
 # For `gc.set_threshold`.  With thousands of busy connections, a full collection stops the event

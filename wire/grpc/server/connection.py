@@ -1,7 +1,7 @@
 """One HTTP/2 connection of a gRPC server.
 
 - Input: the port's I/O loop passes each chunk to `Connection.receive`, which feeds `ServerProtocol`
-  and submits complete calls to their handlers.  Reading never pauses; see `wire/backlog.py`.
+  and submits complete calls to their handlers.  Reading never pauses; see `backlog.py`.
 - Output: `Connection.flush` writes all of it, without waiting.  If the socket does not accept
   everything, a task sends the remainder and flushes again.
 - A timer task expires overdue calls, pings a silent peer, reports a backlog, and starts the
@@ -20,7 +20,7 @@ from functools import partial
 
 import trio
 
-from trioetcd.wire.backlog import REPORT_SECONDS, Backlog
+from trioetcd.wire.back_pressure.backlog import REPORT_SECONDS, Backlog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.handlers import UnaryTasks
 from trioetcd.wire.grpc.server.idle_connection import FirstCall, IdleConnection, PrefaceCache

@@ -9,7 +9,7 @@ from functools import partial
 import trio
 from google.protobuf.message import DecodeError
 
-from trioetcd.wire.backlog import Backlog
+from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import ClientStalled, EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Method, ServerStream, UnaryCall, bad_request
 from trioetcd.wire.http import ResponseHolder

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 import trio
 
-from trioetcd.wire.backlog import Backlog
+from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.server_protocol import ServerProtocol
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall

@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from trioetcd.wire.backlog import Backlog
+from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.framing import frame
 from trioetcd.wire.grpc.server.service import (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from trioetcd.wire.backlog import Account
+from trioetcd.wire.back_pressure.backlog import Account
 from trioetcd.wire.grpc.server.request_headers import ClassifiedHeaders
 from trioetcd.wire.grpc.server.streams import BufferedStream, Streams
 from trioetcd.wire.http import BodyRefusal, HTTPHandler, HTTPRequest, HTTPResponse

@@ -3,9 +3,7 @@
 Clients send large requests concurrently, and each is buffered until it is complete.  Without an
 order all of them could be half received when the limit is reached, and none could ever be
 completed.  So a request that needs more than its stream's initial window is admitted when all of it
-fits, first come, first served, and only then its window is opened.
-While all connections together have admitted ADMITTED_BYTES, each has a part of its capacity only.
-That part is always free, so no connection waits for another.
+fits, first come, first served, and only then its window is opened; see `request_limits.py`.
 
 Requests that fit into the initial window need no admission.  That window is large, which saves most
 requests a round trip; once a connection buffers many bytes, `shrink_windows` makes it small.
@@ -17,13 +15,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from trioetcd.wire.backlog import Backlogs
+from trioetcd.wire.back_pressure.backlog import Backlogs
+from trioetcd.wire.back_pressure.request_limits import may_admit
 from trioetcd.wire.errors import Refused, Status
 
 SMALL_WINDOW = 16_384  # bytes that a stream of a crowded connection begins with: one frame
 CROWDED_PART = 4  # a connection is crowded when it buffers more than capacity / CROWDED_PART
-ADMITTED_BYTES = 128 << 20
-BUSY_PART = 16  # beyond them, a connection admits capacity / BUSY_PART
 OVERDRAFT = 16  # times the capacity, for requests that need no admission
 
 BUFFER_FULL = Refused(
@@ -88,8 +85,7 @@ class RequestAdmission:
     def _admit(self) -> None:
         while self._waiting:
             request, size = next(iter(self._waiting.items()))
-            part = BUSY_PART if self._total.admitted >= ADMITTED_BYTES else 1
-            if self._admitted and (self._reserved + size) * part > self._capacity:
+            if not may_admit(size, self._reserved, self._capacity, self._total.admitted):
                 break
             del self._waiting[request]
             self._admitted[request] = size

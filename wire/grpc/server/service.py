@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, Protocol
 
-from trioetcd.wire.backlog import LIST_BYTES, Account, Backlog, Backlogs
+from trioetcd.wire.back_pressure.backlog import LIST_BYTES, Account, Backlog, Backlogs
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.metadata import Metadata, first
 from trioetcd.wire.http1.uploads import Uploads

@@ -15,7 +15,7 @@ from typing import Protocol
 import trio
 from h2.settings import SettingCodes
 
-from trioetcd.wire.backlog import Backlog
+from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.server.h2_adapter import H2Server
 from trioetcd.wire.grpc.server.request_admission import SMALL_WINDOW, RequestAdmission

@@ -18,7 +18,6 @@ from trioetcd.actors.mvcc.ranges import RangeCursor
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.api.gateway import handler, responses
 from trioetcd.server.api.pipeline import clients as module
-from trioetcd.server.api.pipeline import write_queues
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.pipeline.write_queues import MEMBER_WINDOW, RECHECK_SECONDS, WRITE_WINDOW
@@ -26,10 +25,10 @@ from trioetcd.server.api.services import lease
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.testing.nodes import open_cluster
+from trioetcd.wire.back_pressure import request_limits
 from trioetcd.wire.errors import InvalidAuthToken, Stopped, TooManyRequests
 from trioetcd.wire.grpc.server.service import Context, UnaryCall
 from trioetcd.wire.http import HTTPRequest
-from trioetcd.wire.http1 import uploads
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb as pb
 
@@ -356,7 +355,7 @@ async def test_all_clients_together_have_one_window_in_flight(node, monkeypatch,
 
 
 async def test_past_the_bound_only_the_longer_queues_are_refused(node, monkeypatch, autojump_clock):
-    monkeypatch.setattr(write_queues, "QUEUED_BYTES", 100_000)
+    monkeypatch.setattr(request_limits, "QUEUED_BYTES", 100_000)
     await Caller(node).put(b"a")
     slow_disk(node, monkeypatch, 1)
     greedy, modest = Greedy(node), Greedy(node)
@@ -392,7 +391,7 @@ async def test_a_pass_of_the_loop_decodes_one_large_body(node, monkeypatch, auto
 async def test_a_large_json_request_delays_uploads_until_it_is_answered(
     node, monkeypatch, autojump_clock
 ):
-    monkeypatch.setattr(uploads, "HELD_BYTES", 100_000)
+    monkeypatch.setattr(request_limits, "UPLOADED_BYTES", 100_000)
     await Caller(node).put(b"a")
     slow_disk(node, monkeypatch, 3)
     await Greedy(node).flood(TXN, PUT_AND_LIST, 1)

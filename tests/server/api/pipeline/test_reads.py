@@ -15,7 +15,7 @@ from tests.wire.hostile.peer import RawPeer, attacked, data, headers, message, r
 from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
-from trioetcd.wire.backlog import LONG_BYTES, REPORT_SECONDS
+from trioetcd.wire.back_pressure.backlog import LONG_BYTES, REPORT_SECONDS
 from trioetcd.wire.errors import ClientStalled, Compacted
 from trioetcd.wire.grpc.server.handlers import STALL_SECONDS
 from trioetcd.wire.pb import etcdserverpb as pb

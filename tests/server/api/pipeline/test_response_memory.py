@@ -35,7 +35,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.memory import without_collections
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.testing.nodes import open_cluster
-from trioetcd.wire import backlog
+from trioetcd.wire.back_pressure import backlog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.net.network import Peer

@@ -1,4 +1,4 @@
-"""Every registered method passes the back-pressure rule of `wire/backlog.py`."""
+"""Every registered method passes the back-pressure rule of `wire/back_pressure/backlog.py`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.api.pipeline.response_sizes import returns
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
-from trioetcd.wire import backlog
+from trioetcd.wire.back_pressure import backlog
 from trioetcd.wire.pb import authpb, quotapb, v3electionpb
 from trioetcd.wire.pb import etcdserverpb as pb
 

@@ -16,7 +16,7 @@ from tests.wire.hostile.peer import (
     rst,
     window_update,
 )
-from trioetcd.wire.backlog import LIST_BYTES, LONG_BYTES
+from trioetcd.wire.back_pressure.backlog import LIST_BYTES, LONG_BYTES
 from trioetcd.wire.grpc.server.service import Method, ServerStream, UnaryCall
 
 pytestmark = pytest.mark.usefixtures("either_path")

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from trioetcd.wire.backlog import Backlogs
-from trioetcd.wire.grpc.server.request_admission import ADMITTED_BYTES, BUSY_PART, RequestAdmission
+from trioetcd.wire.back_pressure.backlog import Backlogs
+from trioetcd.wire.back_pressure.request_limits import ADMITTED_BYTES, BUSY_PART
+from trioetcd.wire.grpc.server.request_admission import RequestAdmission
 
 CAPACITY = 16 << 20
 

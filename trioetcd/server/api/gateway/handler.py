@@ -35,12 +35,12 @@ from trioetcd.server.api.pipeline import sliced_work
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.pipeline.reads import LISTS_AT_ONCE
-from trioetcd.wire.backlog import Account, Backlog
+from trioetcd.wire.back_pressure.backlog import Account, Backlog
+from trioetcd.wire.back_pressure.request_limits import LARGE_BYTES
 from trioetcd.wire.errors import EtcdError, Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.framing import too_large
 from trioetcd.wire.grpc.server.service import Context, Method, Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse, ResponseHolder
-from trioetcd.wire.http1.uploads import LARGE_BYTES
 from trioetcd.wire.pb.etcdserverpb import TxnRequest
 
 # Of a body that is converted at once; a longer one takes turns.

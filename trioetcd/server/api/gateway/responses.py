@@ -19,7 +19,7 @@ from trioetcd.server.api.gateway.json_messages import (
 )
 from trioetcd.server.api.gateway.routes import Route
 from trioetcd.server.api.pipeline.local_calls import LocalStream, call_unary
-from trioetcd.wire.backlog import Backlog, Backlogs
+from trioetcd.wire.back_pressure.backlog import Backlog, Backlogs
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.http import BodySender, HTTPResponse, StreamHolder

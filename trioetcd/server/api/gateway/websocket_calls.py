@@ -15,7 +15,7 @@ import trio
 from trioetcd.server.api.gateway.json_text import BadJSON, Unfinished
 from trioetcd.server.api.gateway.responses import GatewayStream, StreamedCall, ToJSON, error_json
 from trioetcd.server.api.gateway.routes import Route
-from trioetcd.wire.backlog import Backlogs
+from trioetcd.wire.back_pressure.backlog import Backlogs
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.websocket import WebSocket

@@ -15,7 +15,7 @@ import trio
 from google.protobuf.message import DecodeError, Message
 
 from trioetcd.server.api.pipeline.dispatcher import Batch
-from trioetcd.wire.backlog import Backlog
+from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import (
     MEMBER_REFUSALS,
     DeadlineExceeded,

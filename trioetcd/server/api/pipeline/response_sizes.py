@@ -6,7 +6,7 @@ Tests: tests/server/api/pipeline/test_response_sizes.py calls each method and re
 
 from __future__ import annotations
 
-from trioetcd.wire.backlog import LIST_BYTES, SHORT_BYTES, VALUE_BYTES
+from trioetcd.wire.back_pressure.backlog import LIST_BYTES, SHORT_BYTES, VALUE_BYTES
 
 SMALL_BYTES = 4096  # a get whose value is no longer counts as returning little
 

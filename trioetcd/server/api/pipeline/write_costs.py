@@ -12,7 +12,7 @@ from trioetcd.actors.mvcc.checks import KEY_BYTES, Interval
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.actors.mvcc.ranges import bounds, keys_to_read
 from trioetcd.server.api.pipeline.write_queues import WRITE_WINDOW
-from trioetcd.wire.backlog import LIST_BYTES, VALUE_BYTES
+from trioetcd.wire.back_pressure.backlog import LIST_BYTES, VALUE_BYTES
 from trioetcd.wire.pb.etcdserverpb import DeleteRangeRequest, RangeRequest
 
 BYTES_PER_COST = 8  # a key takes about as long as 2 KB of a value

@@ -17,6 +17,7 @@ import trio
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline.clients import Client
 from trioetcd.server.api.pipeline.proposals import PendingProposals, refuse_all
+from trioetcd.wire.back_pressure.request_limits import may_queue
 from trioetcd.wire.errors import EtcdError, RequestTimeout, Stopped, TooManyRequests
 from trioetcd.wire.grpc.server.service import UnaryCall
 
@@ -27,7 +28,6 @@ MEMBER_WINDOW = 8 * WRITE_WINDOW
 LITTLE_COST = WRITE_WINDOW // 64  # that a client may have in flight whatever the others have
 LOST_WINDOWS = 8  # that may be in flight while the log has nothing to apply
 RECHECK_SECONDS = 0.1  # of a window that does not open
-QUEUED_BYTES = 512 << 20  # in all queues; beyond it, those above the average take no more
 
 
 class _Write(NamedTuple):
@@ -68,7 +68,7 @@ class WriteQueues:
         )
         if (fits and not client.queued) or not self._is_running:
             self._pending.add(entries, calls, client, cost)
-        elif QUEUED_BYTES < self.queued_bytes <= client.queued * len(self._queues):
+        elif not may_queue(client.queued, len(self._queues), self.queued_bytes):
             client.note_refusal(len(calls))
             refuse_all(calls, TooManyRequests())
         else:

@@ -52,7 +52,7 @@ from trioetcd.server.api.pipeline.response_sizes import SMALL_BYTES, size_of, si
 from trioetcd.server.api.pipeline.sliced_work import in_turns
 from trioetcd.server.api.pipeline.write_costs import BYTES_PER_COST, estimate
 from trioetcd.server.api.services.range_stream import RangeStream
-from trioetcd.wire.backlog import VALUE_BYTES
+from trioetcd.wire.back_pressure.backlog import VALUE_BYTES
 from trioetcd.wire.errors import EtcdError, NoSpace, RequestTooLarge
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.pb import etcdserverpb

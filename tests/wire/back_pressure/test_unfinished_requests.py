@@ -30,10 +30,10 @@ from tests.wire.http1.test_tiny_pieces import CHUNKED, UPGRADE, handle
 from tests.wire.ports import LinesLog
 from tests.wire.single_connection import serve_alone
 from trioetcd.server.node.memory import without_collections
+from trioetcd.wire.back_pressure.request_limits import UPLOADED_BYTES
 from trioetcd.wire.grpc.server.request_admission import OVERDRAFT
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.http1 import server as http1
-from trioetcd.wire.http1.uploads import HELD_BYTES
 from trioetcd.wire.http2.frames import PREFACE
 from trioetcd.wire.http2.limits import Limits
 from trioetcd.wire.net.streams import has_input
@@ -200,7 +200,7 @@ async def test_large_requests_stay_in_their_sockets_while_the_member_is_behind(
 
     async with open_clients(handler=note) as clients:
         await clients.connect("frozen", UNFINISHED[kind](SIZE))
-        with clients.registry.uploads.holding(HELD_BYTES):
+        with clients.registry.uploads.holding(UPLOADED_BYTES):
             await clients.connect("large", WAITING_FOR_THE_MEMBER[kind])
             await clients.connect("small", POST % 1 + b"x")
             await trio.sleep(2 * http1.REQUEST_SECONDS)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from trioetcd.wire.backlog import (
+from trioetcd.wire.back_pressure.backlog import (
     JUDGED_SECONDS,
     LIST_BYTES,
     LITTLE_BYTES,

@@ -1,0 +1,1 @@
+"""What a member holds for its clients, and when they wait or pay for it.  Pure."""
