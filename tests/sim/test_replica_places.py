@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from copy import deepcopy
 from dataclasses import replace
 from unittest.mock import Mock
@@ -33,9 +34,9 @@ from trioetcd.server.node import join_request
 from trioetcd.server.node.node import StartError
 from trioetcd.server.node.storage import departure
 from trioetcd.server.node.storage.log_damage import Paths
-from trioetcd.server.peer.protocol import STANDING
+from trioetcd.server.peer.protocol import STANDING, Introduction
 from trioetcd.testing.trace import TraceLog
-from trioetcd.wire.errors import OtherHistory
+from trioetcd.wire.errors import EtcdError, OtherHistory, Status
 
 
 def test_a_replica_without_data_takes_the_place_of_its_name_or_its_url():
@@ -347,6 +348,26 @@ def test_an_embedded_replica_stops_and_does_not_start_when_its_voter_is_set_back
         assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
 
     run_scenario(play, members=1)
+
+
+def test_a_deposed_leader_does_not_disown_a_replica_that_is_ahead_of_it():
+    async def play(cluster: Cluster) -> None:
+        [replica], old = await replicas(cluster, "r1"), await cluster.leader()
+        others = [one for one in cluster.voters if one is not old]
+        old.node.parts.core.role_state._check_quorum_at = math.inf
+        cluster.network.cut([old.name], [one.name for one in (*others, replica)])
+        await trio.sleep(5)
+        async with library(cluster, replica) as client:
+            await client.put("a", "")
+        assert old.node.parts.core.leading_term
+        parts = replica.node.parts
+        standing = parts.peer_filter.standing().encode()
+        caller = Introduction(parts.cluster_id, parts.member_id, 0, standing=standing)
+        with pytest.raises(EtcdError) as refusal:
+            await old.node.parts.peer_filter.require_same_history(caller)
+        assert refusal.value.status is Status.UNAVAILABLE
+
+    run_scenario(play)
 
 
 def test_a_replica_that_the_voters_have_disowned_serves_again_when_their_disks_are_back():

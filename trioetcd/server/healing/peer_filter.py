@@ -12,7 +12,7 @@ etcd and earlier releases send no standing, and are accepted.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
 import trio
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from trioetcd.server.peer.links import Links
 
 FOREIGN = "the data of the two members have different histories"
-_BEHIND = "this member is behind the replica"
 _UNCHECKED = "this replica waits until the caller has compared their logs"
 _UNPROVEN = "the caller has no data of this cluster, and may have lost them"
 _ABSTAINS = "one of the two members abstains: its log is incomplete"
@@ -54,9 +53,11 @@ class PeerFilter:
         membership: Membership,
         links: Links,
         digests: RequestDigests,
+        catch_up: Callable[[], Awaitable[object]],
         *,
         is_in_memory: bool,
     ) -> None:
+        """`catch_up` waits as a linearizable read does, or raises EtcdError."""
         self._is_in_memory = is_in_memory
         self._file = file
         self._healed_at = file.identity.healed_at
@@ -66,6 +67,7 @@ class PeerFilter:
         self._membership = membership
         self._links = links
         self._digests = digests
+        self._catch_up = catch_up
 
     def standing(self) -> Standing:
         core = self._core
@@ -82,7 +84,7 @@ class PeerFilter:
         return self.standing().encode()
 
     async def require_same_history(self, caller: Introduction) -> None:
-        """Raises Refused."""
+        """Raises EtcdError."""
         if caller.standing:
             theirs = Standing.decode(caller.standing)
             if theirs.is_replica:  # not recorded: its history must not stop this member
@@ -92,15 +94,19 @@ class PeerFilter:
 
     async def _require_writes_of(self, replica: Introduction, theirs: Standing) -> None:
         """Check that this member's log has all that a replica has committed."""
-        core = self._core
         is_foreign = relation(self._origins.own, theirs.origin) is Relation.FOREIGN
         if is_foreign or self._membership.is_of_earlier_era(replica.sender):
             raise ForeignReplica
-        if theirs.commit > core.log.last_index or await self._digests.differs(*theirs.last_request):
-            if core.leading_term or theirs.commit <= core.log.committed:
+        if await self._lacks_writes_of(theirs):
+            # This member may be behind, even as a leader, or may have lost its data.
+            self._links.add_caller(replica.sender, replica.urls)
+            await self._catch_up()
+            if await self._lacks_writes_of(theirs):
                 raise ForeignReplica
-            self._links.add_caller(replica.sender, replica.urls)  # this one may have lost its data
-            raise Refused(Status.UNAVAILABLE, _BEHIND)
+
+    async def _lacks_writes_of(self, replica: Standing) -> bool:
+        is_shorter = self._core.log.last_index < replica.commit
+        return is_shorter or await self._digests.differs(*replica.last_request)
 
     async def admit(self, caller: Introduction) -> Callable[[], None]:
         """Wait until a stream of this caller may begin, and return the check for its messages.

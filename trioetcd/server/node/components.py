@@ -348,6 +348,7 @@ class Components:
             self.membership,
             links,
             RequestDigests(core.log, self.disk, self.log.directory, self.backend_worker),
+            self.reads.current,
             is_in_memory=not settings.data_dir,
         )
         self.healer = Healer(
