@@ -35,7 +35,7 @@ def test_copies_of_values_use_the_memory_of_earlier_ones():
 
 # Prints the resident pages before and after the responses have gone.
 DROP_RESPONSES = """
-import trio, trio.testing
+import sys, trio, trio.testing
 from trioetcd.server.node.memory import keep_freed_memory, return_freed_memory
 from trioetcd.wire.back_pressure.backlog import Backlog, Backlogs
 
@@ -46,8 +46,9 @@ def pages():
 async def main():
     total, backlog = Backlogs(), Backlog()
     responses = [b"x" * size for size in [1 << 20] * 200]
-    total.update(backlog, 200 << 20)
-    with trio.move_on_after(10):
+    counted, seconds = map(int, sys.argv[1:])
+    total.update(backlog, counted)
+    with trio.move_on_after(seconds):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(return_freed_memory, total)
             await trio.sleep(5)
@@ -63,7 +64,9 @@ trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
 
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other C libraries decide otherwise")
 @pytest.mark.skipif(sys.implementation.name != "cpython", reason="PyPy has a heap of its own")
-def test_the_memory_of_unread_responses_returns_to_the_system():
-    ended = subprocess.run([sys.executable, "-c", DROP_RESPONSES], capture_output=True, check=True)
+@pytest.mark.parametrize(("counted", "seconds"), [(200 << 20, 9), (0, 11)])
+def test_freed_memory_returns_to_the_system_and_that_of_responses_sooner(counted, seconds):
+    command = [sys.executable, "-c", DROP_RESPONSES, str(counted), str(seconds)]
+    ended = subprocess.run(command, capture_output=True, check=True)
     before, after = map(int, ended.stdout.split())
     assert after < before / 2

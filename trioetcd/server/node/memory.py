@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from itertools import count
 
 import trio
 
@@ -81,19 +82,20 @@ def keep_freed_memory() -> None:
 
 
 TRIM_SECONDS = 1.0  # for which the backlogs have to stay low, so that a steady load keeps its heap
+ROUTINE_TRIMS = 10  # every so many times it is trimmed in any case: requests leave free memory, too
 
 
 async def return_freed_memory(backlogs: Backlogs) -> None:
-    """Return free memory to the kernel whenever the unread responses have become much fewer.
+    """Return free memory to the kernel at intervals, and when unread responses become fewer.
 
     By itself glibc returns only the end of its heap, so one small block can keep gigabytes.
     """
     highest = 0
-    while True:
+    for number in count(1):
         await trio.sleep(TRIM_SECONDS)
         recent, backlogs.peak = backlogs.peak, backlogs.held
         highest = max(highest, recent)
-        if highest - recent > HEAP_BLOCK_BYTES:
+        if highest - recent > HEAP_BLOCK_BYTES or not number % ROUTINE_TRIMS:
             highest = recent
             _trim_heap()
 
