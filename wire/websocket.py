@@ -35,6 +35,7 @@ class WebSocket:
         receive: Callable[[int], Awaitable[bytes | bytearray]],
         send: Callable[[bytes], Awaitable[None]],
         next_step: Callable[[], Awaitable[None]],
+        finish: Callable[[int], Awaitable[None]],
         initial: bytes,
         message_bytes: int,
     ) -> None:
@@ -43,6 +44,7 @@ class WebSocket:
         self._receive_bytes = receive  # gets the size of the unfinished message; returns more input
         self._send_bytes = send  # `ResponseSender.send`
         self._next_step = next_step  # lets other tasks run
+        self._finish = finish  # gets the size of a complete message, which may have to wait
         self._frames = 0  # received so far
         self._message_bytes = message_bytes
         self._connection = Connection(ConnectionType.SERVER, trailing_data=initial)
@@ -87,6 +89,9 @@ class WebSocket:
         """Return the next message, text or binary; None when the client has closed.
 
         `start` is put before the message, and counts towards its limit.
+
+        Raises:
+            TooManyRequests: a large message has waited too long to be read.
         """
         self._message += start
         while True:
@@ -103,6 +108,7 @@ class WebSocket:
                             return None
                         if event.message_finished:
                             message, self._message = self._message, bytearray()
+                            await self._finish(len(message))
                             return bytes(message)
                     case Ping():
                         await self._send(event.response())

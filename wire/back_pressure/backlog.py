@@ -8,8 +8,8 @@
    client does not read delay no stream that it reads.
 4. When the connections whose clients lag hold more than TOTAL_BYTES together, the one that holds
    most and reads least is closed.
-5. A client also lags if it leaves requests unfinished: it could send, and does not.  Requests that
-   wait for the member, for a window or in the socket never make a client lag.
+5. A client also lags if it sends its unfinished requests as slowly.  Requests that wait for the
+   member, for a window or in the socket never make a client lag.
 
 Pure: callers pass the time or the clock.
 """
@@ -34,7 +34,7 @@ REPORT_SECONDS = 1.0  # between two reports of a connection that holds bytes, at
 JUDGED_SECONDS = 0.25  # for which a connection has held bytes before it can lag
 SOCKET_BYTES = 4 << 20  # that the kernel may accept although the client reads nothing
 RATE_SECONDS = 5.0  # over which reading is averaged; a client lags if it needs longer for the rest
-SILENT_CHECKS = 3  # in which a client sends less than LITTLE_BYTES; then unfinished requests count
+SLOW_CHECKS = 3  # in a row in which a client sends too little; then its requests count
 
 T = TypeVar("T")
 
@@ -110,8 +110,8 @@ class Backlog:
         self.close = close
         self._total = total or Backlogs()
         self._is_over = False
-        self._silent_checks = 0  # in a row
-        self._abandoned = 0  # bytes of the unfinished requests of a silent client
+        self._slow_checks = 0  # in a row
+        self._overdue = 0  # bytes of the requests of a client that sends too little
         self._unsent = 0  # bytes, at the last report
         self._since = 0.0  # since when bytes are unsent; moved on to keep the average recent
         self._read = 0.0  # bytes that the client has read since then, less SOCKET_BYTES
@@ -137,7 +137,7 @@ class Backlog:
             short.advance()
             long.advance()
         unsent = short.unsent + long.unsent + self.streams.unsent
-        if not (unsent or self.held or self._abandoned) or self._is_over:
+        if not (unsent or self.held or self._overdue) or self._is_over:
             return
         now = clock()
         if not self._unsent:
@@ -149,21 +149,25 @@ class Backlog:
                 self._since = now - RATE_SECONDS
         self._unsent = unsent
         held = unsent and unsent + short.request_bytes + long.request_bytes
-        self._total.update(self, held + self._abandoned)
+        self._total.update(self, held + self._overdue)
         self._total.enforce(now)
 
-    def check_input(self, unfinished: int, has_input: bool, clock: Callable[[], float]) -> None:
+    def check_input(
+        self, unfinished: int, others: int, has_input: bool, clock: Callable[[], float]
+    ) -> None:
         """Apply the rule to `unfinished` bytes of requests whose rest the client is free to send.
 
         Call it every REPORT_SECONDS, up to and including the first time that there are none.
-        `has_input` says that bytes wait in the socket.  Silence is counted in checks, not in
-        seconds, so that a pause of the member is not taken for one of the client.
+        `others` are bytes of requests that may be waiting for them.  `has_input` says that bytes
+        wait in the socket.  Time is counted in checks, so that a pause of the member is not taken
+        for one of the client.
         """
-        if unfinished and not has_input and self.received < LITTLE_BYTES:
-            self._silent_checks += 1
+        share = (self._slow_checks + 1) * REPORT_SECONDS / RATE_SECONDS
+        if unfinished and not has_input and self.received < LITTLE_BYTES + unfinished * share:
+            self._slow_checks += 1
         else:
-            self._silent_checks = self.received = 0
-        self._abandoned = unfinished if self._silent_checks >= SILENT_CHECKS else 0
+            self._slow_checks = self.received = 0
+        self._overdue = unfinished + others if self._slow_checks >= SLOW_CHECKS else 0
         self.report(0, clock)
 
     def end(self) -> None:
@@ -173,7 +177,7 @@ class Backlog:
 
     def lag(self, now: float) -> float:
         """The seconds in which the client would read what is unsent; 0 until that can be told."""
-        if self._abandoned:
+        if self._overdue:
             return math.inf
         seconds = now - self._since
         if seconds < JUDGED_SECONDS:

@@ -3,7 +3,8 @@
 1. Over HTTP/2, a large request's window opens when it fits into its connection's capacity.  While
    all connections have admitted ADMITTED_BYTES, each has a part of its capacity only.
 2. HTTP/1.1 and WebSockets have no windows, but only one request on a connection.  A large one stays
-   in its socket while complete ones of UPLOADED_BYTES await the member.
+   in its socket while complete ones of UPLOADED_BYTES await the member.  It is refused after
+   UPLOAD_WAIT_SECONDS, or when one of those times out: its client's departure would not be seen.
 3. Writes wait in their client's queue.  While all queues have QUEUED_BYTES, those above the average
    refuse further writes.  Small requests pass the first two stages, and are limited only here.
 
@@ -19,6 +20,7 @@ ADMITTED_BYTES = 128 << 20
 BUSY_PART = 16  # beyond them, a connection admits capacity / BUSY_PART
 UPLOADED_BYTES = 64 << 20
 LARGE_BYTES = 64 << 10  # of an upload that are read before it waits
+UPLOAD_WAIT_SECONDS = 30.0
 QUEUED_BYTES = 512 << 20
 
 

@@ -93,7 +93,7 @@ class RequestReader:
             self._chunks, _ = _begin_request(data)
         return head
 
-    def read_body(self, head: Head) -> bytes | None:
+    def read_body(self, head: Head) -> bytearray | None:
         """Raises BodyTooLarge as soon as that is known."""
         size = head.body_bytes
         if size is None:
@@ -102,11 +102,14 @@ class RequestReader:
             raise BodyTooLarge
         if len(self.buffer) < size:
             return None
-        body = bytes(self.buffer[:size])
-        del self.buffer[:size]
+        if len(self.buffer) == size:  # it may be large, and is not copied
+            body, self.buffer = self.buffer, bytearray()
+        else:
+            body = self.buffer[:size]
+            del self.buffer[:size]
         return body
 
-    def _read_chunks(self) -> bytes | None:
+    def _read_chunks(self) -> bytearray | None:
         chunks = self._chunks
         assert chunks is not None
         self.is_paused = False
@@ -119,7 +122,7 @@ class RequestReader:
                 del self.buffer[:FRAMING_BYTES]
             if not isinstance(event, h11.Data):
                 self.buffer[:0] = chunks.trailing_data[0]
-                body, self._body, self._chunks = bytes(self._body), bytearray(), None
+                body, self._body, self._chunks = self._body, bytearray(), None
                 return body
             self._body += event.data
             if len(self._body) > self._max_body_bytes:

@@ -16,6 +16,7 @@ import trio
 
 from trioetcd.wire.back_pressure.backlog import REPORT_SECONDS, Backlogs
 from trioetcd.wire.back_pressure.request_limits import LARGE_BYTES
+from trioetcd.wire.errors import TooManyRequests
 from trioetcd.wire.http import (
     BodyRefusal,
     BodySender,
@@ -37,7 +38,7 @@ from trioetcd.wire.websocket import VERSION, WebSocket, WebSocketHandler, accept
 READ_BYTES = 65536
 BODY_BYTES = 8 << 20  # of one request
 AHEAD_BYTES = 64 * 1024  # of later requests, that are read while one is answered
-REQUEST_SECONDS = 30.0  # for a whole request, from its first byte
+REQUEST_SECONDS = 30.0  # for a request from its first byte, or for each LARGE_BYTES of its body
 FIRST_REQUEST_SECONDS = 180.0  # until it begins; as in etcd, later ones may come at any time
 WATCH_SECONDS = 0.05  # of answering, after which a task watches for the client's disconnection
 HALF_CLOSED_SECONDS = 0.1  # for the response, after the client has closed its half
@@ -238,20 +239,32 @@ class _Connection:
         while (head := reader.read_head()) is None:
             if not await self._receive():
                 raise BadRequest
-        writer.request, is_waiting = head, head.expects_continue
+        writer.request = head
         try:
-            while (body := reader.read_body(head)) is None:
-                if is_waiting:
-                    is_waiting = False
-                    await writer.inform(HTTPStatus.CONTINUE)
-                if reader.is_paused:
-                    await self._next_step()
-                elif not await self._receive(reader.buffered):
-                    raise BadRequest
+            return self._request(head, await self._read_body(head))
         except BodyTooLarge:
             await self._refuse(self._request(head, b""))
             return None
-        return self._request(head, body)
+        except TooManyRequests as error:
+            raise BadRequest(HTTPStatus.TOO_MANY_REQUESTS, str(error)) from error
+
+    async def _read_body(self, head: Head) -> bytes:
+        """Raises BadRequest, BodyTooLarge, TooManyRequests."""
+        reader, is_waiting, timed_bytes = self._reader, head.expects_continue, 0
+        while (body := reader.read_body(head)) is None:
+            if is_waiting:
+                is_waiting = False
+                await self._writer.inform(HTTPStatus.CONTINUE)
+            if reader.buffered >= timed_bytes + LARGE_BYTES:
+                timed_bytes = reader.buffered
+                self._set_timer(REQUEST_SECONDS)
+            if reader.is_paused:
+                await self._next_step()
+            elif not await self._receive(reader.buffered):
+                raise BadRequest
+        self._due = math.inf
+        await self._uploads.finish(len(body))
+        return bytes(body)
 
     async def _next_step(self) -> None:
         """Let other tasks run between two steps of decoding; a turn is not always a checkpoint."""
@@ -266,13 +279,17 @@ class _Connection:
         return not self._eof
 
     async def _read_more(self, unfinished: int) -> bytes | bytearray:
-        """Read, with `unfinished` bytes of a request; a large one may wait, and may lag."""
+        """Read, with `unfinished` bytes of a request; a large one may wait, and may lag.
+
+        Raises:
+            TooManyRequests: once for a request; its rest can be read and dropped.
+        """
         is_large = unfinished > LARGE_BYTES
-        if is_large and not self._is_uploading:
+        was_uploading, self._is_uploading = self._is_uploading, is_large
+        if is_large and not was_uploading:
             seconds, self._due = self._due - self._now(), math.inf
             await self._uploads.wait()
             self._set_timer(seconds)
-        self._is_uploading = is_large
         if is_large and not self._is_checking:
             self._is_checking = True
             self._nursery.start_soon(self._check_input)
@@ -290,7 +307,7 @@ class _Connection:
             is_behind = self._is_checking and has_input(self._stream)
             if is_behind:  # the member's delay is not part of REQUEST_SECONDS
                 self._due += self._now() - began
-            self._backlog.check_input(self._unfinished, is_behind, self._now)
+            self._backlog.check_input(self._unfinished, 0, is_behind, self._now)
 
     def _request(self, head: Head, body: bytes) -> HTTPRequest:
         return HTTPRequest(
@@ -346,6 +363,7 @@ class _Connection:
             self._read_more,
             self._sender.send,
             self._next_step,
+            self._uploads.finish,
             bytes(self._reader.buffer),
             self._body_bytes,
         )

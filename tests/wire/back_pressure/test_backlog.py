@@ -7,10 +7,9 @@ import pytest
 from trioetcd.wire.back_pressure.backlog import (
     JUDGED_SECONDS,
     LIST_BYTES,
-    LITTLE_BYTES,
     LONG_BYTES,
     RESERVED_BYTES,
-    SILENT_CHECKS,
+    SLOW_CHECKS,
     SOCKET_BYTES,
     VALUE_BYTES,
     Account,
@@ -99,15 +98,15 @@ def test_many_frozen_connections_are_closed_down_to_the_bound():
     ("unfinished", "received", "has_input", "closed_at"),
     [
         (11 * MB, [0] * 9, [False] * 9, [2]),
-        (11 * MB, [100] * 9, [False] * 9, [2]),
-        (11 * MB, [MB] * 4 + [0] * 5, [False] * 9, [6]),
+        (11 * MB, [2 * MB] * 9, [False] * 9, [2]),
+        (11 * MB, [3 * MB] * 4 + [0] * 5, [False] * 9, [6]),
         (9 * MB, [0] * 9, [False] * 9, []),
-        (11 * MB, [0, 0, LITTLE_BYTES] * 3, [False] * 9, []),
+        (11 * MB, [0, 0, 7 * MB] * 3, [False] * 9, []),
         (11 * MB, [0] * 9, [False, False, True] * 3, []),
     ],
-    ids=["silent", "trickles", "stops", "within the bound", "sends on", "waits in our socket"],
+    ids=["silent", "is slow", "stops", "within the bound", "sends on", "waits in our socket"],
 )
-def test_unfinished_requests_count_only_while_the_client_is_silent(
+def test_unfinished_requests_count_only_while_the_client_is_slow(
     unfinished, received, has_input, closed_at
 ):
     closed, check = [], 0
@@ -115,16 +114,16 @@ def test_unfinished_requests_count_only_while_the_client_is_silent(
     for check in range(9):
         backlog.received += received[check]
         # The checks are late, because the member is slow.
-        backlog.check_input(unfinished, has_input[check], lambda check=check: check * 60)
+        backlog.check_input(unfinished, 0, has_input[check], lambda check=check: check * 60)
     assert closed == closed_at
 
 
 def test_a_client_that_sends_again_stops_counting():
     backlog = Backlog()
-    for _ in range(SILENT_CHECKS):
-        backlog.check_input(MB, False, lambda: 0)
+    for _ in range(SLOW_CHECKS):
+        backlog.check_input(MB, 0, False, lambda: 0)
     assert backlog.held == MB
-    backlog.check_input(0, False, lambda: 0)
+    backlog.check_input(0, 0, False, lambda: 0)
     assert backlog.held == 0
 
 

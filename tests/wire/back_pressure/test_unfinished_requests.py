@@ -1,11 +1,11 @@
-"""Requests count towards the bound of all connections only if their clients abandon them."""
+"""Requests count towards the bound of all connections only if their clients are slow."""
 
 from __future__ import annotations
 
 import gzip
 import tracemalloc
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import NoReturn
 
@@ -31,6 +31,7 @@ from tests.wire.ports import LinesLog
 from tests.wire.single_connection import serve_alone
 from trioetcd.server.node.memory import without_collections
 from trioetcd.wire.back_pressure.request_limits import UPLOADED_BYTES
+from trioetcd.wire.errors import RequestTimeout
 from trioetcd.wire.grpc.server.request_admission import OVERDRAFT
 from trioetcd.wire.http import HTTPHandler, HTTPRequest, HTTPResponse
 from trioetcd.wire.http1 import server as http1
@@ -70,7 +71,7 @@ class Clients:
         self.registry.stream(SLOW_STREAM, never_answer, "bidi_stream")
         self._nursery, self._limits, self._handler = nursery, limits, handler
 
-    async def connect(self, name: object, sent: bytes) -> None:
+    async def connect(self, name: object, sent: bytes) -> trio.abc.Stream:
         """Send, and wait for a second."""
         ours, theirs = trio.testing.memory_stream_pair()
         if sent.startswith(PREFACE):
@@ -93,6 +94,7 @@ class Clients:
         self._nursery.start_soon(run)
         await ours.send_all(sent)
         await trio.sleep(1)
+        return ours
 
 
 @asynccontextmanager
@@ -203,10 +205,72 @@ async def test_large_requests_stay_in_their_sockets_while_the_member_is_behind(
         with clients.registry.uploads.holding(UPLOADED_BYTES):
             await clients.connect("large", WAITING_FOR_THE_MEMBER[kind])
             await clients.connect("small", POST % 1 + b"x")
-            await trio.sleep(2 * http1.REQUEST_SECONDS)
+            await trio.sleep(20)
             assert received == [1]
         await trio.sleep(1)
         assert received == [1, SIZE]
+
+
+@pytest.mark.parametrize("kind", ["body", "websocket", "unary"])
+async def test_uploads_that_go_on_slowly_count_towards_the_bound(kind, autojump_clock):
+    sent, piece = UNFINISHED[kind](9 * UNIT), 16_009  # one DATA frame
+    cut = len(sent) - (len(sent) - len(HTTP2 + headers(1))) % piece - 16 * piece
+    async with open_clients() as clients:
+        streams = [await clients.connect(name, sent[:cut]) for name in "ab"]
+        for at in range(cut, cut + 15 * piece, piece):
+            for stream in streams:
+                with suppress(trio.BrokenResourceError):
+                    await stream.send_all(sent[at : at + piece])
+            await trio.sleep(0.5)
+        assert len(clients.closed) == 1
+
+
+async def test_an_upload_that_goes_on_does_not_time_out(autojump_clock):
+    async with open_clients() as clients:
+        stream = await clients.connect("slow", POST % SIZE)
+        for _ in range(SIZE // UNIT):
+            await trio.sleep(http1.REQUEST_SECONDS - 2)
+            await stream.send_all(bytes(UNIT))
+        assert (await stream.receive_some()).startswith(b"HTTP/1.1 200")
+
+
+@pytest.mark.parametrize(("is_stuck", "seconds"), [(False, 30), (True, 7)])
+async def test_an_upload_is_refused_after_a_long_wait_or_when_the_member_is_stuck(
+    is_stuck, seconds, autojump_clock
+):
+    async def hold() -> None:
+        with suppress(RequestTimeout), uploads.holding(UPLOADED_BYTES):
+            await trio.sleep(7 if is_stuck else 40)
+            raise RequestTimeout
+
+    async with open_clients() as clients, trio.open_nursery() as nursery:
+        uploads, began = clients.registry.uploads, trio.current_time()
+        nursery.start_soon(hold)
+        stream = await clients.connect("large", WAITING_FOR_THE_MEMBER["body"])
+        assert (await stream.receive_some()).startswith(b"HTTP/1.1 429")
+        assert trio.current_time() - began == seconds
+
+
+@pytest.mark.parametrize("kind", ["body", "chunks", "websocket"])
+async def test_uploads_that_finish_together_are_handled_in_a_pass_each(kind, autojump_clock):
+    handled = []
+    sent = WAITING_FOR_THE_MEMBER.get(kind) or UNFINISHED[kind](SIZE) + b"\r\n0\r\n\r\n"
+
+    async def note(request: HTTPRequest) -> HTTPResponse:
+        async def serve(socket: WebSocket) -> None:
+            handled.append(await socket.receive())
+
+        if not request.asks_for_websocket:
+            handled.append(request.body)
+        return HTTPResponse(websocket=serve)
+
+    async with open_clients(handler=note) as clients, trio.open_nursery() as nursery:
+        clients.registry.backlogs.limit = 100 * LIMIT
+        for stream in [await clients.connect(number, sent[:-1]) for number in range(10)]:
+            nursery.start_soon(stream.send_all, sent[-1:])
+        while (before := len(handled)) < 10:
+            await trio.lowlevel.checkpoint()
+            assert len(handled) <= before + 2  # the order of tasks changes between passes
 
 
 async def test_input_is_seen_while_it_waits_in_the_socket():

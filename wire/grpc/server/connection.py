@@ -302,10 +302,11 @@ class Connection:
 
     def _check_input(self) -> None:
         """If one request is unfinished all count, since the others may be waiting for it."""
-        streams, unfinished = self._streams, self._protocol.header_bytes
-        if self._has_requests and any(stream.is_unfinished for stream in streams.by_id.values()):
-            unfinished += streams.admission.buffered_bytes
-        self.backlog.check_input(unfinished, has_input(self._stream), self._now)
+        streams = self._streams.by_id.values() if self._has_requests else ()
+        parts = sum(stream.unfinished_bytes for stream in streams)
+        others = parts and self._streams.admission.buffered_bytes - parts
+        unfinished = parts + self._protocol.header_bytes
+        self.backlog.check_input(unfinished, others, has_input(self._stream), self._now)
 
     def _block(self, task: Callable[..., Awaitable[None]], *arguments: object) -> None:
         """Stop flushing, and leave the stream to a task."""

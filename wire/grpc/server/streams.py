@@ -180,10 +180,10 @@ class Stream:
         raise NotImplementedError
 
     @property
-    def is_unfinished(self) -> bool:
-        """Whether it has a part of a request or message whose rest the client is free to send."""
+    def unfinished_bytes(self) -> int:
+        """The part of a request or message whose rest the client is free to send."""
         can_send = not self.ended and self.h2.inbound_flow_control_window > 0
-        return can_send and self._incomplete_bytes() > 0
+        return self._incomplete_bytes() if can_send else 0
 
     def _incomplete_bytes(self) -> int:
         return self._kept

@@ -16,7 +16,7 @@ from trioetcd.server.api.gateway.json_text import BadJSON, Unfinished
 from trioetcd.server.api.gateway.responses import GatewayStream, StreamedCall, ToJSON, error_json
 from trioetcd.server.api.gateway.routes import Route
 from trioetcd.wire.back_pressure.backlog import Backlogs
-from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.errors import EtcdError, Refused, Status, TooManyRequests
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.websocket import WebSocket
 
@@ -91,8 +91,9 @@ class WebSocketCall:
             elif error is refusal:
                 self._stream.end(refusal)
         self._stream.feed_eof()
-        while await socket.receive() is not None:
-            pass
+        with suppress(TooManyRequests):
+            while await socket.receive() is not None:
+                pass
         everything.cancel()
 
     async def _feed(self, text: bytes | None) -> bool:
