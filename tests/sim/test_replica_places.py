@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from copy import deepcopy
 from dataclasses import replace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
@@ -27,6 +27,7 @@ from trioetcd.actors.backend.buckets import MEMBERS_REMOVED
 from trioetcd.actors.cluster import change_checks, join_checks
 from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.cluster.versions import QUOTAS
+from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.disk import Space
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.healing.origins import Origins
@@ -34,6 +35,7 @@ from trioetcd.server.node import join_request
 from trioetcd.server.node.node import StartError
 from trioetcd.server.node.storage import departure
 from trioetcd.server.node.storage.log_damage import Paths
+from trioetcd.server.peer import catch_up
 from trioetcd.server.peer.protocol import STANDING, Introduction
 from trioetcd.testing.trace import TraceLog
 from trioetcd.wire.errors import EtcdError, OtherHistory, Status
@@ -346,6 +348,78 @@ def test_an_embedded_replica_stops_and_does_not_start_when_its_voter_is_set_back
             async with embedded(cluster, "app", disk=disk):
                 pass
         assert disk.list(Paths.of(settings_of(cluster, "app")).wal)
+
+    run_scenario(play, members=1)
+
+
+@pytest.mark.parametrize("snapshot", ["own", "received"])
+def test_a_replica_whose_log_ends_with_a_snapshot_is_compared_too(snapshot):
+    async def play(cluster: Cluster) -> None:
+        retention = Retention(snapshot_count=1, catchup_entries=0)
+        [replica] = await replicas(cluster, "r1", retention=retention)
+        old, [voter] = await copies(cluster), cluster.voters
+        if snapshot == "received":
+            cluster.network.cut(["r1"], ["m1"])
+        await put(cluster, 30 if snapshot == "received" else 1)
+        await trio.sleep(3)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(catch_up, "MIN_ENTRIES", 0)
+            patch.setattr(catch_up, "ENTRY_BYTES", 1 << 30)
+            cluster.network.heal()
+            await trio.sleep(3)
+        log = replica.node.parts.core.log
+        assert log.offset == log.last_index == voter.node.parts.core.log.last_index
+        await kill(replica)
+        await set_back(cluster, old, 40 if snapshot == "received" else 5)
+        assert "lacks writes" in await outcome(replica)
+
+    run_scenario(play, members=1, retention=SHORT_LOG)
+
+
+def test_a_replica_keeps_its_data_if_only_a_healed_voter_cannot_tell():
+    async def play(cluster: Cluster) -> None:
+        old, disk, first = await copies(cluster), MemoryDisk(), cluster.voters[0]
+        async with embedded(cluster, "app", disk=disk):
+            pass
+        await set_back(cluster, old, 20)
+        async with embedded(cluster, "app", 7001):
+            pass  # it has the same id, and leaves
+        healed = min(cluster.voters, key=lambda voter: voter.node.member_id)
+        for voter in {first, healed}:
+            voter.node.parts.peer_filter._digests.differs = AsyncMock(return_value=False)
+        with pytest.raises(StartError, match="lacks writes"), trio.fail_after(30):
+            async with embedded(cluster, "app", disk=disk):
+                pass
+
+    run_scenario(play)
+
+
+def test_a_replica_serves_nothing_after_three_voters_were_forced_to_one():
+    async def play(cluster: Cluster) -> None:
+        [replica], survivor = await replicas(cluster, "r1"), cluster.voters[0]
+        for voter in cluster.voters:
+            await kill(voter)
+        cluster.observer._members = []
+        survivor.settings = replace(survivor.settings, force_new_cluster=True)
+        assert await outcome(survivor) == ""
+        await trio.sleep(replica.settings.request_timeout + 1)
+        assert replica.node.parts.gate.refusal is OtherHistory
+
+    run_scenario(play)
+
+
+def test_a_replica_finds_a_sole_voter_that_has_moved_during_its_absence():
+    async def play(cluster: Cluster) -> None:
+        [replica], [voter] = await replicas(cluster, "r1"), cluster.voters
+        await kill(replica)
+        async with library(cluster, voter) as client:
+            await client.cluster.update(voter.node.member_id, "http://m1:7000")
+        await kill(voter)
+        voter.settings = replace(voter.settings, peer_urls=("http://m1:7000",))
+        assert await outcome(voter) == ""
+        assert await outcome(replica) == ""
+        async with library(cluster, replica) as client:
+            await client.put("a", "")
 
     run_scenario(play, members=1)
 

@@ -147,6 +147,9 @@ class OpenFilter:
     async def admit(self, caller: object) -> Callable[[], None]:
         return lambda: None
 
+    async def note_snapshot(self, sender: object) -> None:
+        pass
+
 
 class FakeMembers:
     def __init__(self) -> None:

@@ -26,6 +26,7 @@ class Identity:
     origin: Origin = field(default_factory=Origin)
     # For each member that was healed: a process of its name with a lower commit index is outdated.
     healed_at: dict[NodeID, int] = field(default_factory=dict)
+    snapshot_request: tuple[int, int] = (0, 0)  # see `RequestDigests.note_snapshot`
 
     def encode(self) -> bytes:
         """A line of JSON, and a line with its CRC-32C."""
@@ -34,6 +35,7 @@ class Identity:
             "cluster": self.cluster_id,
             "origin": self.origin,
             "healed_at": sorted(self.healed_at.items()),
+            "snapshot_request": self.snapshot_request,
         }
         text = json.dumps(fields).encode()
         return b"%b\n%08x\n" % (text, google_crc32c.value(text))
@@ -46,7 +48,8 @@ def read_identity(disk: Disk, path: str) -> Identity | None:
         if int(checksum, 16) == google_crc32c.value(text):
             fields = json.loads(text)
             origin, healed_at = Origin(*fields["origin"]), dict(fields["healed_at"])
-            return Identity(fields["member"], fields["cluster"], origin, healed_at)
+            index, digest = fields.get("snapshot_request", (0, 0))
+            return Identity(fields["member"], fields["cluster"], origin, healed_at, (index, digest))
     return None
 
 

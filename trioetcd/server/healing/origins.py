@@ -147,12 +147,16 @@ class Origins:
         is_sole = len(self._membership.without_replicas) == 1
         others = sorted(self.foreign if is_sole else voters & self.foreign.keys())
         reason = ""
-        if others and 2 * len(others) >= len(voters):
+        # A cluster that was forced or restored may have kept only one of a replica's voters.
+        silence = trio.current_time() - self._raft.status.leader_heard_at
+        is_disowned = _DISOWNED in self.foreign.values()
+        is_alone = is_disowned and silence > self._links.timeouts.request
+        if is_alone or (others and 2 * len(others) >= len(voters)):
             reason = (
                 f"its data have another history than those of {_show(others)}: they were founded "
                 "or restored apart; this member keeps its data, and serves nothing"
             )
-            if _DISOWNED in self.foreign.values():
+            if is_disowned:
                 reason = ForeignReplica.text
             self._gate.close_streams(OtherHistory)
         self._gate.set_damage(reason, OtherHistory)

@@ -74,10 +74,8 @@ class PeerFilter:
         token = core.abstainer.token if core.abstainer else 0
         is_replica = has_replica_mark(core.id) and not core.configuration.is_voter(core.id)
         origin, commit = self._origins.own, core.log.committed
-        own = Standing(
-            origin, commit, core.leader, token, self._healed_at, is_replica, self._is_in_memory
-        )
-        return own._replace(last_request=self._digests.last()) if is_replica else own
+        kind, last = (is_replica, self._is_in_memory), self._digests.last()
+        return Standing(origin, commit, core.leader, token, self._healed_at, *kind, last)
 
     async def report_standing(self, request: bytes) -> bytes:
         """The RPC `STANDING`."""
@@ -119,7 +117,7 @@ class PeerFilter:
         if theirs is not None:
             await self._require_origin(caller, theirs)
             await self.note_healed(theirs.healed_at)
-            self._require_checked_by(sender)
+            self._require_checked_by(caller)
 
         def check() -> None:
             if core.abstainer is not None or (theirs is not None and theirs.token):
@@ -129,12 +127,16 @@ class PeerFilter:
 
         return check
 
-    def _require_checked_by(self, voter: NodeID) -> None:
+    async def note_snapshot(self, sender: Introduction) -> None:
+        if sender.standing:
+            await self._digests.note_snapshot(Standing.decode(sender.standing).last_request)
+
+    def _require_checked_by(self, voter: Introduction) -> None:
         """A replica with entries listens only to a voter that has accepted its stream."""
         own = self.standing()
-        is_checked = self._links.active_since(voter) is not None
+        is_checked = self._links.active_since(voter.sender) is not None
         if own.is_replica and own.commit and not (own.token or is_checked):
-            self._links.retry()
+            self._links.try_urls(voter.sender, voter.urls)  # it may have moved meanwhile
             raise Refused(Status.UNAVAILABLE, _UNCHECKED)
 
     async def _require_origin(self, caller: Introduction, theirs: Standing) -> None:

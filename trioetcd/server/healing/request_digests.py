@@ -18,21 +18,38 @@ from trioetcd.actors.raft.core.log import Log
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.segments import LogCorrupt
 from trioetcd.actors.wal.tail import committed_entries
+from trioetcd.server.healing.identity import IdentityFile
 
 
 class RequestDigests:
-    def __init__(self, log: Log, disk: Disk, directory: str, worker: Worker) -> None:
+    """A request is named by its index and its digest; zeros stand for none."""
+
+    def __init__(
+        self, log: Log, file: IdentityFile, disk: Disk, directory: str, worker: Worker
+    ) -> None:
+        """Reads from the disk if the log ends with a snapshot."""
         self._log = log
+        self._file = file
         self._worker = worker
         # A replica that is refused calls again and again.
         self._on_disk = lru_cache(MAX_REPLICAS)(partial(_read_digest, disk, directory))
+        self._last = 0, 0
+        if self.last()[0] < log.offset and (found := self._on_disk(log.offset)):
+            self._last = log.offset, found
 
     def last(self) -> tuple[int, int]:
-        """The index and digest of the last committed request; zeros if none is in memory."""
-        for index in range(self._log.committed, self._log.offset, -1):
+        """The last committed request that is known."""
+        log, received = self._log, self._file.identity.snapshot_request
+        for index in range(log.committed, max(log.offset, self._last[0]), -1):
             if data := self._data(index):
-                return index, digest(data)
-        return 0, 0
+                self._last = index, digest(data)
+                break
+        return max(self._last, received) if received[0] <= log.offset else self._last
+
+    async def note_snapshot(self, request: tuple[int, int]) -> None:
+        """Record the last request of a snapshot's sender: the log will have none of its entries."""
+        self._file.identity.snapshot_request = request
+        await self._file.save()
 
     async def differs(self, index: int, theirs: int) -> bool:
         """Whether this log has another entry at `index`; False if it has dropped that entry."""

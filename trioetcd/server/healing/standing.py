@@ -26,7 +26,7 @@ class Standing(NamedTuple):
     healed_at: dict[NodeID, int]  # see `Identity`
     is_replica: bool = False  # the receiver may not list it
     is_in_memory: bool = False  # it has no data directory
-    last_request: tuple[int, int] = (0, 0)  # of a replica; see `RequestDigests.last`
+    last_request: tuple[int, int] = (0, 0)  # see `RequestDigests.last`
 
     def encode(self) -> bytes:
         fields = self._asdict() | {"healed_at": list(self.healed_at.items())}

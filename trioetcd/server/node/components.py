@@ -347,7 +347,7 @@ class Components:
             core,
             self.membership,
             links,
-            RequestDigests(core.log, self.disk, self.log.directory, self.backend_worker),
+            RequestDigests(core.log, file, self.disk, self.log.directory, self.backend_worker),
             self.reads.current,
             is_in_memory=not settings.data_dir,
         )

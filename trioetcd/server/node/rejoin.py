@@ -14,6 +14,7 @@ import trio
 
 from trioetcd.actors.cluster.join_checks import share_url
 from trioetcd.client.client import Client
+from trioetcd.client.cluster import Member
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.join import PUBLISH_RETRY, finds_leader, with_members_to_join
@@ -65,13 +66,15 @@ async def _vacate(parts: Components, settings: NodeSettings, seams: Seams, log: 
         try:
             members = await client.cluster.members()
             own = next((one for one in members if one.id == parts.member_id), None)
-            voters = {url: one.id for one in members if not one.is_learner for url in one.peer_urls}
             if own and not own.is_replica:
                 return False  # it was promoted
-            if not await _is_confirmed(parts, seams, voters, is_listed=own is not None):
+            verdicts = await _ask_voters(parts, seams, members)
+            stays = own and share_url(own.peer_urls, settings.peer_urls)
+            if not verdicts or (stays and Verdict.ACCEPTED in verdicts):
                 return False
-            if own and share_url(own.peer_urls, settings.peer_urls):
-                return False
+            # One denial counts: a voter that was healed or has dropped its log cannot tell.
+            if Verdict.FOREIGN in verdicts or not (own or Verdict.REMOVED in verdicts):
+                raise _refusal(settings, "lacks writes of this replica")
             await _require_fit_to_join(parts, client, settings, seams)
             if own:
                 await client.cluster.remove(own.id)
@@ -82,29 +85,22 @@ async def _vacate(parts: Components, settings: NodeSettings, seams: Seams, log: 
     return True
 
 
-async def _is_confirmed(
-    parts: Components, seams: Seams, voters: dict[str, int], *, is_listed: bool
-) -> bool:
-    """Whether a voter has this replica's writes, and knows it; False if none responds.
-
-    `voters` are ids by peer URL.
-
-    Raises:
-        CannotJoin: those that respond deny it.
-    """
+async def _ask_voters(parts: Components, seams: Seams, members: list[Member]) -> set[Verdict]:
+    """The verdicts of those that respond, on this replica's data."""
     standing, seconds = parts.peer_filter.standing().encode(), parts.links.timeouts.connect
-    is_denied = False
-    for url, voter in voters.items():
+    verdicts: set[Verdict] = set()
+
+    async def ask(voter: int, url: str) -> None:
         caller = Introduction(parts.cluster_id, parts.member_id, voter, standing=standing)
-        found = await ask_about_replica(
-            seams.network, seams.peer_tls, seams.rng, url, caller, seconds
-        )
-        if found is Verdict.REMOVED or (found is Verdict.ACCEPTED and is_listed):
-            return True
-        is_denied |= found is not None
-    if is_denied:
-        raise _refusal(parts.settings, f"at {','.join(voters)} lacks writes of this replica")
-    return False
+        dialing = seams.network, seams.peer_tls, seams.rng
+        if verdict := await ask_about_replica(*dialing, url, caller, seconds):
+            verdicts.add(verdict)
+
+    async with trio.open_nursery() as nursery:
+        for member in members:
+            for url in () if member.is_learner else member.peer_urls:
+                nursery.start_soon(ask, member.id, url)
+    return verdicts
 
 
 async def _require_fit_to_join(
@@ -121,6 +117,7 @@ async def _require_fit_to_join(
 
 def _refusal(settings: NodeSettings, finding: str) -> CannotJoin:
     return CannotJoin(
-        f"the cluster {finding}: it was restored, forced, set back or founded again, or is another "
-        f"one; to join it, delete the data directory {settings.data_dir}"
+        f"the cluster at {','.join(settings.join)} {finding}: it was restored, forced, set back or "
+        "founded again, or is another one; to join it, delete the data directory "
+        f"{settings.data_dir}"
     )

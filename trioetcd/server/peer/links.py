@@ -53,6 +53,7 @@ class Links:
         self._links: dict[NodeID, AnyLink] = {}
         self._wanted: dict[NodeID, tuple[str, ...]] = {}
         self._callers: dict[NodeID, tuple[str, ...]] = {}
+        self._other_urls: dict[NodeID, tuple[str, ...]] = {}  # see `try_urls`
         self._changed = trio.Event()
         self._logged_etcd: list[NodeID] = []  # in the last log line about etcd members
 
@@ -85,6 +86,12 @@ class Links:
         ):
             self._callers[peer] = tuple(urls)
             self._changed.set()
+
+    def try_urls(self, peer: NodeID, urls: tuple[str, ...]) -> None:
+        """Call a member again at once, also at these URLs, which the membership may lack."""
+        self._other_urls[peer] = urls
+        self._changed.set()
+        self.retry()
 
     def note_kind(self, peer: NodeID, *, etcd_release: str) -> None:
         """Record a member's release of etcd, empty for trioetcd; a change replaces its link."""
@@ -188,6 +195,9 @@ class Links:
         self._changed = trio.Event()
         self._log_etcd_members()
         wanted = {**self._callers, **self._wanted}
+        self._other_urls = {peer: urls for peer, urls in self._other_urls.items() if peer in wanted}
+        for peer, urls in self._other_urls.items():
+            wanted[peer] += tuple(url for url in urls if url not in wanted[peer])
         log, known = self._settings.log, dict(self._links)
         for peer, link in known.items():
             if peer not in wanted:

@@ -71,6 +71,10 @@ class Filter(Protocol):
         """Wait until a stream may begin, and return the check for each batch of messages."""
         ...
 
+    async def note_snapshot(self, sender: Introduction) -> None:
+        """A snapshot of this member has arrived, and is about to be installed."""
+        ...
+
 
 class PeerService:
     def __init__(
@@ -213,6 +217,7 @@ class PeerService:
             remote_snapshot_sender_id=sender,
             incoming_snapshot_index=index,
         )
+        await self._filter.note_snapshot(caller)
         if message.to != self._own or not self._raft.step((message,)):
             raise Refused(Status.UNAVAILABLE, "raft did not accept the snapshot")
         await stream.send(b"")
