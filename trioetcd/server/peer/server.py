@@ -208,6 +208,7 @@ class PeerService:
             sender = f"{caller.sender:x}"
             self._log.info("receiving database snapshot", remote_snapshot_sender_id=sender)
             await self._receive(stream, message, self._traffic.of(caller.sender))
+            await self._filter.note_snapshot(caller)
         finally:
             self._is_receiving = False
         assert message.snapshot is not None
@@ -217,7 +218,6 @@ class PeerService:
             remote_snapshot_sender_id=sender,
             incoming_snapshot_index=index,
         )
-        await self._filter.note_snapshot(caller)
         if message.to != self._own or not self._raft.step((message,)):
             raise Refused(Status.UNAVAILABLE, "raft did not accept the snapshot")
         await stream.send(b"")
