@@ -109,12 +109,6 @@ async def open_join_client(settings: NodeSettings, seams: Seams) -> AsyncIterato
         yield client
 
 
-async def _cluster_status(client: Client) -> etcdserverpb.StatusResponse:
-    """The status of any member.  Raises EtcdError."""
-    request = etcdserverpb.StatusRequest()
-    return await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
-
-
 async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> None:
     """Check that this member's disks can hold the cluster's database.  Raises CannotJoin."""
     directory = f"{settings.data_dir or ''}/member"
@@ -124,7 +118,9 @@ async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> No
         raise CannotJoin(f"cannot measure the free disk space: {error}") from error
     if data is None or wal is None:
         return
-    size, keeps_copy = (await _cluster_status(client)).dbSizeInUse, settings.reserve_defrag_space
+    request = etcdserverpb.StatusRequest()
+    status = await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
+    size, keeps_copy = status.dbSizeInUse, settings.reserve_defrag_space
     if lack := lack_of_room_to_join(
         data, wal, size, has_log=has_log(settings, disk), keeps_copy=keeps_copy
     ):

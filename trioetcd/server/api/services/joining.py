@@ -41,13 +41,8 @@ class JoiningService:
         registry.unary("/etcdserverpb.Maintenance/Status", self._status)
 
     async def _status(self, call: UnaryCall) -> bytes:
-        """Only the size, for which a new member needs disk space, and the current revision."""
-        await self._reads.current()
-        header = etcdserverpb.ResponseHeader(
-            revision=self._reads.apply_actor.applier.store.revision
-        )
-        status = etcdserverpb.StatusResponse(header=header, dbSizeInUse=self._size_in_use())
-        return status.SerializeToString()
+        """Only the database's size, for which the new member needs disk space."""
+        return etcdserverpb.StatusResponse(dbSizeInUse=self._size_in_use()).SerializeToString()
 
     async def _list(self, call: UnaryCall) -> bytes:
         if parse(etcdserverpb.MemberListRequest, call).linearizable:
