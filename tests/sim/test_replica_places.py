@@ -30,6 +30,7 @@ from trioetcd.actors.cluster.versions import QUOTAS
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.disk import Space
 from trioetcd.actors.wal.memory_disk import MemoryDisk
+from trioetcd.server.healing import request_digests
 from trioetcd.server.healing.origins import Origins
 from trioetcd.server.node import join_request
 from trioetcd.server.node.node import StartError
@@ -392,6 +393,39 @@ def test_a_replica_keeps_its_data_if_only_a_healed_voter_cannot_tell():
                 pass
 
     run_scenario(play)
+
+
+def test_a_voter_that_cannot_read_its_log_confirms_nothing_until_it_can():
+    async def play(cluster: Cluster) -> None:
+        old, (disk, _) = await copies(cluster), await abandoned(cluster)
+        await set_back(cluster, old, 0)
+        async with embedded(cluster, "app", 7001):
+            pass  # it has the same id, and leaves
+        await put(cluster, 60)
+        with pytest.MonkeyPatch.context() as patch, trio.move_on_after(15):
+            patch.setattr(request_digests, "committed_entries", Mock(side_effect=OSError("EIO")))
+            async with embedded(cluster, "app", disk=disk):
+                pytest.fail("it has given up its data")
+        with pytest.raises(StartError, match="lacks writes"), trio.fail_after(30):
+            async with embedded(cluster, "app", disk=disk):
+                pass
+
+    run_scenario(play, members=1, retention=SHORT_LOG)
+
+
+def test_a_replica_does_not_remove_another_that_has_its_id_if_no_voter_can_tell():
+    async def play(cluster: Cluster) -> None:
+        old, (disk, own) = await copies(cluster), await abandoned(cluster)
+        await set_back(cluster, old, 20)
+        [other] = await replicas(cluster, "r1")
+        assert other.node.member_id == own
+        cluster.voters[0].node.parts.peer_filter._digests.differs = AsyncMock(return_value=False)
+        with pytest.raises(StartError, match="lacks writes"), trio.fail_after(30):
+            async with embedded(cluster, "app", disk=disk):
+                pass
+        assert await roles(cluster) == ["m1", "r1*"]
+
+    run_scenario(play, members=1)
 
 
 def test_a_replica_serves_nothing_after_three_voters_were_forced_to_one():

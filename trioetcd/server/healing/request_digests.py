@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import closing, suppress
 from functools import lru_cache, partial
 
+import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.cluster.change_checks import MAX_REPLICAS
@@ -19,6 +20,10 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.segments import LogCorrupt
 from trioetcd.actors.wal.tail import committed_entries
 from trioetcd.server.healing.identity import IdentityFile
+from trioetcd.wire.errors import Refused, Status
+
+REREAD_SECONDS = 1.0  # at least, until a replica's next call reads an unreadable log again
+_UNREADABLE = (LogCorrupt, DecodeError, OSError)
 
 
 class RequestDigests:
@@ -34,8 +39,9 @@ class RequestDigests:
         # A replica that is refused calls again and again.
         self._on_disk = lru_cache(MAX_REPLICAS)(partial(_read_digest, disk, directory))
         self._last = 0, 0
-        if self.last()[0] < log.offset and (found := self._on_disk(log.offset)):
-            self._last = log.offset, found
+        with suppress(*_UNREADABLE):  # recovery has read all that this member needs to run
+            if self.last()[0] < log.offset and (found := self._on_disk(log.offset)):
+                self._last = log.offset, found
 
     def last(self) -> tuple[int, int]:
         """The last committed request that is known."""
@@ -52,22 +58,30 @@ class RequestDigests:
         await self._file.save()
 
     async def differs(self, index: int, theirs: int) -> bool:
-        """Whether this log has another entry at `index`; False if it has dropped that entry."""
+        """Whether this log has another entry at `index`; False if it has dropped that entry.
+
+        Raises:
+            Refused: the log on disk cannot be read.
+        """
         if index > self._log.last_index:
             return True
         if index > self._log.offset:
             return digest(self._data(index)) != theirs
-        return index > 0 and await self._worker.run(self._on_disk, index) not in (None, theirs)
+        try:
+            return index > 0 and await self._worker.run(self._on_disk, index) not in (None, theirs)
+        except _UNREADABLE as error:
+            await trio.sleep(REREAD_SECONDS)
+            why = f"this member cannot read its log to compare the replica's ({error})"
+            raise Refused(
+                Status.UNAVAILABLE, f"{why}; a replica without data needs no comparison"
+            ) from error
 
     def _data(self, index: int) -> bytes:
         return self._log.slice(index, index, 0, 1)[0].data
 
 
 def _read_digest(disk: Disk, directory: str, index: int) -> int | None:
-    with (
-        suppress(LogCorrupt, DecodeError, OSError),  # the replica then needs a snapshot anyway
-        closing(committed_entries(disk, directory, index, 0, 0)) as slices,
-    ):
+    with closing(committed_entries(disk, directory, index, 0, 0)) as slices:
         for first, *_ in filter(None, slices):
             return digest(first.data) if first.index == index else None
     return None

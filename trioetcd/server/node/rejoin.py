@@ -72,12 +72,13 @@ async def _vacate(parts: Components, settings: NodeSettings, seams: Seams, log: 
             stays = own and share_url(own.peer_urls, settings.peer_urls)
             if not verdicts or (stays and Verdict.ACCEPTED in verdicts):
                 return False
+            is_listed = own is not None and own.name == settings.name  # else its id is another's
             # One denial counts: a voter that was healed or has dropped its log cannot tell.
-            if Verdict.FOREIGN in verdicts or not (own or Verdict.REMOVED in verdicts):
+            if Verdict.FOREIGN in verdicts or not (is_listed or Verdict.REMOVED in verdicts):
                 raise _refusal(settings, "lacks writes of this replica")
             await _require_fit_to_join(parts, client, settings, seams)
-            if own:
-                await client.cluster.remove(own.id)
+            if is_listed:
+                await client.cluster.remove(parts.member_id)
         except EtcdError as error:
             raise_if_not_root(error)
             log.warning("waiting for most voters, to check this replica's place", error=str(error))
