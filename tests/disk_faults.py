@@ -9,7 +9,7 @@ import platform
 import struct
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -39,9 +39,21 @@ class FailingCall:
             self.failed = name
             raise OSError(self._number, os.strerror(self._number))
 
+    def _is_elsewhere(self, target: object) -> bool:
+        """Whether a path or descriptor is outside `root`, where other threads may be writing."""
+        if isinstance(target, str | Path):
+            return not Path(target).is_relative_to(self._root)
+        if not isinstance(target, int) or target in self._descriptors:
+            return False
+        for path in (self._root, *self._root.rglob("*")):
+            with suppress(FileNotFoundError):
+                if os.path.samestat(os.fstat(target), path.stat()):
+                    return False
+        return True
+
     def _wrapped(self, name: str, function: Callable) -> Callable:
         def call(target, *arguments, **keywords):
-            if isinstance(target, str | Path) and not Path(target).is_relative_to(self._root):
+            if self._is_elsewhere(target):
                 return function(target, *arguments, **keywords)
             if name == "close":  # it releases the descriptor even if it fails
                 function(target)

@@ -56,7 +56,6 @@ from trioetcd.cli import log_output
 from trioetcd.cli.util.main import util
 from trioetcd.client.maintenance import SnapshotChunks, save
 from trioetcd.server.audit import AuditFile
-from trioetcd.server.healing import origins
 from trioetcd.wire.errors import EtcdError, Refused
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support import durable_files
@@ -470,20 +469,30 @@ def test_errors_inside_lmdb_fail_the_operation_and_keep_the_data(run, kind, numb
 
 
 @pytest.mark.parametrize("call", ["msync", "fsync", "replace"])
-async def test_a_member_refuses_a_failed_defragmentation_and_keeps_serving(
-    call, tmp_path, monkeypatch
-):
-    monkeypatch.setattr(origins, "LOOK_SECONDS", 1000)  # or saving the origin may meet the failure
+async def test_a_member_refuses_a_failed_defragmentation_and_keeps_serving(call, tmp_path):
+    database = tmp_path / "member/snap"  # the log and the identity are written in the background
     async with open_node(NodeSettings(data_dir=tmp_path)) as node, node.client() as client:
         await client.put("key", bytes(200_000))
         with (
-            FailingCall(tmp_path, call, errno.EIO).installed(),
+            FailingCall(database, call, errno.EIO).installed(),
             pytest.raises(EtcdError, match="Input/output"),
         ):
             await client.maintenance.defragment()
         await client.put("after", "value")
     assert [path.name for path in tmp_path.rglob("*.defrag*")] == []
-    assert len(database_rows(tmp_path / "member/snap")) == 2
+    assert len(database_rows(database)) == 2
+
+
+@pytest.mark.parametrize("call", ["open", "pwrite", "fsync", "replace"])
+def test_a_planted_failure_spares_files_elsewhere(call, tmp_path):
+    inside, outside = tmp_path / "inside", tmp_path / "outside"
+    files = [("file", b"data", 0o600)]
+    for folder in (inside, outside):
+        folder.mkdir()
+    with FailingCall(inside, call, errno.EIO).installed():
+        durable_files.write_files(outside, files)
+        with pytest.raises(OSError, match="Input/output"):
+            durable_files.write_files(inside, files)
 
 
 def test_short_writes_are_continued(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
