@@ -35,6 +35,9 @@ FIRST_RELEASE = {  # of the RPCs that etcd 3.4 does not have
     "Health/List": "3.6.0",
     "KV/RangeStream": "3.7.0",
 }
+# An older etcd responds to one before its raft has noted that it is applied, and as leader drops
+# another that follows at once (fixed in etcd by `raftAdvancedC`).  A write goes between them.
+MEMBER_CHANGES = {f"Cluster/Member{verb}" for verb in ("Add", "Promote", "Update", "Remove")}
 CALL_SECONDS = 20.0
 NUMBERS = count(1)
 
@@ -58,6 +61,8 @@ class Caller:
         self.called.add(rpc_name)
         if self.runs_etcd_before(FIRST_RELEASE.get(rpc_name, "3.4.0")):
             return None
+        if rpc_name in MEMBER_CHANGES:
+            await self("KV/Put", key=b"between two changes")
         rpc = RPC_BY_NAME[rpc_name]
         request, response = message_types(rpc.path)
         metadata = ((b"token", self.token.encode()),) if self.token else ()
