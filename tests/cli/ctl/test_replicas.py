@@ -10,12 +10,18 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import URL, Terminal
-from tests.cli.ctl.test_diagnosis import GOOD, NOW, cluster, member
+from tests.cli.ctl.test_diagnosis import GOOD, NOW, cluster, member, said_of
 from trioetcd import NodeSettings, open_node
 from trioetcd.cli.ctl.doctor.diagnosis import diagnose
 from trioetcd.cli.ctl.doctor.findings import Severity, grouped
-from trioetcd.wire.errors import MemberDamaged
+from trioetcd.wire.errors import LogIncomplete, MemberDamaged, MemberDiskFull, OtherHistory
 from trioetcd.wire.net.memory_network import MemoryNetwork
+
+LATE = GOOD + "trioetcd_replica_lag_seconds 9\n"
+
+
+def failing(number: int, error: str):
+    return replace(member(number), status=None, error=error)
 
 
 @pytest.mark.parametrize(
@@ -23,9 +29,14 @@ from trioetcd.wire.net.memory_network import MemoryNetwork
     [
         (member(4), None),
         (replace(member(4), lag=6000), "is behind"),
-        (member(4, GOOD + "trioetcd_replica_lag_seconds 9"), "is behind"),
+        (member(4, LATE), "is behind"),
         (member(4, leader=0), "is cut off"),
-        (replace(member(4), status=None, error=MemberDamaged.text), "does not answer"),
+        (failing(4, "refused"), "does not answer"),
+        (failing(4, MemberDamaged.text), "is damaged"),
+        (failing(4, LogIncomplete.text), "is damaged"),
+        (failing(4, OtherHistory.text), "has writes that the cluster lacks"),
+        (failing(4, MemberDiskFull.text), "is short of disk space"),
+        (member(4, LATE + "trioetcd_disk_aside 1"), "is short of disk space"),
         (replace(member(4), hash=(78, 500, 3)), "has other data than the voters"),
         (replace(member(4), hash=(78, 400, 3)), None),
     ],
@@ -37,10 +48,47 @@ def test_the_trouble_of_a_replica_is_one_warning(replica, words):
 
 
 def test_the_same_trouble_of_two_replicas_is_one_sentence():
-    down = [replace(member(number), status=None, error="refused") for number in (4, 5)]
+    down = [failing(number, "refused") for number in (4, 5)]
     [found] = grouped(diagnose(replace(cluster(), replicas=down), [], NOW))
     assert found.what == "the replicas m4, m5 do not answer"
     assert [line.split()[2] for line in found.fix[::2]] == ["m4", "m5"]
+
+
+def test_without_a_leader_replicas_are_copies_to_keep():
+    voters = [failing(number, "refused") for number in (1, 2, 3)]
+    replicas = [member(4, LATE, leader=0), failing(5, "refused")]
+    said = said_of(replace(cluster(*voters), replicas=replicas))
+    assert re.search("the replica m4 knows of no leader .* keep its data", said)
+    assert "the replica m5 does not answer" in said
+    assert "is behind" not in said
+    assert "member remove" not in said
+
+
+async def test_a_replica_that_a_new_cluster_has_left_behind_is_reported(autojump_clock):
+    network = MemoryNetwork()
+    terminal = Terminal(network)
+    new, left = "http://127.0.0.1:7011", "http://127.0.0.1:7012"
+    replica = NodeSettings(
+        name="left", peer_urls=("http://127.0.0.1:7002",), join=(URL,), replica=True
+    )
+
+    async def run(settings: NodeSettings, url: str, task_status):
+        with trio.CancelScope() as scope:
+            async with open_node(settings, network=network, listen=[url]):
+                task_status.started(scope)
+                await trio.sleep_forever()
+
+    async with trio.open_nursery() as nursery:
+        old = await nursery.start(run, NodeSettings(name="old", joinable=True), URL)
+        await nursery.start(run, replica, left)
+        old.cancel()
+        await trio.sleep(10)
+        await nursery.start(run, NodeSettings(name="new"), new)
+        for endpoints in [(new, left), (left, new)] * 3:
+            done = await terminal.run("doctor", "--endpoints", ",".join(endpoints))
+            assert done.out.startswith("1 of 1 members answer\n")
+            assert f"warning: {left} is not in this cluster" in done.out
+        nursery.cancel_scope.cancel()
 
 
 async def test_replicas_with_and_without_a_client_port_are_shown_with_their_lag(autojump_clock):

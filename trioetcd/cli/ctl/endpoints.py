@@ -6,6 +6,7 @@ Source: etcd etcdctl/ctlv3/command/global.go (endpointsFromFlagValue), client/pk
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TypeVar
 
 from trioetcd.cli.console import Console
@@ -84,13 +85,16 @@ async def chosen_endpoints(invocation: Invocation) -> list[str]:
         raise CommandFailed(text) from error
 
 
-async def members(session: Session, *, agreed: bool = True) -> list[etcdserverpb.Member]:
+async def members(
+    session: Session, *, agreed: bool = True, endpoint: str = ""
+) -> list[etcdserverpb.Member]:
     """The members: linearizable, or as one member knows them, which needs no quorum.
 
     Raises:
         EtcdError, CommandFailed
     """
-    answer = await session.call(
+    call = partial(session.call_at, endpoint) if endpoint else session.call
+    answer = await call(
         "/etcdserverpb.Cluster/MemberList",
         etcdserverpb.MemberListRequest(linearizable=agreed),
         etcdserverpb.MemberListResponse,

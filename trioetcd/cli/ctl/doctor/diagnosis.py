@@ -332,6 +332,19 @@ def _membership(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
+def _outsiders(facts: ClusterFacts) -> Iterator[Finding]:
+    for endpoint in facts.outsiders:
+        yield Finding.about(
+            Severity.WARNING,
+            ("", endpoint, " is not in this cluster"),
+            "it answers, and the member list lacks it",
+            (
+                "# it is of another cluster, or a restore or --force-new-cluster left it behind",
+                "# take it out of the clients' endpoints; keep its data, which may be newer",
+            ),
+        )
+
+
 def _leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
     """Report members that have seen many changes of leader since they started."""
     for one, _ in answering_members(facts):
@@ -514,6 +527,7 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     _clocks,
     _missing_hashes,
     _membership,
+    _outsiders,
     _leader_changes,
     long_steps,
     _throttled,

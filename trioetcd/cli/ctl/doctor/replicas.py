@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from trioetcd.cli.ctl.doctor.disk_space import FULL_DISK, is_aside, is_repairing
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.wire.errors import OtherHistory
 
 BEHIND_ENTRIES, BEHIND_SECONDS = 5_000, 2.0
+_OLD_DATA = "# it serves old data to serializable reads"
+_LAST_COPY = "# keep its data, in case the voters are lost; see docs/operate/replicas.md"
 
 
 def findings(facts: ClusterFacts) -> Iterator[Finding]:
@@ -22,12 +26,25 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
     """What is wrong, the evidence, and the lines of the fix; empty if all is well."""
     seconds = one.metrics.number("trioetcd_replica_lag_seconds") if one.metrics else 0.0
     lag = lag_of(one) + (f", {seconds:.1f} s" if seconds else "")
+    if is_aside(one):
+        return "is short of disk space", lag, FULL_DISK, "# it catches up by itself with space"
+    if is_repairing(one):
+        return "is damaged", one.error, "# it repairs itself; check its disk: dmesg, smartctl"
+    if one.error == OtherHistory.text:
+        fix_history = "# save what you need (trioetcd util salvage), and start it without data"
+        return "has writes that the cluster lacks", one.error, fix_history
     if one.error:
         remove = f"#   trioetcd ctl member remove {one.member_id:x}"
         fix = f"# start {name_of(one)} again; if it is gone for good:", remove
-        return "does not answer", f"{one.error}, {lag}", *fix
-    if one.status is not None and not one.status.leader and facts.has_leader:
-        return "is cut off", lag, "# it serves old data to serializable reads: look at its network"
+        return (
+            "does not answer",
+            f"{one.error}, {lag}",
+            *(fix if facts.has_leader else [_LAST_COPY]),
+        )
+    if one.status is not None and not one.status.leader:
+        if facts.has_leader:
+            return "is cut off", lag, f"{_OLD_DATA}: look at its network"
+        return "knows of no leader", lag, _OLD_DATA, _LAST_COPY
     if (one.lag or 0) > BEHIND_ENTRIES or seconds > BEHIND_SECONDS:
         return "is behind", lag, "# if it gets no better, look at its disk and its network"
     own = one.hash or (0, 0, 0)

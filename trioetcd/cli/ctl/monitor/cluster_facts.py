@@ -22,6 +22,8 @@ PROBE_KEY = b"\0trioetcd ctl: nobody's key"
 GO = "etcd_server_go_version"  # a metric that only etcd has
 ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
+Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first to answer first
+
 
 @dataclass
 class MemberFacts:
@@ -71,6 +73,7 @@ class ClusterFacts:
     largest_prefixes: list[str] = field(default_factory=list)
     # Apart from the members, since the cluster depends on none.  One may have no `endpoint`.
     replicas: list[MemberFacts] = field(default_factory=list)
+    outsiders: list[str] = field(default_factory=list)  # endpoints that answer, and are not listed
 
     @property
     def has_leader(self) -> bool:
@@ -127,7 +130,12 @@ async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFact
     except (EtcdError, CommandFailed) as error:
         facts.list_error = reason_of(error)
         return [MemberFacts(endpoint) for endpoint in session.endpoints]
-    named, apart = await _named(session, facts)
+    statuses, apart = await _named(session, facts)
+    if len(statuses) > 1:
+        with suppress(EtcdError, CommandFailed):  # the first list has to do then
+            listed = await members(session, agreed=False, endpoint=_most_current(statuses))
+    named = {status.header.member_id: endpoint for endpoint, status in reversed(statuses.items())}
+    facts.outsiders = sorted(named[one] for one in named.keys() - {one.ID for one in listed})
     places = []
     for member in listed:
         if Member.from_message(member).is_replica:
@@ -146,20 +154,29 @@ async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFact
     return places + [MemberFacts(one) for one in apart if session.access.url(one) not in urls]
 
 
-async def _named(session: Session, facts: ClusterFacts) -> tuple[dict[int, str], list[str]]:
-    """Which member answers at each endpoint of the flags, whatever URLs it advertises.
+def _most_current(statuses: Statuses) -> str:
+    """The endpoint to believe: one that a restore has left behind still lists the old members."""
+
+    def rank(endpoint: str) -> tuple[int, ...]:
+        status = statuses[endpoint]
+        return bool(status.leader), status.raftTerm, not status.isLearner, status.raftAppliedIndex
+
+    return max(sorted(statuses), key=rank)
+
+
+async def _named(session: Session, facts: ClusterFacts) -> tuple[Statuses, list[str]]:
+    """The status at each endpoint of the flags, whatever URLs its member advertises.
 
     Also returns the endpoints of another history, whose URLs the members may never have known.
     """
-    found: dict[int, str] = {}
+    found: Statuses = {}
     apart: list[str] = []
 
     async def ask(endpoint: str) -> None:
         if await _unreachable_reason(session, endpoint, facts):
             return
         try:
-            status = await status_of(session, endpoint)
-            found.setdefault(status.header.member_id, endpoint)
+            found[endpoint] = await status_of(session, endpoint)
         except (EtcdError, CommandFailed) as error:
             if reason_of(error) == OtherHistory.text:
                 apart.append(endpoint)
