@@ -70,7 +70,9 @@ class Services:
             self.auth,
             self.cluster,
             self.maintenance,
-            SnapshotService(parts.backend, parts.clients, parts.log_to),
+            SnapshotService(
+                parts.backend, parts.clients, parts.disk_space.fits_next_to_reserve, parts.log_to
+            ),
             DowngradeService(
                 parts.membership, parts.links, parts.proposals, parts.reads, parts.headers
             ),

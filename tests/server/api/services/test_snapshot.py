@@ -13,9 +13,17 @@ from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import MemorySnapshot
-from trioetcd.server.api.services.snapshot import BLOB_BYTES, PARALLEL, PATH, STALL_SECONDS
+from trioetcd.actors.wal.disk import Space
+from trioetcd.server.api.services.snapshot import (
+    BLOB_BYTES,
+    PARALLEL,
+    PARALLEL_WITHOUT_SPACE,
+    PATH,
+    STALL_SECONDS,
+)
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
+from trioetcd.server.node.storage.disk_policy import Usage
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
@@ -112,11 +120,18 @@ class Counted(trio.abc.Instrument):
         self.most_bytes = max(self.most_bytes, self.bytes)
 
 
+@pytest.mark.parametrize(
+    ("copies", "at_once"), [(1000, PARALLEL), (6.5, 6), (1, PARALLEL_WITHOUT_SPACE)]
+)
 async def test_stalled_receivers_are_dropped_and_concurrent_snapshots_are_limited(
-    caller: Caller, node: Node, autojump_clock
+    caller: Caller, node: Node, autojump_clock, monkeypatch, copies: float, at_once: int
 ):
     for number in range(100):
         await caller.put(b"%d" % number, bytes(10_000))
+    await trio.sleep(1)  # for the commit
+    disk = Space(int(copies * node.parts.rows.engine.size()), 0, 0)
+    usage = Usage(disk, Space(1 << 40, 1 << 40, 1), 0, 0, 1 << 30, 0)
+    monkeypatch.setattr(node.parts.disk_space, "usage", lambda: usage)
     handler = node.registry.methods[PATH.encode()].stream
     assert handler is not None
     refusals = []
@@ -131,9 +146,9 @@ async def test_stalled_receivers_are_dropped_and_concurrent_snapshots_are_limite
 
     began = trio.current_time()
     async with trio.open_nursery() as nursery:
-        for _ in range(PARALLEL + 1):
+        for _ in range(at_once + 1):
             nursery.start_soon(one)
 
     assert {text for _, text in refusals} == {"the snapshot's receiver takes nothing"}
     after = sorted(round((at - began) / STALL_SECONDS) for at, _ in refusals)
-    assert after == [1] * PARALLEL + [2]
+    assert after == [1] * at_once + [2]

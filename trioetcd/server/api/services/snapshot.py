@@ -6,6 +6,8 @@ Source: etcd server/etcdserver/api/v3rpc/maintenance.go (Snapshot).
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from itertools import islice
 
 import trio
@@ -27,15 +29,23 @@ __all__ = ["STALL_SECONDS", "SnapshotService"]
 PATH = "/etcdserverpb.Maintenance/Snapshot"
 BLOB_BYTES = 64 * 1024  # per message; faster than etcd's 32 KiB
 STEP_BLOBS = 2  # sent in one step of the event loop
-PARALLEL = 4  # concurrent snapshots; each keeps old pages of the database in use
+# Concurrent snapshots.  A slow one needs a copy of the database, so those beyond the first few
+# begin only if the disk has space for all the copies.
+PARALLEL, PARALLEL_WITHOUT_SPACE = 16, 4
 
 
 class SnapshotService:
-    def __init__(self, backend: BackendActor, clients: Clients, log: Log) -> None:
+    def __init__(
+        self, backend: BackendActor, clients: Clients, fits: Callable[[int], bool], log: Log
+    ) -> None:
+        """`fits` tells whether so many more bytes leave the database's disk its reserve."""
+        self._fits = fits
         self._clients = clients
         self._backend = backend
         self._log = log
         self._slots = FairLimiter(PARALLEL)
+        self._open = 0
+        self._closed = trio.lowlevel.ParkingLot()  # unparked when `_open` falls
 
     def register(self, registry: Registry) -> None:
         registry.stream(PATH, self.snapshot, kind="server_stream")
@@ -44,7 +54,7 @@ class SnapshotService:
         """Send a file with all entries applied so far, then its SHA-256."""
         parse_streamed(etcdserverpb.SnapshotRequest, await stream.receive() or b"")
         client = self._clients.of(stream.context)
-        async with self._slots.slot(client):
+        async with self._slots.slot(client), self._disk_space():
             snapshot = await self._backend.open_snapshot()
             began = trio.current_time()
             try:
@@ -53,6 +63,20 @@ class SnapshotService:
             finally:
                 snapshot.close()
                 self._backend.snapshots.note(trio.current_time() - began)
+
+    @asynccontextmanager
+    async def _disk_space(self) -> AsyncIterator[None]:
+        """Wait until one more snapshot may be open."""
+        while self._open >= PARALLEL_WITHOUT_SPACE:
+            if self._fits((self._open + 1) * self._backend.backend.engine.size()):
+                break
+            await self._closed.park()
+        self._open += 1
+        try:
+            yield
+        finally:
+            self._open -= 1
+            self._closed.unpark_all()
 
     async def _send(self, stream: ServerStream, snapshot: Snapshot, client: Client) -> None:
         from trioetcd.actors.bolt.snapshot_contents import buckets_of  # not needed at startup

@@ -106,6 +106,11 @@ class DiskSpace:
         """Why `size` more bytes of a second database do not fit; empty if they do.  Any thread."""
         return lack_of_room(what, self._directory, size, self._second_database_room())
 
+    def fits_next_to_reserve(self, size: int) -> bool:
+        """Whether the member would still have room for writes with `size` bytes less."""
+        usage = self.usage()
+        return usage is None or size < usage.room()[0]
+
     def _second_database_room(self) -> int:
         data = self._data_space()
         return UNLIMITED if data is None else second_database_room(data)
