@@ -7,7 +7,8 @@
 3. Events of a watch wait while the streams of its connection have much unsent.  Streams that the
    client does not read delay no stream that it reads.
 4. When the connections whose clients lag hold more than TOTAL_BYTES together, the one that holds
-   most and reads least is closed.
+   most and reads least is closed.  Each kind of `Reader` pays for itself, so a large response is
+   not given up for many small ones that nobody reads.
 5. A client also lags if it sends its unfinished requests as slowly.  Requests that wait for the
    member, for a window or in the socket never make a client lag.
 
@@ -19,6 +20,7 @@ from __future__ import annotations
 import math
 from collections import OrderedDict
 from collections.abc import Callable
+from enum import IntEnum
 from typing import Any, TypeVar
 
 # Sizes are not known in advance, so a call reserves one of these until it is answered.
@@ -30,13 +32,25 @@ SHORT_BYTES, LONG_BYTES, STREAMS_BYTES = 8 << 20, 1 << 20, 8 << 20
 LITTLE_BYTES = 16 << 10  # that any stream may have unsent
 
 TOTAL_BYTES = 512 << 20  # of all connections that lag
+OWN_PART = 8  # each kind of `Reader` may hold TOTAL_BYTES / OWN_PART, whatever the others hold
 REPORT_SECONDS = 1.0  # between two reports of a connection that holds bytes, at most
 JUDGED_SECONDS = 0.25  # for which a connection has held bytes before it can lag
 SOCKET_BYTES = 4 << 20  # that the kernel may accept although the client reads nothing
 RATE_SECONDS = 5.0  # over which reading is averaged; a client lags if it needs longer for the rest
+FROZEN_RATE = 65_536 / RATE_SECONDS  # bytes a second, below which a client reads next to nothing
 SLOW_CHECKS = 3  # in a row in which a client sends too little; then its requests count
 
 T = TypeVar("T")
+
+
+class Reader(IntEnum):
+    """What is known of a client that lags; the first kind has the first claim to TOTAL_BYTES."""
+
+    SLOW = 0
+    # In a client's first RATE_SECONDS the delay may be the member's own.
+    NEW_SLOW = 1
+    NEW_FROZEN = 2
+    FROZEN = 3
 
 
 class Account:
@@ -113,8 +127,11 @@ class Backlog:
         self._slow_checks = 0  # in a row
         self._overdue = 0  # bytes of the requests of a client that sends too little
         self._unsent = 0  # bytes, at the last report
-        self._since = 0.0  # since when bytes are unsent; moved on to keep the average recent
-        self._read = 0.0  # bytes that the client has read since then, less SOCKET_BYTES
+        self._began = 0.0  # since when bytes are unsent
+        self._since = 0.0  # the same, but moved on to keep the average recent
+        self._read = 0.0  # bytes that the client has taken since then
+        self._doubtful = 0.0  # of those, that may only have filled its socket
+        self._read_at = 0.0  # when it last took any
 
     @property
     def has_room(self) -> bool:
@@ -141,16 +158,24 @@ class Backlog:
             return
         now = clock()
         if not self._unsent:
-            self._since, self._read = now, -SOCKET_BYTES
+            self._began = self._since = self._read_at = now
+            self._read, self._doubtful = 0.0, SOCKET_BYTES
         else:
-            self._read += read
-            if now - self._since > RATE_SECONDS:
-                self._read *= RATE_SECONDS / (now - self._since)
-                self._since = now - RATE_SECONDS
+            self._average(read, now)
         self._unsent = unsent
         held = unsent and unsent + short.request_bytes + long.request_bytes
         self._total.update(self, held + self._overdue)
         self._total.enforce(now)
+
+    def _average(self, read: int, now: float) -> None:
+        if read:
+            self._read += read
+            self._read_at = now
+        if now - self._since > RATE_SECONDS:
+            kept = RATE_SECONDS / (now - self._since)
+            self._read *= kept
+            self._doubtful *= kept
+            self._since = now - RATE_SECONDS
 
     def check_input(
         self, unfinished: int, others: int, has_input: bool, clock: Callable[[], float]
@@ -179,10 +204,20 @@ class Backlog:
         """The seconds in which the client would read what is unsent; 0 until that can be told."""
         if self._overdue:
             return math.inf
-        seconds = now - self._since
-        if seconds < JUDGED_SECONDS:
-            return 0.0
-        return self._unsent * seconds / max(self._read, 1)
+        return 0.0 if now - self._since < JUDGED_SECONDS else self._unsent / self._rate(now)
+
+    def reader(self, now: float) -> Reader:
+        if self._overdue:
+            return Reader.FROZEN
+        is_new = now - self._began < RATE_SECONDS
+        if self._rate(now) < FROZEN_RATE:
+            return Reader.NEW_FROZEN if is_new else Reader.FROZEN
+        return Reader.NEW_SLOW if is_new else Reader.SLOW
+
+    def _rate(self, now: float) -> float:
+        """Bytes a second.  A socket that still takes bytes is not full, so they all count."""
+        has_paused = now - self._read_at >= JUDGED_SECONDS / 2
+        return max(self._read - self._doubtful * has_paused, 1) / (now - self._since)
 
 
 class Backlogs:
@@ -206,24 +241,34 @@ class Backlogs:
             self._holders.pop(backlog, None)
 
     def enforce(self, now: float) -> None:
-        """Close the worst of the lagging connections until the rest are within the limit.
-
-        The long responses of the worst one do not count, so a list of any size can be read.
-        """
+        """Close the worst of the lagging connections until the rest are within the limit."""
         if self.held <= self.limit or now < self._enforced_at + JUDGED_SECONDS / 4:
             return
         self._enforced_at = now  # thousands of connections may report in one pass
+        lagging: dict[Reader, list[Backlog]] = {kind: [] for kind in Reader}
+        for backlog in self._holders:
+            if backlog.lag(now) > RATE_SECONDS:
+                lagging[backlog.reader(now)].append(backlog)
+        room = self.limit
+        for backlogs in lagging.values():
+            room -= self._close_worst(backlogs, room, now)
+
+    def _close_worst(self, backlogs: list[Backlog], room: int, now: float) -> int:
+        """Close connections of one kind until the rest fit, and return the bytes that these hold.
+
+        With any room, the long responses of the worst one fit, so a list of any size can be read.
+        """
 
         def badness(backlog: Backlog) -> float:
             # Among clients that read next to nothing, only the bytes count.
-            return backlog.held * min(backlog.lag(now), backlog.held * RATE_SECONDS / 65_536)
+            return backlog.held * min(backlog.lag(now), backlog.held / FROZEN_RATE)
 
-        lagging = [backlog for backlog in self._holders if backlog.lag(now) > RATE_SECONDS]
-        excess = sum(backlog.held for backlog in lagging) - self.limit
-        for worst in sorted(lagging, key=badness, reverse=True):
-            if excess <= worst.long.unsent:
+        total = sum(backlog.held for backlog in backlogs)
+        for worst in sorted(backlogs, key=badness, reverse=True):
+            if total <= self.limit // OWN_PART or (room > 0 and total <= room + worst.long.unsent):
                 break
             held = worst.held
-            excess -= held
+            total -= held
             worst.end()
             worst.close(held)
+        return total

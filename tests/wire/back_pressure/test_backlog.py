@@ -67,11 +67,12 @@ def closed_after_ten_seconds(connections: dict[str, tuple[int, float]]) -> list[
     [
         ({"a": (50, 0), "b": (50, 0)}, []),
         ({"huge": (900, 1), "small": (1, 0)}, []),
+        ({"huge": (900, 1), "small": (1, 0.1), "frozen": (1, 0)}, []),
         ({"a": (90, 0), "most": (95, 0), "b": (20, 0)}, ["most"]),
         ({"slow": (95, 1), "frozen": (60, 0), "also slow": (20, 1)}, ["frozen"]),
         ({"fast": (500, 200), "also fast": (500, 200), "frozen": (60, 0)}, []),
     ],
-    ids=["within the bound", "one huge list", "holds most", "reads least", "fast readers"],
+    ids=["within", "one huge list", "next to two kinds", "holds most", "reads least", "fast"],
 )
 def test_past_the_bound_only_the_worst_connection_is_closed(connections, closed):
     assert closed_after_ten_seconds(connections) == closed
@@ -88,6 +89,72 @@ def test_a_frozen_client_is_found_soon_although_its_socket_has_accepted_bytes():
         backlog.report(SOCKET_BYTES, lambda: 0.01)
     backlogs[0].report(0, lambda: JUDGED_SECONDS)
     assert closed == [6 * MB]
+
+
+class Connections:
+    """Connections of one server, whose bound is 100 MB, in steps of a tenth of a second."""
+
+    def __init__(self) -> None:
+        self.total, self.closed, self._steps = Backlogs(100 * MB), [], 0
+        self._rates: dict[Backlog, float] = {}
+
+    def add(self, name: str, size: float, rate: float, count: int = 1) -> None:
+        """Each has so many MB unsent, and reads so many a second."""
+        for _ in range(count):
+            backlog = Backlog(self.total, lambda _: self.closed.append(name))
+            backlog.long.unsent = int(size * MB)
+            backlog.report(0, self._now)
+            self._rates[backlog] = rate
+
+    def run(self, seconds: float) -> None:
+        for _ in range(int(seconds * 10)):
+            self._steps += 1
+            for backlog, rate in self._rates.items():
+                read = min(backlog.long.unsent, int(rate * MB / 10))
+                backlog.long.unsent -= read
+                backlog.report(read, self._now)
+
+    def _now(self) -> float:
+        return self._steps / 10
+
+
+@pytest.mark.parametrize("others_read", [0, 0.02], ids=["frozen", "slow"])
+@pytest.mark.parametrize("rate", [0, 0.2, 5], ids=["is not served", "is hardly served", "reads"])
+def test_a_new_response_does_not_pay_for_many_small_lagging_ones(others_read, rate):
+    connections = Connections()
+    connections.add("small", 1, others_read, count=200)
+    connections.run(10)
+    connections.add("new", 10, rate)
+    connections.run(4)
+    assert set(connections.closed) == {"small"}
+
+
+def test_a_slow_reader_does_not_pay_for_many_small_frozen_ones():
+    connections = Connections()
+    connections.add("frozen", 1, 0, count=200)
+    connections.add("slow", 60, 1)
+    connections.run(20)
+    assert set(connections.closed) == {"frozen"}
+    assert connections.total.held <= 101 * MB
+
+
+def test_large_frozen_newcomers_do_not_cost_others_their_connections():
+    connections = Connections()
+    connections.add("small", 1, 0, count=5)
+    connections.add("slow", 60, 1)
+    connections.run(6)
+    for _ in range(20):
+        connections.add("large", 40, 0, count=3)
+        connections.run(0.5)
+        assert connections.total.held <= (150 + 2 * 40) * MB
+    assert set(connections.closed) == {"large"}
+
+
+def test_clients_that_are_reading_do_not_lag_before_they_have_filled_a_socket():
+    connections = Connections()
+    connections.add("reads", 10, 4, count=30)
+    connections.run(3)
+    assert connections.closed == []
 
 
 def test_many_frozen_connections_are_closed_down_to_the_bound():
