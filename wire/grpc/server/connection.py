@@ -275,9 +275,9 @@ class Connection:
         except Exception as error:
             self._block(_raise, error)
         self._report(sent)
+        streams.is_idle = True  # also while blocked, so that further output is reported at once
         if self._is_blocked:
             return
-        streams.is_idle = True
         if queue.ready and queue.has_window:  # other connections write before the next burst
             self.flush_soon()
         elif self._has_failed or self._protocol.is_over:
@@ -309,8 +309,8 @@ class Connection:
         self.backlog.check_input(unfinished, others, has_input(self._stream), self._now)
 
     def _block(self, task: Callable[..., Awaitable[None]], *arguments: object) -> None:
-        """Stop flushing, and leave the stream to a task."""
-        self._is_blocked, self._streams.is_idle = True, False
+        """Stop writing, and leave the stream to a task."""
+        self._is_blocked = True
         self.nursery.start_soon(task, *arguments)
 
     async def _send_remainder(self, data: bytes, sent: int) -> None:

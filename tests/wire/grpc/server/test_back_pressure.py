@@ -21,7 +21,7 @@ from trioetcd.wire.grpc.server.service import Method, ServerStream, UnaryCall
 
 pytestmark = pytest.mark.usefixtures("either_path")
 
-LIST, CHUNKS = "/test.Echo/List", "/test.Echo/Chunks"
+LIST, CHUNKS, LATE = "/test.Echo/List", "/test.Echo/Chunks", "/test.Echo/Late"
 BODY = bytes(2 * LONG_BYTES)
 
 
@@ -89,3 +89,21 @@ async def test_a_closed_connection_holds_nothing(autojump_clock):
         await peer.stream.aclose()
         await trio.sleep(2)
         assert (server.built, server.registry.backlogs.held) == (1, 0)
+
+
+async def test_responses_count_at_once_while_the_socket_is_full(autojump_clock):
+    server, delays = Lists(), iter([0.1, 0.2, 0.3])
+
+    async def late_list(_: UnaryCall) -> bytes:
+        await trio.sleep(next(delays))
+        return BODY
+
+    server.registry.add(Method(LATE, unary=late_list, returns=LIST_BYTES))
+    async with attacked(server, reads=False) as peer:
+        await peer.hello()
+        await peer.read()  # the settings, and nothing after them
+        await peer.send(*(call(stream, path=LATE) for stream in (1, 3, 5)))
+        await trio.sleep(0.05)
+        for count in (1, 2, 3):
+            await trio.sleep(0.1)
+            assert server.registry.backlogs.held // len(BODY) == count
