@@ -8,8 +8,8 @@
 3. Writes wait in their client's queue.  While all queues have QUEUED_BYTES, those above the average
    refuse further writes.  Small requests pass the first two stages, and are limited only here.
 
-No stage makes a request wait for another client, so a slow or frozen one delays no other.  What
-such a client leaves unfinished is limited with its responses, in `backlog.py`.
+Every stage waits only for the member, so a slow or frozen client delays no other.  What such a
+client leaves unfinished is limited with its responses, in `backlog.py`.
 
 Pure: `request_admission.py`, `uploads.py` and `write_queues.py` count the bytes, ask, and wait.
 """
