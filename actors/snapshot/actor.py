@@ -2,7 +2,7 @@
 
 Inbox     one notice (how far entries are applied).
 Waits on  backend, to make what is applied durable; wal, for its snapshot record; the worker, to
-          write the file.
+          write the file; the removal of the log's obsolete segments.
 Restarts  no: after a failed fsync of its file nothing on that disk can be trusted.
 
 The order makes it safe: first the database is durable up to an index, then a file says so, then the
@@ -13,7 +13,7 @@ Source: etcd server/etcdserver/server.go (triggerSnapshot, snapshot), storage.go
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -110,6 +110,7 @@ async def run_snapshotter(
     backend: BackendActor,
     worker: Worker,
     compact: Callable[[int], None],
+    remove_segments: Callable[[list[Segment]], Awaitable[None]],
     log: Log,
     *,
     task_status: trio.TaskStatus[Snapshotter] = trio.TASK_STATUS_IGNORED,
@@ -117,11 +118,14 @@ async def run_snapshotter(
     """Make snapshots until cancelled.
 
     `directory` holds the snapshot files; `compact` tells raft to drop entries.
+    `remove_segments` must not use the wal's worker, or writes would wait for it.
     """
     with snapshotter.inbox:
         task_status.started(snapshotter)
         await snapshotter.inbox.serve(
-            _Saver(snapshotter, disk, directory, wal, backend, worker, compact, log)
+            _Saver(
+                snapshotter, disk, directory, wal, backend, worker, compact, remove_segments, log
+            )
         )
 
 
@@ -136,6 +140,7 @@ class _Saver:
     backend: BackendActor
     worker: Worker
     compact: Callable[[int], None]
+    remove_segments: Callable[[list[Segment]], Awaitable[None]]
     log: Log
     deadline: float = math.inf
 
@@ -170,7 +175,9 @@ class _Saver:
             return
         handle.saves.note(trio.current_time() - began)
         segments = 1 if handle.frees_log else retention.max_wals
-        await self.wal.record_snapshot(SnapshotRecord(*metadata), segments)
+        obsolete = await self.wal.record_snapshot(SnapshotRecord(*metadata), segments)
+        if obsolete:
+            await self.remove_segments(obsolete)
         handle.snapshot_saved(index)
         self.log.info("saved snapshot to disk", snapshot_index=index)
         compacted = max(0, index - kept_entries)

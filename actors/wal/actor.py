@@ -29,6 +29,7 @@ from trioetcd.actors.raft.types import Snapshot
 from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.actors.wal.log_end import LogEnd
 from trioetcd.actors.wal.records import SnapshotRecord
+from trioetcd.actors.wal.segments import Segment
 from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.actors.wal.writer import LogWriter, NotWritten
 from trioetcd.wire.go import show_duration
@@ -59,8 +60,11 @@ class WriteLog(Notice):
 
 
 @dataclass(frozen=True, slots=True)
-class RecordSnapshot(Call[None]):
-    """Record a saved snapshot durably, then remove obsolete segments beyond `max_segments`."""
+class RecordSnapshot(Call[list[Segment]]):
+    """Record a saved snapshot durably.  The answer is the obsolete segments beyond `max_segments`.
+
+    The caller removes them, so that no write waits for it.
+    """
 
     record: SnapshotRecord
     max_segments: int  # 0 keeps all
@@ -87,9 +91,9 @@ class WalActor:
         """Start to store a write; `persisted` is called when it is durable."""
         self.inbox.notify(WriteLog([write]), inline=True)
 
-    async def record_snapshot(self, record: SnapshotRecord, max_segments: int = 0) -> None:
-        """Record a snapshot whose file is saved and whose index is committed."""
-        await self.inbox.call(RecordSnapshot(record, max_segments))
+    async def record_snapshot(self, record: SnapshotRecord, max_segments: int = 0) -> list[Segment]:
+        """Record a snapshot whose file is saved and whose index is committed; see the message."""
+        return await self.inbox.call(RecordSnapshot(record, max_segments))
 
     async def abandon_log(self) -> None:
         """Give up the log of a member that has begun to abstain; see `Raft.abstain`."""
@@ -198,12 +202,14 @@ class _Wal:
             # Raft may not have written yet that so much is committed.
             writer.append((), writer.committed(call.record.index), call.record)
         await self._store(writes)
-        for call in snapshots:
-            await self._on_worker(writer.release, call.record.index, call.max_segments)
         if abandons or self._now() >= self.deadline:
             await self._save_end(even_if_abandoned=abandons)
         for answered in calls:
-            answered.reply.answer(None)
+            if isinstance(answered, AbandonLog):
+                answered.reply.answer(None)
+            else:
+                keep = answered.max_segments if snapshots else 0
+                answered.reply.answer(writer.obsolete(answered.record.index, keep))
 
     async def _store(self, writes: list[Write]) -> None:
         """Make the appended records durable, on the worker."""

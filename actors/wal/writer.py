@@ -344,17 +344,31 @@ class LogWriter:
             self._has_new_state = True
 
     def release(self, index: int, keep: int) -> list[str]:
-        """Remove segments that hold nothing after `index`, while more than `keep` are left.
+        """Remove the `obsolete` segments, and return their names."""
+        obsolete = self.obsolete(index, keep)
+        self.remove(obsolete)
+        return [segment.name for segment in obsolete]
 
-        `keep` 0 removes none. Returns the removed names.
+    def obsolete(self, index: int, keep: int) -> list[Segment]:
+        """The segments that hold nothing after `index`, except the last `keep`; 0 keeps all."""
+        listed, count = self._segments[:], 0
+        while keep and len(listed) - count > keep and listed[count + 1].first_index <= index:
+            count += 1
+        return listed[:count]
+
+    def remove(self, obsolete: Sequence[Segment]) -> None:
+        """Remove segments, which takes tens of milliseconds each.
+
+        Unlike the other methods it may run on another thread while the log is written.  A `restart`
+        at the same time may list a removed segment again, or drop it from the list first.
         """
-        removed: list[str] = []
-        while keep and len(self._segments) > keep and self._segments[1].first_index <= index:
-            self._disk.unlink(f"{self.directory}/{self._segments[0].name}")
-            removed.append(self._segments.pop(0).name)  # listed for as long as it takes space
-        if removed:
+        for segment in obsolete:
+            with suppress(FileNotFoundError):
+                self._disk.unlink(f"{self.directory}/{segment.name}")
+            with suppress(ValueError):
+                self._segments.remove(segment)  # listed for as long as it takes space
+        if obsolete:
             self._disk.sync_directory(self.directory)
-        return removed
 
     def close(self) -> None:
         self._file.close()

@@ -32,9 +32,13 @@ class Storage:
         await trio.sleep(0.5)
         return 1 << 32  # all that was applied
 
-    async def record_snapshot(self, record: SnapshotRecord, max_segments: int) -> None:
+    async def record_snapshot(self, record: SnapshotRecord, max_segments: int) -> list[Segment]:
         await trio.sleep(1)
         self.records.append(record.index)
+        return []
+
+    async def remove(self, obsolete: list[Segment]) -> None:
+        raise AssertionError("no segment is obsolete")
 
 
 async def start(nursery: trio.Nursery) -> tuple[Snapshotter, Storage]:
@@ -46,7 +50,7 @@ async def start(nursery: trio.Nursery) -> tuple[Snapshotter, Storage]:
     async def run(*, task_status: trio.TaskStatus[Snapshotter]) -> None:
         await run_snapshotter(
             *(snapshotter, disk, "snap", storage_as_wal, storage_as_backend),
-            *(InlineWorker(), storage.compacted.append, NullLog()),
+            *(InlineWorker(), storage.compacted.append, storage.remove, NullLog()),
             task_status=task_status,
         )
 

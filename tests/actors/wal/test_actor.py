@@ -246,7 +246,9 @@ async def test_full_segments_are_cut_and_released():
             await trio.testing.wait_all_tasks_blocked()
         assert len(bench.writer.segments) > 3
         before = len(bench.writer.segments)
-        await wal.record_snapshot(SnapshotRecord(10, 1), max_segments=1)
+        obsolete = await wal.record_snapshot(SnapshotRecord(10, 1), max_segments=1)
+        assert len(bench.disk.list("wal")) == before
+        bench.writer.remove(obsolete)
         assert len(bench.disk.list("wal")) < before
         nursery.cancel_scope.cancel()
     left = read_log(bench.disk, "wal", SnapshotRecord(10, 1))

@@ -140,6 +140,20 @@ def test_a_log_that_restarts_leaves_the_old_segments_until_they_are_released(dis
     assert log.release(50, keep=1) == before
 
 
+def test_a_restart_during_the_removal_of_segments_loses_none_of_the_new_log(disk: SimulatedDisk):
+    log = new_log(disk)
+    fill(log, 30)
+    obsolete = log.obsolete(30, keep=1)
+    disk.unlink(f"{DIRECTORY}/{obsolete[0].name}")  # as far as the removal has come
+    log.abandon()
+    position = SnapshotRecord(50, 3, ConfState((1, 2)))
+    log.restart(position, [entry(51, 3)], HardState(3, 2, 50))
+    log.remove(obsolete)
+    assert segments(disk.list(DIRECTORY)) == list(log.segments)
+    assert not set(obsolete) & set(log.segments)
+    assert read(disk, position).entries == [entry(51, 3)]
+
+
 def test_the_recorded_end_proves_nothing_if_it_is_damaged_or_of_another_log(disk: SimulatedDisk):
     disk.mkdir("member")
     assert read_end(disk, END, METADATA) == LogEnd()

@@ -157,6 +157,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.backend,
         parts.wal_worker,
         parts.raft.compact,
+        partial(parts.backend_worker.run, parts.log.remove),
         parts.log_to,
     )
     return [
