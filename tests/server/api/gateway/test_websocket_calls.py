@@ -15,6 +15,11 @@ from tests.server.api.gateway.gateways import gateway_of
 from tests.wire.ports import LinesLog
 from tests.wire.websockets import ENDED, WebSocketClient
 from trioetcd.server.api.gateway.websocket_calls import MAX_PIECES, MAX_UNREAD
+from trioetcd.wire.back_pressure.request_limits import (
+    LARGE_BYTES,
+    UPLOAD_WAIT_SECONDS,
+    UPLOADED_BYTES,
+)
 from trioetcd.wire.grpc.server.service import Context, Registry, ServerStream, UnaryCall
 from trioetcd.wire.http1.responses import STOP_SECONDS
 from trioetcd.wire.http1.server import serve_http1
@@ -69,7 +74,8 @@ async def connected(
     async with trio.open_nursery() as nursery:
 
         async def serve() -> None:
-            await serve_http1(theirs, handler, log=log, draining=service.draining)
+            uploads = service.registry.uploads
+            await serve_http1(theirs, handler, log=log, draining=service.draining, uploads=uploads)
 
         nursery.start_soon(serve)
         client = WebSocketClient(ours)
@@ -141,6 +147,20 @@ async def test_the_number_of_pieces_of_a_document_is_limited():
         await client.say(*["["] * (MAX_PIECES + 2))
 
         assert "too many messages" in (await result(client))["message"]
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+async def test_a_large_document_that_has_waited_too_long_is_refused(has_begun, autojump_clock):
+    service = Service()
+    async with connected(service) as client, trio.open_nursery() as nursery:
+        if has_begun:
+            await client.say(create())
+            assert await result(client) == nth(1)
+        with service.registry.uploads.holding(UPLOADED_BYTES):
+            nursery.start_soon(client.say, create("YWFh" * LARGE_BYTES))
+            assert "too many requests" in json.dumps(await result(client))
+        assert trio.current_time() == UPLOAD_WAIT_SECONDS
+        assert await client.hear() == ENDED
 
 
 async def test_a_token_comes_among_the_protocols():
