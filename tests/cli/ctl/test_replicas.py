@@ -91,6 +91,14 @@ async def test_a_replica_that_a_new_cluster_has_left_behind_is_reported(autojump
         nursery.cancel_scope.cancel()
 
 
+async def test_a_silent_endpoint_that_is_no_member_is_reported(autojump_clock):
+    network, gone = MemoryNetwork(), "http://127.0.0.1:7012"
+    async with open_node(network=network, listen=[URL]):
+        done = await Terminal(network).run("doctor", "--endpoints", f"{gone},{URL}")
+    assert f"warning: {gone} is not in this cluster" in done.out
+    assert "it does not answer" in done.out
+
+
 async def test_replicas_with_and_without_a_client_port_are_shown_with_their_lag(autojump_clock):
     network = MemoryNetwork()
     terminal = Terminal(network)

@@ -333,13 +333,14 @@ def _membership(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _outsiders(facts: ClusterFacts) -> Iterator[Finding]:
-    for endpoint in facts.outsiders:
+    for endpoint, answers in facts.outsiders.items():
         yield Finding.about(
             Severity.WARNING,
             ("", endpoint, " is not in this cluster"),
-            "it answers, and the member list lacks it",
+            f"it {'answers' if answers else 'does not answer'}, and the member list lacks it",
             (
-                "# it is of another cluster, or a restore or --force-new-cluster left it behind",
+                "# it was removed, is of another cluster, or a restore or --force-new-cluster "
+                "left it behind",
                 "# take it out of the clients' endpoints; keep its data, which may be newer",
             ),
         )

@@ -73,7 +73,8 @@ class ClusterFacts:
     largest_prefixes: list[str] = field(default_factory=list)
     # Apart from the members, since the cluster depends on none.  One may have no `endpoint`.
     replicas: list[MemberFacts] = field(default_factory=list)
-    outsiders: list[str] = field(default_factory=list)  # endpoints that answer, and are not listed
+    # Endpoints of the flags that are no member's, and whether each answers.
+    outsiders: dict[str, bool] = field(default_factory=dict)
 
     @property
     def has_leader(self) -> bool:
@@ -106,10 +107,19 @@ async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFact
             nursery.start_soon(_ask, session, one, facts)
     facts.members = places
     _add_lags(facts)
+    _add_silent_outsiders(session, facts)
     if hashes:
         await add_hashes(session, facts)
     session.silent.clear()  # the facts say why endpoints are silent
     return facts
+
+
+def _add_silent_outsiders(session: Session, facts: ClusterFacts) -> None:
+    """While a member is down, a silent endpoint may be another URL of that member."""
+    if not any(one.error for one in (*facts.members, *facts.replicas)):
+        for endpoint in session.endpoints:
+            if facts.silent.get(session.access.url(endpoint)):
+                facts.outsiders[endpoint] = False
 
 
 def _add_lags(facts: ClusterFacts) -> None:
@@ -135,7 +145,8 @@ async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFact
         with suppress(EtcdError, CommandFailed):  # the first list has to do then
             listed = await members(session, agreed=False, endpoint=_most_current(statuses))
     named = {status.header.member_id: endpoint for endpoint, status in reversed(statuses.items())}
-    facts.outsiders = sorted(named[one] for one in named.keys() - {one.ID for one in listed})
+    unlisted = named.keys() - {one.ID for one in listed}
+    facts.outsiders = dict.fromkeys(sorted(named[one] for one in unlisted), True)
     places = []
     for member in listed:
         if Member.from_message(member).is_replica:
