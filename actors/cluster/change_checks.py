@@ -153,20 +153,29 @@ def check_learners(membership: Membership, member: Member, max_learners: int) ->
         raise TooManyLearners()
 
 
-def check_replica(membership: Membership, own: int, formats: Formats) -> None:
-    """Check that the cluster may have one more replica.  Raises Refused."""
+def check_replica_support(membership: Membership, own: int, formats: Formats) -> None:
+    """Check that the voters' releases allow replicas.  Raises Refused.
+
+    A voter that is down delays only a cluster's first replica, at which all were checked: a program
+    that embeds the only one removes it at each exit, and must be able to start again.
+    """
+    is_first = membership.last_serial(default=0) % ERA_SERIALS == 0  # also after a forced start
     for voter in membership.voters:
         name = voter.name or f"{voter.id:x}"
         if formats.are_known([voter.id]):
             if formats.of(voter.id) < REPLICAS:
                 why = f"{REPLICAS_NEED}, and {name} runs etcd or an earlier release"
                 raise Refused(Status.FAILED_PRECONDITION, why)
-        elif voter.id != own and not membership.replicas:  # else it was checked before
+        elif voter.id != own and is_first:
             raise Refused(Status.ABORTED, f"{REPLICAS_NEED}, and {name} has not been reached")
     # Below that version, all members refuse a second learner when they apply its addition.
     if parse_version(version := membership.version or "0.0.0") < MANY_LEARNERS:
         why = f"etcdserver: replicas need cluster version 3.6 or later, and it is {version}"
         raise Refused(Status.ABORTED, why)  # it rises within seconds after an upgrade
+
+
+def check_replica_limit(membership: Membership) -> None:
+    """Check that the cluster may have one more replica.  Raises Refused."""
     if len(membership.replicas) >= MAX_REPLICAS:
         why = f"etcdserver: the cluster has {MAX_REPLICAS} replicas, which is the limit"
         raise Refused(Status.ABORTED, why)

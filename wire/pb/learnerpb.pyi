@@ -24,7 +24,10 @@ class AddReplicaRequest(_message.Message):
 
     PEERURLS_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
+    CHECKONLY_FIELD_NUMBER: _builtins.int
     name: _builtins.str
+    checkOnly: _builtins.bool
+    """Adds nothing, and fails only if the voters' releases allow no replica."""
     @_builtins.property
     def peerURLs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -32,10 +35,13 @@ class AddReplicaRequest(_message.Message):
         *,
         peerURLs: _abc.Iterable[_builtins.str] | None = ...,
         name: _builtins.str = ...,
+        checkOnly: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "peerURLs", b"peerURLs"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal[
+        "checkOnly", b"checkOnly", "name", b"name", "peerURLs", b"peerURLs"
+    ]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

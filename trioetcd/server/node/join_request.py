@@ -218,6 +218,8 @@ class _JoinRequest:
         await require_room(self._client, self._settings, self._seams.disk)
         if any(member.is_started for member in leaving):
             await self._require_own_urls()
+        if is_replica and leaving:
+            await self._add_replica(check_only=True)
         for member in leaving:
             await self._client.cluster.remove(member.id)
             self._log.info("removed the member that this one replaces", id=f"{member.id:x}")
@@ -293,8 +295,11 @@ class _JoinRequest:
             self._timeouts.join,
         )
 
-    async def _add_replica(self) -> int:
-        request = learnerpb.AddReplicaRequest(peerURLs=self._own.peer_urls, name=self._own.name)
+    async def _add_replica(self, *, check_only: bool = False) -> int:
+        own = self._own
+        request = learnerpb.AddReplicaRequest(
+            peerURLs=own.peer_urls, name=own.name, checkOnly=check_only
+        )
         kind = etcdserverpb.MemberAddResponse
         try:
             added = await self._client.cluster.call(_ADD_REPLICA, request, kind, is_write=True)

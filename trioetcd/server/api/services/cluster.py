@@ -22,7 +22,8 @@ from trioetcd.actors.cluster.change_checks import (
     check_learners,
     check_promote,
     check_remove,
-    check_replica,
+    check_replica_limit,
+    check_replica_support,
     check_urls_for_etcd,
     new_member,
     new_replica,
@@ -173,7 +174,10 @@ class ClusterService:
         async with self._adding_replica:
             while True:
                 await self._reads.current()
-                check_replica(self._membership, self._raft.status.node_id, self._formats)
+                check_replica_support(self._membership, self._raft.status.node_id, self._formats)
+                if request.checkOnly:
+                    return self._headers.write(0)
+                check_replica_limit(self._membership)
                 member = new_replica(self._membership, request.name, request.peerURLs)
                 with suppress(MemberExists, MemberNotFound):  # another member has taken the id
                     await self._change(addition(member))
