@@ -442,6 +442,29 @@ def test_a_replica_serves_nothing_after_three_voters_were_forced_to_one():
     run_scenario(play)
 
 
+def test_a_replica_is_not_forced_while_a_majority_of_its_voters_runs():
+    async def play(cluster: Cluster) -> None:
+        [replica], (first, second, _) = await replicas(cluster, "r1"), cluster.voters
+        await trio.sleep(3)  # its database has its addition
+        await kill(replica)
+        await kill(first)
+        ordinary = replica.settings
+        forced = replace(ordinary, force_new_cluster=True, replica=False, join=())
+        replica.settings = forced
+        assert "would stop the running voters m2, m3" in await outcome(replica)
+        replica.settings = ordinary
+        assert await outcome(replica) == ""
+        assert await roles(cluster) == ["m1", "m2", "m3", "r1*"]
+        await kill(replica)
+        await kill(second)
+        cluster.observer._members = []
+        replica.settings = forced
+        assert await outcome(replica) == ""
+        assert [one.name for one in replica.node.parts.membership.voters] == ["r1"]
+
+    run_scenario(play)
+
+
 def test_a_replica_finds_a_sole_voter_that_has_moved_during_its_absence():
     async def play(cluster: Cluster) -> None:
         [replica], [voter] = await replicas(cluster, "r1"), cluster.voters
@@ -650,6 +673,36 @@ def test_a_voter_of_an_earlier_release_refuses_replicas_with_the_reason():
         replica = cluster.add(settings_of(cluster, "r1", join=("http://m1:2379",)))
         assert "0.4 or later on every voter, and m2 runs" in await outcome(replica)
         assert await roles(cluster) == ["m1", "m2", "m3"]
+
+    run_scenario(play)
+
+
+def test_a_replica_that_is_refused_for_a_voters_release_removes_no_predecessor():
+    async def play(cluster: Cluster) -> None:
+        [replica], (first, second, _) = await replicas(cluster, "r1"), cluster.voters
+        old = second.node.member_id
+        await kill(replica)
+        await kill(second)
+        first.node.parts.formats.note(old, QUOTAS)
+        replica.replace_disk(replace(replica.settings, join=("http://m1:2379",)))
+        assert "0.4 or later on every voter, and m2 runs" in await outcome(replica)
+        assert await roles(cluster) == ["m1", "m2", "m3", "r1*"]
+
+    run_scenario(play)
+
+
+@pytest.mark.parametrize("has_had_one", [False, True])
+def test_only_the_first_replica_ever_waits_for_a_voter_that_is_down(has_had_one):
+    async def play(cluster: Cluster) -> None:
+        if has_had_one:
+            async with embedded(cluster, "app"):
+                pass
+        await kill(cluster.voters[2])
+        for voter in cluster.voters[:2]:
+            await kill(voter)
+            assert await outcome(voter) == ""
+        refusal = await outcome(cluster.add(settings_of(cluster, "r1")))
+        assert refusal == "" if has_had_one else "m3 has not been reached" in refusal
 
     run_scenario(play)
 

@@ -54,6 +54,7 @@ from trioetcd.server.node.join import (
     missing_voters,
     promote_if_due,
     publish,
+    refuse_to_force_replica,
     request_place,
     require_contact,
     uses_lobby,
@@ -459,6 +460,8 @@ async def start_node(
         elif is_new:
             async with checked(open_engine):
                 joining = await find_place(settings, seams, log)
+        elif settings.force_new_cluster:
+            await refuse_to_force_replica(settings, seams, open_engine)
         try:
             storage = open_storage(settings, seams.disk, open_engine, joining)
         except IdsLost as lost:

@@ -191,6 +191,17 @@ def holds_data(settings: NodeSettings, disk: Disk, open_engine: Callable[[Path],
         return _has_state(disk, paths, _open_backend(disk, paths, open_engine))
 
 
+def stored_members(
+    settings: NodeSettings, disk: Disk, open_engine: Callable[[Path], Engine]
+) -> list[Member]:
+    """The members as the database has them; none if it is damaged.  Raises StartError."""
+    paths = Paths.of(settings)
+    with _as_start_error(), ExitStack() as held:
+        held.callback(_lock(disk, paths).release)
+        backend = _open_backend(disk, paths, open_engine)
+        return [] if backend.engine.damage else _members(backend)
+
+
 def record_join(settings: NodeSettings, disk: Disk, member_id: int) -> None:
     """Record that `join` has added this learner, unless its id says so.  Raises StartError.
 
