@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import groupby
+from unittest.mock import patch
 
 import trio
 
@@ -18,6 +19,7 @@ from tests.sim.checks.linearizability import Violation
 from tests.sim.checks.serializability import FIRST_REVISION
 from tests.sim.member import FaultyMember
 from trioetcd.actors.mvcc.change_feed import Event as StoredEvent
+from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.node.node import Node
 from trioetcd.wire.pb import mvccpb
 
@@ -36,10 +38,19 @@ class Observer:
         self.revision = FIRST_REVISION
 
     async def run(self, interval: float) -> None:
-        """Look every `interval` seconds.  Raises Violation."""
-        while True:
-            self.look()
-            await trio.sleep(interval)
+        """Look every `interval` seconds, and before each compaction.  Raises Violation."""
+        apply_compaction = Store.apply_compaction
+
+        def look_and_compact(store: Store, request):
+            for member in self._members:
+                if member.node is not None and member.node.parts.store is store:
+                    self._note_events(member.name, member.node)
+            return apply_compaction(store, request)
+
+        with patch.object(Store, "apply_compaction", look_and_compact):
+            while True:
+                self.look()
+                await trio.sleep(interval)
 
     def look(self) -> None:
         """Raises Violation."""
