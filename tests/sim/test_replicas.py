@@ -426,3 +426,26 @@ def test_frozen_and_far_replicas_delay_no_write():
         assert max(after - before for before, after in pairwise(times)) < 0.1
 
     run_scenario(play)
+
+
+@pytest.mark.parametrize("fault", ["pause", "power", "kill", "partition", "disk"])
+def test_renewals_through_a_replica_wait_for_little_more_than_the_election(fault: str):
+    async def play(cluster: Cluster) -> None:
+        [replica], leader = await replicas(cluster, "r1"), await cluster.leader()
+        async with library(cluster, replica) as client:
+            lease = await client.grant_lease(5)
+            others = [one.name for one in cluster.voters if one is not leader]
+            {
+                "pause": partial(leader.pause, 20),
+                "power": leader.lose_power,
+                "kill": leader.kill,
+                "partition": partial(cluster.network.cut, [leader.name], others),
+                "disk": partial(leader.hang_disk, 20),
+            }[fault]()
+            for _ in range(10):
+                # etcd's Go client renews after a third of the TTL, and gives up at its end.
+                with trio.fail_after(5 * 2 / 3):
+                    assert await client.keep_alive_once(lease) == 5
+                await trio.sleep(1)
+
+    run_scenario(play)

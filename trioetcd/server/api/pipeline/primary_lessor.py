@@ -36,6 +36,7 @@ from trioetcd.actors.lease.actor import (
 from trioetcd.actors.lease.table import LeaseID
 from trioetcd.actors.mvcc.step_limits import SORTED_ITEMS
 from trioetcd.actors.raft.status import RaftStatus
+from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.observe.lease_holders import LeaseHolders
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.peer.links import Links
@@ -101,6 +102,7 @@ class PrimaryLessor:
         self._deadlines: dict[_Open, float] = {}  # the earliest first
         self._to_forward: list[_Open] = []
         self._to_retry: list[_Open] = []
+        self._calls: dict[trio.CancelScope, NodeID] = {}  # forwarded RPCs, and to which leader
         self._unbatched_term = 0  # its leader lacks LEASE_QUERIES
         self._single_rpcs = trio.Semaphore(SINGLE_RPCS)
         self._nursery: trio.Nursery | None = None  # while it runs
@@ -109,6 +111,7 @@ class PrimaryLessor:
         """Hold the tasks that forward and retry, and refuse queries that time out."""
         deadlines = self._deadlines
         async with trio.open_nursery() as self._nursery:
+            self._nursery.start_soon(self._abandon_deposed_leaders)
             task_status.started()
             try:
                 while True:
@@ -311,9 +314,24 @@ class PrimaryLessor:
         channel = self._links.channel(leader)
         if channel is None:
             raise Unavailable("the leader is not reached", maybe_sent=False)
-        with trio.move_on_after(self._timeout):
-            return await channel.unary(path, request, metadata=self._links.introduction(leader))
+        with trio.move_on_after(self._timeout) as scope:
+            self._calls[scope] = leader
+            try:
+                return await channel.unary(path, request, metadata=self._links.introduction(leader))
+            finally:
+                del self._calls[scope]
         raise TimedOut(maybe_sent=True)
+
+    async def _abandon_deposed_leaders(self) -> None:
+        """End the RPCs to a leader once it has a successor, so that their queries are repeated.
+
+        A leader that has lost its quorum keeps a renewal for longer than many leases last.
+        """
+        while True:
+            await self._reads.raft.leader_waiters.park()
+            for scope, leader in self._calls.items():
+                if self._status.leader not in (0, leader):
+                    scope.cancel()
 
 
 async def _respond_with_sorted_keys(query: _Open, left: TimeLeft) -> None:
