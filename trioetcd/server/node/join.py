@@ -8,28 +8,24 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
-from pathlib import Path
 
 import trio
 
-from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster, check_founders
 from trioetcd.actors.cluster.member import Member, cluster_id
 from trioetcd.actors.cluster.urls import BadURL
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.api.services.cluster import ClusterService
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.healing.identity import read_identity
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
-from trioetcd.server.node.storage.log_damage import Paths
 from trioetcd.server.node.storage.recovery import (
     IdsLost,
     StartError,
+    VotersMayRun,
     first_members,
     has_joined,
-    stored_members,
 )
 from trioetcd.server.peer.join import (
     CannotJoin,
@@ -43,7 +39,6 @@ from trioetcd.server.peer.join import (
 from trioetcd.server.peer.lobby import Lobby
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError
-from trioetcd.wire.replica_ids import has_replica_mark
 from trioetcd.wire.support.log import Log
 
 PUBLISH_RETRY = 1.0  # seconds between attempts to publish, or to be promoted
@@ -180,26 +175,12 @@ async def _find_earlier_self(settings: NodeSettings, seams: Seams) -> Joining | 
     return await _ask_for_self(seams, urls, PeerTimeouts(settings.election_timeout).bootstrap, find)
 
 
-async def refuse_to_force_replica(
-    settings: NodeSettings, seams: Seams, open_engine: Callable[[Path], Engine]
-) -> None:
-    """Keep a replica from forcing a new cluster, which would tell its running voters to exit.
-
-    Raises:
-        StartError: this is a replica, and a majority of its voters responds.
-    """
-    own = read_identity(seams.disk, Paths.of(settings).identity)
-    if own is None or not has_replica_mark(own.member_id):
-        return
-    members = stored_members(settings, seams.disk, open_engine)
-    voters = [member for member in members if not member.is_learner]
-    if any(voter.id == own.member_id for voter in voters):  # it was promoted, or forced before
-        return
+async def require_voters_down(settings: NodeSettings, seams: Seams, doubt: VotersMayRun) -> None:
+    """Raises StartError if any responds: it may belong to a majority that this replica misses."""
     timeout = PeerTimeouts(settings.election_timeout).connect
     dialing = seams.network, seams.peer_tls, seams.rng
-    reports = await ask_reports(*dialing, voters, own.cluster_id, timeout)
-    running = sorted(voter.name for voter, report in reports.items() if not report.error)
-    if 2 * len(running) > len(voters):
+    reports = await ask_reports(*dialing, doubt.voters, doubt.cluster_id, timeout)
+    if running := sorted(voter.name for voter, report in reports.items() if not report.error):
         raise StartError(
             f"--force-new-cluster on this replica would stop the running voters "
             f"{', '.join(running)}, which may have later writes: start it without that flag, or "

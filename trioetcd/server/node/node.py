@@ -54,9 +54,9 @@ from trioetcd.server.node.join import (
     missing_voters,
     promote_if_due,
     publish,
-    refuse_to_force_replica,
     request_place,
     require_contact,
+    require_voters_down,
     uses_lobby,
     wait_in_lobby,
 )
@@ -75,6 +75,7 @@ from trioetcd.server.node.storage.recovery import (
     IdsLost,
     StartError,
     Storage,
+    VotersMayRun,
     holds_data,
     open_storage,
     record_join,
@@ -460,13 +461,14 @@ async def start_node(
         elif is_new:
             async with checked(open_engine):
                 joining = await find_place(settings, seams, log)
-        elif settings.force_new_cluster:
-            await refuse_to_force_replica(settings, seams, open_engine)
         try:
             storage = open_storage(settings, seams.disk, open_engine, joining)
         except IdsLost as lost:
             joining = await find_own_ids(settings, seams, log, lost)
             storage = open_storage(settings, seams.disk, open_engine, joining)
+        except VotersMayRun as doubt:
+            await require_voters_down(settings, seams, doubt)
+            storage = open_storage(settings, seams.disk, open_engine, voters_are_down=True)
         stack.callback(_close, storage)
         if settings.founders and not (is_new or settings.join) and storage.is_blank:
             settings, joining = await lobby(

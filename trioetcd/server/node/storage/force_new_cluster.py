@@ -36,6 +36,7 @@ from trioetcd.actors.raft.types import (
     conf_change_of,
 )
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.replica_ids import has_replica_mark
 
 NOWHERE = ("http://127.0.0.2:0",)  # peer URLs of no member; etcd panics on an addition without any
 
@@ -51,6 +52,7 @@ class LastMember:
     member_id: int  # a new one if the old id was removed: ids are never used again
     entries: list[Entry]  # after the snapshot; all committed
     hard_state: HardState
+    replicated: list[Member]  # the voters of which it was a replica; empty if it was none
 
 
 def go_on_alone(
@@ -73,6 +75,8 @@ def go_on_alone(
         raise NothingToGoOnWith
     future = _Future(backend, conf_state)
     kept = [_applicable(entry, future, backend.applied_index) for entry in entries]
+    is_replica = has_replica_mark(own) and not future.configuration.is_voter(own)
+    replicated = future.membership.voters if is_replica else []
     own = _permitted_id(own, peer_urls, future.membership)
     changes = list(_changes(own, peer_urls, future))
     if not changes and kept == entries:
@@ -89,7 +93,7 @@ def go_on_alone(
         Entry(change.entry_type, term, index, change.marshal())
         for index, change in enumerate(changes, last_index + 1)
     ]
-    return LastMember(own, kept, HardState(term, own, last_index + len(changes)))
+    return LastMember(own, kept, HardState(term, own, last_index + len(changes)), replicated)
 
 
 class _Future:

@@ -88,6 +88,14 @@ class IdsLost(StartError):
         self.damage, self.members = damage, members
 
 
+class VotersMayRun(StartError):
+    """A replica is to force a new cluster, which would make its running voters exit."""
+
+    def __init__(self, cluster: int, voters: list[Member]) -> None:
+        super().__init__("--force-new-cluster on a replica needs all of its voters to be down")
+        self.cluster_id, self.voters = cluster, voters
+
+
 @dataclass
 class Storage:
     """The opened storage of a member."""
@@ -191,17 +199,6 @@ def holds_data(settings: NodeSettings, disk: Disk, open_engine: Callable[[Path],
         return _has_state(disk, paths, _open_backend(disk, paths, open_engine))
 
 
-def stored_members(
-    settings: NodeSettings, disk: Disk, open_engine: Callable[[Path], Engine]
-) -> list[Member]:
-    """The members as the database has them; none if it is damaged.  Raises StartError."""
-    paths = Paths.of(settings)
-    with _as_start_error(), ExitStack() as held:
-        held.callback(_lock(disk, paths).release)
-        backend = _open_backend(disk, paths, open_engine)
-        return [] if backend.engine.damage else _members(backend)
-
-
 def record_join(settings: NodeSettings, disk: Disk, member_id: int) -> None:
     """Record that `join` has added this learner, unless its id says so.  Raises StartError.
 
@@ -230,6 +227,8 @@ def open_storage(
     disk: Disk,
     open_engine: Callable[[Path], Engine],
     joining: Joining | None = None,
+    *,
+    voters_are_down: bool = False,
 ) -> Storage:
     """Create or recover a member's storage.  Blocks.
 
@@ -237,13 +236,15 @@ def open_storage(
 
     Raises:
         IdsLost: call again with a `joining` that names the ids.
+        VotersMayRun: the log is unchanged; call again with `voters_are_down` if they are.
         StartError: the directory is locked, foreign, or broken.
     """
     paths = Paths.of(settings)
     with _as_start_error(), ExitStack() as on_failure:
         lock = _lock(disk, paths)
         on_failure.callback(lock.release)
-        storage = _open(settings, disk, paths, _open_backend(disk, paths, open_engine), joining)
+        backend = _open_backend(disk, paths, open_engine)
+        storage = _open(settings, disk, paths, backend, joining, voters_are_down)
         on_failure.callback(storage.log.close)
         storage.record_identity()
         on_failure.pop_all()
@@ -296,7 +297,12 @@ def _has_database(disk: Disk, paths: Paths) -> bool:
 
 
 def _open(
-    settings: NodeSettings, disk: Disk, paths: Paths, backend: Backend, joining: Joining | None
+    settings: NodeSettings,
+    disk: Disk,
+    paths: Paths,
+    backend: Backend,
+    joining: Joining | None,
+    voters_are_down: bool,
 ) -> Storage:
     metadata = read_metadata(disk, paths.wal)
     identity = _find_identity(settings, disk, paths, backend, metadata)
@@ -307,7 +313,7 @@ def _open(
             damage = str(error)
         else:
             assert identity is not None  # the log has the ids
-            storage = _recover(settings, disk, paths, backend, identity, recovered)
+            storage = _recover(settings, disk, paths, backend, identity, recovered, voters_are_down)
             storage.skipped_damage = skipped
             return storage
     elif _has_state(disk, paths, backend):
@@ -469,6 +475,7 @@ def _recover(
     backend: Backend,
     identity: Identity,
     recovered: Recovered,
+    voters_are_down: bool,
 ) -> Storage:
     wal, snap, own = paths.wal, paths.snap, identity.member_id
     position = recovered.position
@@ -513,6 +520,8 @@ def _recover(
                 "from its cluster: use the flag on another member, or begin anew without "
                 f"{settings.data_dir}"
             ) from None
+        if alone is not None and alone.replicated and not voters_are_down:
+            raise VotersMayRun(identity.cluster_id, alone.replicated)
     log = LogWriter.resume(disk, wal, recovered.log)
     if alone is not None:
         if alone.member_id != own:
