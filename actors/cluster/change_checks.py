@@ -156,18 +156,18 @@ def check_learners(membership: Membership, member: Member, max_learners: int) ->
 def check_replica_support(membership: Membership, own: int, formats: Formats) -> None:
     """Check that the voters' releases allow replicas.  Raises Refused.
 
-    A voter that is down delays only a cluster's first replica, at which all were checked: a program
-    that embeds the only one removes it at each exit, and must be able to start again.
+    A voter that is down counts with its last known release, so that programs which embed a replica
+    can start meanwhile.
     """
-    is_first = membership.last_serial(default=0) % ERA_SERIALS == 0  # also after a forced start
-    for voter in membership.voters:
-        name = voter.name or f"{voter.id:x}"
-        if formats.are_known([voter.id]):
-            if formats.of(voter.id) < REPLICAS:
-                why = f"{REPLICAS_NEED}, and {name} runs etcd or an earlier release"
-                raise Refused(Status.FAILED_PRECONDITION, why)
-        elif voter.id != own and is_first:
+    others = {one.id: one.name or f"{one.id:x}" for one in membership.voters if one.id != own}
+    known = formats.last_known(others)
+    for voter, name in others.items():
+        if voter not in known:
             raise Refused(Status.ABORTED, f"{REPLICAS_NEED}, and {name} has not been reached")
+        if known[voter] < REPLICAS:
+            # A voter that has not called since this member's startup may have been upgraded.
+            status = Status.FAILED_PRECONDITION if formats.are_known([voter]) else Status.ABORTED
+            raise Refused(status, f"{REPLICAS_NEED}, and {name} runs etcd or an earlier release")
     # Below that version, all members refuse a second learner when they apply its addition.
     if parse_version(version := membership.version or "0.0.0") < MANY_LEARNERS:
         why = f"etcdserver: replicas need cluster version 3.6 or later, and it is {version}"

@@ -20,7 +20,7 @@ Source: etcd server/etcdserver/version/monitor.go, downgrade.go.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from functools import lru_cache
 
 Version = tuple[int, int, int]
@@ -150,8 +150,10 @@ FORMAT = 4  # the format of this release
 class Formats:
     """The format version of each other member."""
 
-    def __init__(self) -> None:
+    def __init__(self, saved: Mapping[int, int] | None = None) -> None:
+        """`saved` is what `last_known` returned before this member's startup."""
         self._versions: dict[int, int] = {}
+        self._saved = dict(saved or {})
 
     def note(self, member: int, version: int) -> None:
         """Set the version named by a call; the member may have been upgraded."""
@@ -170,3 +172,8 @@ class Formats:
     def are_known(self, others: Iterable[int]) -> bool:
         """Whether all `others` have called since this member started."""
         return all(other in self._versions for other in others)
+
+    def last_known(self, others: Iterable[int]) -> dict[int, int]:
+        """The versions of those `others` that have ever called, by member."""
+        known = self._saved | self._versions
+        return {other: known[other] for other in others if other in known}

@@ -23,16 +23,17 @@ from tests.sim.test_replicas import (
 )
 from tests.sim.test_scenarios import library
 from trioetcd import NodeStopped
-from trioetcd.actors.backend.buckets import MEMBERS_REMOVED
+from trioetcd.actors.backend.buckets import MEMBERS, MEMBERS_REMOVED
 from trioetcd.actors.cluster import change_checks, join_checks
 from trioetcd.actors.cluster.origin import Origin
-from trioetcd.actors.cluster.versions import QUOTAS
+from trioetcd.actors.cluster.versions import QUOTAS, REPLICAS
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal.disk import Space
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.healing import request_digests
 from trioetcd.server.healing.origins import Origins
 from trioetcd.server.node import join_request
+from trioetcd.server.node.duties.monitor import UNLIMITED_SECONDS
 from trioetcd.server.node.node import StartError
 from trioetcd.server.node.storage import departure
 from trioetcd.server.node.storage.log_damage import Paths
@@ -442,23 +443,31 @@ def test_a_replica_serves_nothing_after_three_voters_were_forced_to_one():
     run_scenario(play)
 
 
-def test_a_replica_is_not_forced_while_a_majority_of_its_voters_runs():
+@pytest.mark.parametrize("lost", ["nothing", "identity", "database", "a bit", "last commit"])
+def test_a_replica_is_not_forced_while_one_of_its_voters_runs(lost: str):
     async def play(cluster: Cluster) -> None:
-        [replica], (first, second, _) = await replicas(cluster, "r1"), cluster.voters
-        await trio.sleep(3)  # its database has its addition
+        [replica], (first, second, third) = await replicas(cluster, "r1"), cluster.voters
+        await trio.sleep(0 if lost == "last commit" else 3)
         await kill(replica)
-        await kill(first)
+        if lost == "identity":
+            replica.disk.unlink(Paths.of(replica.settings).identity)
+        elif lost == "database":
+            replica._engine = None
+        elif lost == "a bit":
+            assert replica.flip_bit(MEMBERS)
         ordinary = replica.settings
         forced = replace(ordinary, force_new_cluster=True, replica=False, join=())
         replica.settings = forced
-        assert "would stop the running voters m2, m3" in await outcome(replica)
+        assert "would stop the running voters m1, m2, m3," in await outcome(replica)
         replica.settings = ordinary
         assert await outcome(replica) == ""
         assert await roles(cluster) == ["m1", "m2", "m3", "r1*"]
-        await kill(replica)
-        await kill(second)
-        cluster.observer._members = []
+        for member in (replica, first, second):
+            await kill(member)
         replica.settings = forced
+        assert "would stop the running voters m3," in await outcome(replica)
+        await kill(third)
+        cluster.observer._members = []
         assert await outcome(replica) == ""
         assert [one.name for one in replica.node.parts.membership.voters] == ["r1"]
 
@@ -691,18 +700,26 @@ def test_a_replica_that_is_refused_for_a_voters_release_removes_no_predecessor()
     run_scenario(play)
 
 
-@pytest.mark.parametrize("has_had_one", [False, True])
-def test_only_the_first_replica_ever_waits_for_a_voter_that_is_down(has_had_one):
+@pytest.mark.parametrize(
+    ("last_heard", "refusal"),
+    [(REPLICAS, ""), (QUOTAS, "m3 runs etcd or an earlier"), (None, "m3 has not been reached")],
+)
+def test_a_voter_that_is_down_counts_with_its_last_known_release(last_heard, refusal):
     async def play(cluster: Cluster) -> None:
-        if has_had_one:
-            async with embedded(cluster, "app"):
-                pass
-        await kill(cluster.voters[2])
-        for voter in cluster.voters[:2]:
+        *running, down = cluster.voters
+        down_id = down.node.member_id
+        async with embedded(cluster, "app"):
+            await kill(down)
+        for voter in running if last_heard else ():
+            voter.node.parts.formats.note(down_id, last_heard)
+        await trio.sleep(UNLIMITED_SECONDS + 1)
+        for voter in running:
             await kill(voter)
+            if not last_heard:
+                voter.disk.unlink(Paths.of(voter.settings).identity)
             assert await outcome(voter) == ""
-        refusal = await outcome(cluster.add(settings_of(cluster, "r1")))
-        assert refusal == "" if has_had_one else "m3 has not been reached" in refusal
+        found = await outcome(cluster.add(settings_of(cluster, "r1")))
+        assert refusal in found if refusal else not found
 
     run_scenario(play)
 

@@ -27,6 +27,7 @@ class Identity:
     # For each member that was healed: a process of its name with a lower commit index is outdated.
     healed_at: dict[NodeID, int] = field(default_factory=dict)
     snapshot_request: tuple[int, int] = (0, 0)  # see `RequestDigests.note_snapshot`
+    formats: dict[NodeID, int] = field(default_factory=dict)  # see `Formats.last_known`
 
     def encode(self) -> bytes:
         """A line of JSON, and a line with its CRC-32C."""
@@ -36,6 +37,7 @@ class Identity:
             "origin": self.origin,
             "healed_at": sorted(self.healed_at.items()),
             "snapshot_request": self.snapshot_request,
+            "formats": sorted(self.formats.items()),
         }
         text = json.dumps(fields).encode()
         return b"%b\n%08x\n" % (text, google_crc32c.value(text))
@@ -49,7 +51,8 @@ def read_identity(disk: Disk, path: str) -> Identity | None:
             fields = json.loads(text)
             origin, healed_at = Origin(*fields["origin"]), dict(fields["healed_at"])
             index, digest = fields.get("snapshot_request", (0, 0))
-            return Identity(fields["member"], fields["cluster"], origin, healed_at, (index, digest))
+            ids, formats = (fields["member"], fields["cluster"]), dict(fields.get("formats", ()))
+            return Identity(*ids, origin, healed_at, (index, digest), formats)
     return None
 
 

@@ -121,6 +121,7 @@ class Components:
         self.rows = storage.backend
         self.log = storage.log
         self.record_log_end = storage.record_end
+        self.formats = Formats(storage.identity.formats)
         # Ids must differ after a restart, though the clock may be reset, or the rng have a fixed
         # seed.
         start = int(seams.unix_seconds() * 1000) + seams.rng.getrandbits(START_BITS)
@@ -337,7 +338,7 @@ class Components:
     def _build_healing(self, storage: Storage, log: Log) -> None:
         raft, core, links, settings = self.raft, self.core, self.links, self.settings
         path, worker = storage.paths.identity, self.wal_worker
-        file = IdentityFile(storage.identity, self.disk, path, worker, log)
+        file = self.identity_file = IdentityFile(storage.identity, self.disk, path, worker, log)
         read_first = partial(first_in_log, self.disk, self.log.directory)
         self.origins = Origins(file, raft, core, self.membership, links, self.gate, log, read_first)
         self.peer_filter = PeerFilter(
@@ -395,7 +396,6 @@ class Components:
         # At the last change of the membership:
         self._cluster_version = self.membership.version
         self._downgrade_target = self.membership.downgrade_target
-        self.formats = Formats()
         catch_up = CatchUp(self.core, self.disk, self.log.directory, self.backend_worker)
         self.links = Links(
             LinkSettings(

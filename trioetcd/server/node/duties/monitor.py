@@ -1,4 +1,6 @@
-"""The monitor: carries out the disk policy, raises NOSPACE for the quota, and reads the wall clock.
+"""The monitor: carries out the disk policy, and raises NOSPACE for the quota.
+
+At each check it also reads the wall clock, and saves the other members' formats if they are new.
 
 Inbox     65,536 calls (a request did not fit the quota), more are answered at once; one notice
           (the disk policy has decided something else).
@@ -22,6 +24,8 @@ import trio
 
 from trioetcd.actors.apply.alarms import DISKS, NOSPACE, Alarms
 from trioetcd.actors.backend.actor import BackendActor
+from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.cluster.versions import Formats
 from trioetcd.actors.kernel import ActorStopped, Call, Continuation, Inbox, Notice, Reply, Worker
 from trioetcd.actors.mvcc.revision_times import RevisionTimes
 from trioetcd.actors.raft.actor import RaftActor
@@ -31,6 +35,7 @@ from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.api.pipeline.admission import CallFilter, Quota
 from trioetcd.server.api.pipeline.dispatcher import Dispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
+from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.node.storage.disk_policy import UNLIMITED, Decision, Report, Standing
 from trioetcd.server.node.storage.disk_space import DiskSpace
 from trioetcd.server.peer.links import Links
@@ -87,6 +92,9 @@ class Parts(Protocol):
     dispatcher: Dispatcher
     quota: Quota
     links: Links
+    membership: Membership
+    formats: Formats
+    identity_file: IdentityFile
     log: LogWriter
     wal_worker: Worker
     backend: BackendActor
@@ -151,6 +159,7 @@ class _Monitor:
             self._told = None
             parts.revision_times.read_clock()
             parts.backend.check_size()
+            self._save_formats()
         self._set_aside(decision)
         if decision.alarm is not None and not parts.is_replica:
             self._start(self._update_disk_alarm)
@@ -162,6 +171,14 @@ class _Monitor:
             self._start(self._free_log)
         refused = [one for one in messages if isinstance(one, SpaceExceeded)]
         return partial(self._raise_quota_alarm, refused) if refused else None
+
+    def _save_formats(self) -> None:
+        """Leave out replicas: they come and go, and each save delays the log."""
+        file, members = self._parts.identity_file, self._parts.membership.without_replicas
+        known = self._parts.formats.last_known(members)
+        if known and known != file.identity.formats and file.save not in self._running:
+            file.identity.formats = known
+            self._start(file.save)
 
     async def _raise_quota_alarm(self, calls: list[SpaceExceeded]) -> None:
         parts = self._parts
@@ -245,7 +262,6 @@ class _Monitor:
     async def _free_log(self) -> None:
         """Remove obsolete segments now: a full disk may allow no snapshot, which would do so."""
         parts = self._parts
-        # Segments are added and removed only on this worker, which is one thread.
         await parts.wal_worker.run(parts.log.release, parts.snapshotter.last_index, 1)
         self._space.check()
 
