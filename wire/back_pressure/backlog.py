@@ -21,6 +21,7 @@ import math
 from collections import OrderedDict
 from collections.abc import Callable
 from enum import IntEnum
+from itertools import cycle, repeat
 from typing import Any, TypeVar
 
 # Sizes are not known in advance, so a call reserves one of these until it is answered.
@@ -59,9 +60,19 @@ class Account:
     Invariant: a call is admitted or waits, never both, from `admit` until `leave`.
     """
 
-    __slots__ = ("_admitted", "_reserved", "limit", "request_bytes", "unsent", "waiting")
+    __slots__ = (
+        "_admitted",
+        "_from_newest",
+        "_reserved",
+        "limit",
+        "request_bytes",
+        "unsent",
+        "waiting",
+    )
 
-    def __init__(self, limit: float) -> None:
+    def __init__(self, limit: float, *, both_ends: bool = False) -> None:
+        """Waiting calls are admitted in order; with `both_ends`, the newest and oldest in turn."""
+        self._from_newest = cycle((True, False)) if both_ends else repeat(False)
         self.limit = limit
         self.unsent = 0  # bytes; after lowering it, call `advance`
         self.waiting: OrderedDict[Any, tuple[int, int, Callable[[Any], object]]] = OrderedDict()
@@ -99,9 +110,9 @@ class Account:
             self.advance()
 
     def advance(self) -> None:
-        """Admit waiting calls, the oldest first, as far as there is capacity."""
+        """Admit waiting calls as far as there is capacity."""
         while self.waiting and self._reserved < RESERVED_BYTES and not self.is_full:
-            call, (size, request_bytes, resume) = self.waiting.popitem(last=False)
+            call, (size, request_bytes, resume) = self.waiting.popitem(last=next(self._from_newest))
             self.request_bytes -= request_bytes
             self._admitted[call] = size
             self._reserved += size

@@ -20,6 +20,7 @@ from trioetcd.server.api.gateway import handler, responses
 from trioetcd.server.api.pipeline import clients as module
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.local_calls import call_unary
+from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.api.pipeline.write_queues import MEMBER_WINDOW, RECHECK_SECONDS, WRITE_WINDOW
 from trioetcd.server.api.services import lease
 from trioetcd.server.config.node_settings import NodeSettings
@@ -122,6 +123,30 @@ async def test_a_modest_client_waits_for_few_slices_of_256_lists(node, slices, a
     slices.clear()
     assert (await modest.get(b"k", b"l")).count == KEYS
     assert len(slices) <= 2 * own + 4
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+async def test_a_list_does_not_wait_for_a_whole_crowd_that_came_before_it(
+    node, as_json, autojump_clock
+):
+    gateway, finished = gateway_of(node.registry), []
+    asked = b'{"key": "aw==", "range_end": "bA==", "keys_only": true}'
+
+    async def list_keys(name: str) -> None:
+        if as_json:
+            response = await gateway.handle(HTTPRequest("POST", "/v3/kv/range", (), asked, Peer()))
+            assert response.status == 200
+        else:
+            assert (await Caller(node).get(b"k", b"l")).count == KEYS
+        finished.append(name)
+
+    async with trio.open_nursery() as nursery:
+        for _ in range(40):
+            nursery.start_soon(list_keys, "crowd")
+        for _ in range(5):
+            await trio.lowlevel.checkpoint()
+        await list_keys("late")
+    assert finished.index("late") <= 2 * LONG_READS
 
 
 async def test_short_lists_of_one_chunk_take_turns_once_their_time_is_spent(
@@ -509,4 +534,21 @@ async def test_slots_alternate_between_clients_and_survive_cancellation(autojump
             nursery.start_soon(work, name, patience)
             await trio.testing.wait_all_tasks_blocked()
     assert "".join(order) == "ababaa"
+    assert clients.waiting == 0
+
+
+async def test_slots_from_both_ends_go_to_the_newest_and_the_oldest_client_in_turn(autojump_clock):
+    clients, limiter, order = new_clients(), FairLimiter(1, both_ends=True), []
+
+    async def work(name: str) -> None:
+        with trio.move_on_after(0.5 if name == "g" else 99):
+            async with limiter.slot(clients.named(name, Peer(), 0)):
+                order.append(name)
+                await trio.sleep(1)
+
+    async with trio.open_nursery() as nursery:
+        for name in "abcdefg":
+            nursery.start_soon(work, name)
+            await trio.testing.wait_all_tasks_blocked()
+    assert "".join(order) == "afbecd"
     assert clients.waiting == 0

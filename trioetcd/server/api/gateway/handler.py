@@ -35,7 +35,7 @@ from trioetcd.server.api.pipeline import sliced_work
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.pipeline.reads import LISTS_AT_ONCE
-from trioetcd.wire.back_pressure.backlog import Account, Backlog
+from trioetcd.wire.back_pressure.backlog import LONG_BYTES, Account, Backlog
 from trioetcd.wire.back_pressure.request_limits import LARGE_BYTES
 from trioetcd.wire.errors import EtcdError, Refused, Status, TooManyOperations
 from trioetcd.wire.grpc.framing import too_large
@@ -71,6 +71,7 @@ class Gateway:
         self._registry = registry
         self._message_bytes = message_bytes
         self._unconverted = Backlog()  # see `_Conversion`
+        self._unconverted.long = Account(LONG_BYTES, both_ends=True)  # of many clients
         self._encoders = FairLimiter(sys.maxsize, LISTS_AT_ONCE)  # each copies its response
         self._decoders = FairLimiter(LISTS_AT_ONCE)  # each holds an object for every value
 

@@ -16,7 +16,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from heapq import nlargest
-from itertools import islice
+from itertools import cycle, islice
 
 import trio
 
@@ -180,7 +180,15 @@ class FairLimiter:
     Invariant: while a slot is free, only clients that hold their maximum are waiting.
     """
 
-    def __init__(self, slots: int, per_client: int | None = None) -> None:
+    def __init__(
+        self, slots: int, per_client: int | None = None, *, both_ends: bool = False
+    ) -> None:
+        """With `both_ends`, every other slot goes to the client that has asked last.
+
+        Then no client waits for a whole crowd before it, and the crowd at most twice as long.
+        """
+        self._from_newest = cycle((both_ends, False))
+        self._asked: dict[Client, None] = {}  # the keys of `_queues`; the latest to ask is last
         self._free = slots
         self._per_client = per_client or slots
         self._held: Counter[Client] = Counter()
@@ -202,6 +210,7 @@ class FairLimiter:
             return False
         granted = trio.Event()
         self._queues.setdefault(client, {})[granted] = None
+        self._asked[client] = self._asked.pop(client, None)
         client.begin_wait()
         try:
             await granted.wait()
@@ -216,16 +225,16 @@ class FairLimiter:
         return True
 
     def release(self, client: Client) -> None:
-        """Return a slot, which goes to the client that has not had one for longest."""
+        """Return a slot, which as a rule goes to the client that has not had one for longest."""
         self._free += 1
         self._held[client] -= 1
         if not self._held[client]:
             del self._held[client]
         if client in self._queues:
             self._queues[client] = self._queues.pop(client)
-        for following, queue in self._queues.items():
+        for following in reversed(self._asked) if next(self._from_newest) else self._queues:
             if self._held[following] < self._per_client:
-                granted = next(iter(queue))
+                granted = next(iter(self._queues[following]))
                 self._dequeue(following, granted)
                 self._take(following)
                 self._note_delay(following, client)
@@ -245,4 +254,4 @@ class FairLimiter:
     def _dequeue(self, client: Client, granted: trio.Event) -> None:
         del self._queues[client][granted]
         if not self._queues[client]:
-            del self._queues[client]
+            del self._queues[client], self._asked[client]

@@ -355,7 +355,7 @@ class _LongReader:
     ) -> None:
         self._nursery = nursery
         self._finished = finished
-        self._slots = FairLimiter(LONG_READS, LISTS_AT_ONCE)
+        self._slots = FairLimiter(LONG_READS, LISTS_AT_ONCE, both_ends=True)
 
     def step(self, messages: list[LongRead]) -> None:
         for read in messages:

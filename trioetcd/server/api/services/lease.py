@@ -58,7 +58,7 @@ class LeaseService:
         self._permissions = permissions
         self._auth = permissions.auth
         self._holders = lessors.holders
-        self._lists = FairLimiter(LONG_READS, per_client=1)
+        self._lists = FairLimiter(LONG_READS, per_client=1, both_ends=True)
 
     def register(self, registry: Registry) -> None:
         self._dispatcher.register(registry, f"{_SERVICE}/LeaseGrant", self.grant)
