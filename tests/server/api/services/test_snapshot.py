@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncIterator, Iterator
 from hashlib import sha256
 
@@ -14,18 +15,15 @@ from tests.server.node.caller import Caller
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import MemorySnapshot
 from trioetcd.actors.wal.disk import Space
-from trioetcd.server.api.services.snapshot import (
-    BLOB_BYTES,
-    PARALLEL,
-    PARALLEL_WITHOUT_SPACE,
-    PATH,
-    STALL_SECONDS,
-)
+from trioetcd.server.api.services.snapshot import BLOB_BYTES, PATH, STALL_SECONDS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.server.node.storage.disk_policy import Usage
+from trioetcd.wire.back_pressure.backlog import RATE_SECONDS
+from trioetcd.wire.back_pressure.snapshot_limits import PARALLEL, PARALLEL_WITHOUT_SPACE
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.tasks import background_tasks
 
 REQUEST = etcdserverpb.SnapshotRequest()
 
@@ -120,35 +118,88 @@ class Counted(trio.abc.Instrument):
         self.most_bytes = max(self.most_bytes, self.bytes)
 
 
+class Receivers:
+    """Clients that read snapshots of 1 MB, with a pause after each message."""
+
+    def __init__(self, node: Node) -> None:
+        self.ends: list[tuple[str, int]] = []  # the error or "saved", after so many seconds
+        self._node = node
+
+    async def fill(self) -> None:
+        for number in range(100):
+            await Caller(self._node).put(b"%d" % number, bytes(10_000))
+        await trio.sleep(1)  # for the commit
+
+    async def save(self, pause: float) -> tuple[str, int]:
+        stream, began, end = FakeStream(reading=False), trio.current_time(), "saved"
+        stream.ask(REQUEST.SerializeToString())
+
+        async def read() -> None:
+            while True:
+                await trio.sleep(pause)
+                await stream.read()
+
+        async with background_tasks(read):
+            try:
+                await self._node.registry.methods[PATH.encode()].stream(stream)
+            except EtcdError as error:
+                end = str(error)
+        self.ends.append((end, round(trio.current_time() - began)))
+        return self.ends[-1]
+
+
 @pytest.mark.parametrize(
     ("copies", "at_once"), [(1000, PARALLEL), (6.5, 6), (1, PARALLEL_WITHOUT_SPACE)]
 )
 async def test_stalled_receivers_are_dropped_and_concurrent_snapshots_are_limited(
-    caller: Caller, node: Node, autojump_clock, monkeypatch, copies: float, at_once: int
+    node: Node, autojump_clock, monkeypatch, copies: float, at_once: int
 ):
-    for number in range(100):
-        await caller.put(b"%d" % number, bytes(10_000))
-    await trio.sleep(1)  # for the commit
+    receivers = Receivers(node)
+    await receivers.fill()
     disk = Space(int(copies * node.parts.rows.engine.size()), 0, 0)
     usage = Usage(disk, Space(1 << 40, 1 << 40, 1), 0, 0, 1 << 30, 0)
     monkeypatch.setattr(node.parts.disk_space, "usage", lambda: usage)
-    handler = node.registry.methods[PATH.encode()].stream
-    assert handler is not None
-    refusals = []
 
-    async def one() -> None:
-        stream = FakeStream(reading=False)
-        stream.ask(REQUEST.SerializeToString())
-        try:
-            await handler(stream)
-        except EtcdError as error:
-            refusals.append((trio.current_time(), str(error)))
-
-    began = trio.current_time()
     async with trio.open_nursery() as nursery:
         for _ in range(at_once + 1):
-            nursery.start_soon(one)
+            nursery.start_soon(receivers.save, math.inf)
 
-    assert {text for _, text in refusals} == {"the snapshot's receiver takes nothing"}
-    after = sorted(round((at - began) / STALL_SECONDS) for at, _ in refusals)
-    assert after == [1] * at_once + [2]
+    (text, waited), *others = receivers.ends
+    assert f"sends {at_once} snapshots at a time" in text
+    assert RATE_SECONDS <= waited <= RATE_SECONDS + 1
+    stalled = "the snapshot's receiver takes nothing"
+    assert others == [(stalled, STALL_SECONDS)] * (at_once - 1) + [
+        (stalled, waited + STALL_SECONDS)
+    ]
+
+
+@pytest.mark.parametrize("after", [1, 8, 60])
+async def test_slow_receivers_make_way_for_a_fast_one_and_those_ahead_finish(
+    node: Node, autojump_clock, after: float
+):
+    receivers = Receivers(node)
+    await receivers.fill()
+
+    async def save_until_one_has() -> None:
+        while not any(end == "saved" and took > 100 for end, took in receivers.ends):
+            await receivers.save(10)
+
+    with trio.fail_after(1000):
+        async with trio.open_nursery() as nursery:
+            for _ in range(PARALLEL + 8):
+                nursery.start_soon(save_until_one_has)
+            await trio.sleep(after)
+            end, took = await receivers.save(0)
+            assert end == "saved"
+            assert took <= RATE_SECONDS + 1
+
+
+async def test_a_slow_receiver_does_not_pay_for_many_faster_ones(node: Node, autojump_clock):
+    receivers = Receivers(node)
+    await receivers.fill()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(receivers.save, 10)
+        await trio.sleep(20)
+        for _ in range(2 * PARALLEL):
+            nursery.start_soon(receivers.save, 0.2)
+    assert {end for end, _ in receivers.ends} == {"saved"}

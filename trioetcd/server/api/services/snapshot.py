@@ -17,6 +17,8 @@ from trioetcd.actors.backend.engine import Snapshot
 from trioetcd.server.api.pipeline.clients import Client, Clients, FairLimiter
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.server.api.pipeline.sliced_work import in_turns, run_slice
+from trioetcd.wire.back_pressure.backlog import REPORT_SECONDS
+from trioetcd.wire.back_pressure.snapshot_limits import Transfer, displaced, may_begin
 from trioetcd.wire.errors import ClientStalled, Refused, Status
 from trioetcd.wire.grpc.server.handlers import STALL_SECONDS, send_unless_stalled
 from trioetcd.wire.grpc.server.service import Registry, ServerStream
@@ -29,9 +31,6 @@ __all__ = ["STALL_SECONDS", "SnapshotService"]
 PATH = "/etcdserverpb.Maintenance/Snapshot"
 BLOB_BYTES = 64 * 1024  # per message; faster than etcd's 32 KiB
 STEP_BLOBS = 2  # sent in one step of the event loop
-# Concurrent snapshots.  A slow one needs a copy of the database, so those beyond the first few
-# begin only if the disk has space for all the copies.
-PARALLEL, PARALLEL_WITHOUT_SPACE = 16, 4
 
 
 class SnapshotService:
@@ -43,9 +42,9 @@ class SnapshotService:
         self._clients = clients
         self._backend = backend
         self._log = log
-        self._slots = FairLimiter(PARALLEL)
-        self._open = 0
-        self._closed = trio.lowlevel.ParkingLot()  # unparked when `_open` falls
+        self._queue = FairLimiter(1, both_ends=True)  # its holder is the next to begin
+        self._open: dict[Transfer, trio.CancelScope] = {}
+        self._closed = trio.lowlevel.ParkingLot()  # unparked when `_open` shrinks
 
     def register(self, registry: Registry) -> None:
         registry.stream(PATH, self.snapshot, kind="server_stream")
@@ -54,31 +53,51 @@ class SnapshotService:
         """Send a file with all entries applied so far, then its SHA-256."""
         parse_streamed(etcdserverpb.SnapshotRequest, await stream.receive() or b"")
         client = self._clients.of(stream.context)
-        async with self._slots.slot(client), self._disk_space():
+        async with self._slot(client) as transfer:
             snapshot = await self._backend.open_snapshot()
             began = trio.current_time()
             try:
                 with self._backend.large_writes():  # the client may write to the same disk
-                    await self._send(stream, snapshot, client)
+                    await self._send(stream, snapshot, client, transfer)
             finally:
                 snapshot.close()
                 self._backend.snapshots.note(trio.current_time() - began)
 
     @asynccontextmanager
-    async def _disk_space(self) -> AsyncIterator[None]:
-        """Wait until one more snapshot may be open."""
-        while self._open >= PARALLEL_WITHOUT_SPACE:
-            if self._fits((self._open + 1) * self._backend.backend.engine.size()):
-                break
-            await self._closed.park()
-        self._open += 1
+    async def _slot(self, client: Client) -> AsyncIterator[Transfer]:
+        """Wait until one more snapshot may be open.  Raises Refused if another displaces it."""
+        transfer, scope = Transfer(), trio.CancelScope()
+        async with self._queue.slot(client):
+            while not may_begin(len(self._open), self._copies_fit):
+                if slowest := displaced(self._open, trio.current_time()):
+                    self._open[slowest].cancel()
+                with trio.move_on_after(REPORT_SECONDS):
+                    await self._closed.park()
+            self._open[transfer] = scope
         try:
-            yield
+            with scope:
+                yield transfer
+            if scope.cancelled_caught:
+                self._log.warning(
+                    "ended a slow snapshot, because another one waits",
+                    remote_addr=client.peer.address,
+                    sent_bytes=transfer.sent,
+                )
+                raise Refused(
+                    Status.UNAVAILABLE,
+                    f"etcdserver: this member sends {len(self._open)} snapshots at a time, and "
+                    "this one was read too slowly; try again later",
+                )
         finally:
-            self._open -= 1
-            self._closed.unpark_all()
+            del self._open[transfer]
+            self._closed.unpark()
 
-    async def _send(self, stream: ServerStream, snapshot: Snapshot, client: Client) -> None:
+    def _copies_fit(self, count: int) -> bool:
+        return self._fits(count * self._backend.backend.engine.size())
+
+    async def _send(
+        self, stream: ServerStream, snapshot: Snapshot, client: Client, transfer: Transfer
+    ) -> None:
         from trioetcd.actors.bolt.snapshot_contents import buckets_of  # not needed at startup
         from trioetcd.actors.bolt.snapshot_file import cut_with_digest
         from trioetcd.actors.bolt.writer import BoltWriter
@@ -93,7 +112,9 @@ class SnapshotService:
             for blob in some:
                 remaining = max(0, remaining - len(blob))  # the digest does not count
                 client.bytes += len(blob)
+                transfer.begin_send(trio.current_time())
                 await _send(stream, blob, remaining)
+                transfer.end_send(len(blob), trio.current_time())
         took = f"{trio.current_time() - began:.3f}s"
         self._log.info(
             "successfully sent database snapshot to client", total_bytes=total, took=took
