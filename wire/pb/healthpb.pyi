@@ -46,12 +46,7 @@ class HealthCheckResponse(_message.Message):
         ValueType = _typing.NewType("ValueType", _builtins.int)
         V: _TypeAlias = ValueType  # noqa: Y015
 
-    class _ServingStatusEnumTypeWrapper(
-        _enum_type_wrapper._EnumTypeWrapper[
-            HealthCheckResponse._ServingStatus.ValueType
-        ],
-        _builtins.type,
-    ):
+    class _ServingStatusEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[HealthCheckResponse._ServingStatus.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         UNKNOWN: HealthCheckResponse._ServingStatus.ValueType  # 0
         SERVING: HealthCheckResponse._ServingStatus.ValueType  # 1
@@ -115,22 +110,17 @@ class HealthListResponse(_message.Message):
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal[
-            "key", b"key", "value", b"value"
-        ]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
     STATUSES_FIELD_NUMBER: _builtins.int
     @_builtins.property
-    def statuses(
-        self,
-    ) -> _containers.MessageMap[_builtins.str, Global___HealthCheckResponse]: ...
+    def statuses(self) -> _containers.MessageMap[_builtins.str, Global___HealthCheckResponse]: ...
     def __init__(
         self,
         *,
-        statuses: _abc.Mapping[_builtins.str, Global___HealthCheckResponse]
-        | None = ...,
+        statuses: _abc.Mapping[_builtins.str, Global___HealthCheckResponse] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...

@@ -25,9 +25,7 @@ class _EntryType:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
 
-class _EntryTypeEnumTypeWrapper(
-    _enum_type_wrapper._EnumTypeWrapper[_EntryType.ValueType], _builtins.type
-):
+class _EntryTypeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_EntryType.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     EntryNormal: _EntryType.ValueType  # 0
     EntryConfChange: _EntryType.ValueType  # 1
@@ -44,9 +42,7 @@ class _ConfChangeType:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
 
-class _ConfChangeTypeEnumTypeWrapper(
-    _enum_type_wrapper._EnumTypeWrapper[_ConfChangeType.ValueType], _builtins.type
-):
+class _ConfChangeTypeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ConfChangeType.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     ConfChangeAddNode: _ConfChangeType.ValueType  # 0
     ConfChangeRemoveNode: _ConfChangeType.ValueType  # 1
@@ -65,17 +61,13 @@ class _ConfChangeTransition:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
 
-class _ConfChangeTransitionEnumTypeWrapper(
-    _enum_type_wrapper._EnumTypeWrapper[_ConfChangeTransition.ValueType], _builtins.type
-):
+class _ConfChangeTransitionEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ConfChangeTransition.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     ConfChangeTransitionAuto: _ConfChangeTransition.ValueType  # 0
     ConfChangeTransitionJointImplicit: _ConfChangeTransition.ValueType  # 1
     ConfChangeTransitionJointExplicit: _ConfChangeTransition.ValueType  # 2
 
-class ConfChangeTransition(
-    _ConfChangeTransition, metaclass=_ConfChangeTransitionEnumTypeWrapper
-): ...
+class ConfChangeTransition(_ConfChangeTransition, metaclass=_ConfChangeTransitionEnumTypeWrapper): ...
 
 ConfChangeTransitionAuto: ConfChangeTransition.ValueType  # 0
 ConfChangeTransitionJointImplicit: ConfChangeTransition.ValueType  # 1
@@ -102,13 +94,9 @@ class Entry(_message.Message):
         Index: _builtins.int | None = ...,
         Data: _builtins.bytes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "Data", b"Data", "Index", b"Index", "Term", b"Term", "Type", b"Type"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["Data", b"Data", "Index", b"Index", "Term", b"Term", "Type", b"Type"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "Data", b"Data", "Index", b"Index", "Term", b"Term", "Type", b"Type"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["Data", b"Data", "Index", b"Index", "Term", b"Term", "Type", b"Type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -132,13 +120,9 @@ class SnapshotMetadata(_message.Message):
         index: _builtins.int | None = ...,
         term: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "conf_state", b"conf_state", "index", b"index", "term", b"term"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["conf_state", b"conf_state", "index", b"index", "term", b"term"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "conf_state", b"conf_state", "index", b"index", "term", b"term"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["conf_state", b"conf_state", "index", b"index", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -159,13 +143,9 @@ class Snapshot(_message.Message):
         data: _builtins.bytes | None = ...,
         metadata: Global___SnapshotMetadata | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "data", b"data", "metadata", b"metadata"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "metadata", b"metadata"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "data", b"data", "metadata", b"metadata"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "metadata", b"metadata"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -188,13 +168,9 @@ class HardState(_message.Message):
         vote: _builtins.int | None = ...,
         commit: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "commit", b"commit", "term", b"term", "vote", b"vote"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "term", b"term", "vote", b"vote"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "commit", b"commit", "term", b"term", "vote", b"vote"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit", b"commit", "term", b"term", "vote", b"vote"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -215,13 +191,9 @@ class ConfState(_message.Message):
     @_builtins.property
     def learners(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
-    def voters_outgoing(
-        self,
-    ) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def voters_outgoing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
-    def learners_next(
-        self,
-    ) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def learners_next(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
@@ -233,18 +205,7 @@ class ConfState(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["auto_leave", b"auto_leave"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "auto_leave",
-        b"auto_leave",
-        "learners",
-        b"learners",
-        "learners_next",
-        b"learners_next",
-        "voters",
-        b"voters",
-        "voters_outgoing",
-        b"voters_outgoing",
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auto_leave", b"auto_leave", "learners", b"learners", "learners_next", b"learners_next", "voters", b"voters", "voters_outgoing", b"voters_outgoing"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -270,13 +231,9 @@ class ConfChange(_message.Message):
         NodeID: _builtins.int | None = ...,
         Context: _builtins.bytes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "Context", b"Context", "ID", b"ID", "NodeID", b"NodeID", "Type", b"Type"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["Context", b"Context", "ID", b"ID", "NodeID", b"NodeID", "Type", b"Type"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "Context", b"Context", "ID", b"ID", "NodeID", b"NodeID", "Type", b"Type"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["Context", b"Context", "ID", b"ID", "NodeID", b"NodeID", "Type", b"Type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -296,13 +253,9 @@ class ConfChangeSingle(_message.Message):
         type: Global___ConfChangeType.ValueType | None = ...,
         node_id: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "node_id", b"node_id", "type", b"type"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["node_id", b"node_id", "type", b"type"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "node_id", b"node_id", "type", b"type"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_id", b"node_id", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -318,9 +271,7 @@ class ConfChangeV2(_message.Message):
     transition: Global___ConfChangeTransition.ValueType
     context: _builtins.bytes
     @_builtins.property
-    def changes(
-        self,
-    ) -> _containers.RepeatedCompositeFieldContainer[Global___ConfChangeSingle]: ...
+    def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ConfChangeSingle]: ...
     def __init__(
         self,
         *,
@@ -328,13 +279,9 @@ class ConfChangeV2(_message.Message):
         changes: _abc.Iterable[Global___ConfChangeSingle] | None = ...,
         context: _builtins.bytes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "context", b"context", "transition", b"transition"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["context", b"context", "transition", b"transition"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "changes", b"changes", "context", b"context", "transition", b"transition"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "context", b"context", "transition", b"transition"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -34,13 +34,9 @@ class Record(_message.Message):
         crc: _builtins.int | None = ...,
         data: _builtins.bytes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "crc", b"crc", "data", b"data", "type", b"type"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["crc", b"crc", "data", b"data", "type", b"type"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "crc", b"crc", "data", b"data", "type", b"type"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["crc", b"crc", "data", b"data", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -64,13 +60,9 @@ class Snapshot(_message.Message):
         term: _builtins.int | None = ...,
         conf_state: _raftpb.ConfState | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal[
-        "conf_state", b"conf_state", "index", b"index", "term", b"term"
-    ]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["conf_state", b"conf_state", "index", b"index", "term", b"term"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal[
-        "conf_state", b"conf_state", "index", b"index", "term", b"term"
-    ]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["conf_state", b"conf_state", "index", b"index", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
