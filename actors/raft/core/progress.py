@@ -21,6 +21,9 @@ class ProgressState(IntEnum):
 
 
 PROBE, REPLICATE, SNAPSHOT = ProgressState  # members of an enum are slow to look up
+# Unlike in etcd, a larger probe is repeated without its entries: a megabyte with every heartbeat
+# would fill a narrow link for minutes.
+REPEATED_PROBE_BYTES = 4096
 
 
 class Inflights:
@@ -71,6 +74,7 @@ class Progress:
         "next",
         "paused",
         "pending_snapshot",
+        "probed_next",
         "recent_active",
         "sent_commit",
         "state",
@@ -92,6 +96,7 @@ class Progress:
         self.kept_until = 0.0
         self.recent_active = recent_active  # has responded since the last quorum check
         self.paused = False  # PROBE: wait for an answer, at the latest one to a heartbeat
+        self.probed_next = 0  # PROBE: `next` at the last probe that is not repeated whole
         self.needs_append = False  # send an APPEND even if it is empty: one may have been lost
         self.has_room = True  # on its disk, by its last answer to a heartbeat
         self.inflights = inflights
@@ -126,6 +131,8 @@ class Progress:
         told = self.next - 1 + count
         if self.state is PROBE:
             self.paused = True
+            if size_bytes > REPEATED_PROBE_BYTES:
+                self.probed_next = self.next
         elif count:
             self.next += count
             self.inflights.add(told, size_bytes)
@@ -186,5 +193,5 @@ class Progress:
     def _become(self, state: ProgressState) -> None:
         self.state = state
         self.paused = self.needs_append = False
-        self.pending_snapshot = 0
+        self.pending_snapshot = self.probed_next = 0
         self.inflights.clear()

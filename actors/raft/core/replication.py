@@ -150,7 +150,7 @@ class Replication:
             # one was lost.
             if not (progress.needs_append or progress.sent_commit < min(commit, before)):
                 return False
-        elif progress.next <= last_index:
+        elif progress.next <= last_index and progress.next != progress.probed_next:
             limits = config.max_message_bytes, config.max_message_entries
             entries = log.slice(progress.next, last_index, *limits)
             size_bytes = log.size_bytes(before, before + len(entries))
