@@ -101,8 +101,13 @@ def test_a_member_that_lost_its_disk_is_healed(election_timeout, round_trip):
 
 @pytest.mark.parametrize(
     ("value_bytes", "bytes_per_second", "retention"),
-    [(100_000, 100_000, SHORT_LOG), (200_000, 400_000, Retention())],
-    ids=["snapshot", "log"],
+    [
+        (100_000, 100_000, SHORT_LOG),
+        (200_000, 400_000, Retention()),
+        (800_000, 125_000, SHORT_LOG),
+        (800_000, 125_000, Retention()),
+    ],
+    ids=["snapshot", "log", "snapshot of more than a window", "log of more than a window"],
 )
 def test_a_member_catches_up_over_a_narrow_link(value_bytes, bytes_per_second, retention):
     async def play(cluster: Cluster) -> None:

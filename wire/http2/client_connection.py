@@ -203,6 +203,7 @@ class ClientConnection(Generic[H]):
         self.is_ready = False  # the server's first SETTINGS have arrived
         self.goaway: Goaway | None = None
         self.pongs = 0
+        self.window_updates = 0  # of streams
         self._send_preface()
 
     def _send_preface(self) -> None:
@@ -631,6 +632,7 @@ class ClientConnection(Generic[H]):
         if stream is None:
             return
         stream.send_window += increment
+        self.window_updates += 1
         if not increment or stream.send_window > MAX_WINDOW:
             code = Code.FLOW_CONTROL_ERROR if increment else Code.PROTOCOL_ERROR
             self.reset(stream, code)

@@ -221,8 +221,10 @@ class ChannelConnection:
                 if not data:
                     return self.goaway_text or "error reading from server: EOF"
                 under_way, pongs = len(protocol.streams), protocol.pongs
-                before = protocol.unreturned
+                before, updates = protocol.unreturned, protocol.window_updates
                 protocol.receive(data)
+                if protocol.window_updates != updates:
+                    self._monitor.read_at = trio.current_time()
                 self._answered = under_way - len(protocol.streams)
                 spoke = self._answered > 0 or protocol.unreturned != before
                 self._monitor.note_input(self._answered > 0, spoke, protocol.pongs != pongs)

@@ -40,6 +40,7 @@ class KeepaliveMonitor:
         # Trio times.
         self.received_at = trio.current_time()  # last bytes from the server
         self.called_at = inf  # first call since `received_at`; inf: none
+        self.read_at = -inf  # last sign that the server has read more of a request
         self._answered_at = self.received_at  # last answer to a call or ping: the server reads, too
         self._data_at = 0.0  # last part of a response: it makes the next ping free
         self._pinged_at = -inf  # last ping
@@ -118,7 +119,8 @@ class KeepaliveMonitor:
     async def _ping_answered(self) -> bool:
         """Send a ping; return whether the server answers it, or a call, in time.
 
-        The answer may come behind other data, so there is more time while that comes.
+        The answer may come behind other data, so there is more time while that comes.  The ping may
+        wait behind a whole window of requests, so the time begins anew while the server reads them.
         """
         pinged_at, timeout = trio.current_time(), self._policy.timeout
         if self._ping_is_free:
@@ -128,7 +130,8 @@ class KeepaliveMonitor:
         self._pinged_at = pinged_at
         self._ping()
         while self._answered_at < pinged_at:
-            until = min(max(pinged_at, self.received_at), pinged_at + BUSY_SECONDS) + timeout
+            since = max(pinged_at, self.read_at)
+            until = min(max(since, self.received_at), since + BUSY_SECONDS) + timeout
             if trio.current_time() >= until:
                 return False
             with trio.move_on_at(until):

@@ -24,6 +24,7 @@ from trioetcd.wire.grpc.server.unary_calls import response_head, trailers_of
 from trioetcd.wire.support.invariant import invariant
 
 SEND_BUFFER_BYTES = 256 * 1024  # unsent; with as many, `send` waits
+GRANT_BYTES = 256 * 1024  # of window, given back together; a sender on a narrow link sees progress
 
 
 class StreamingCall(Stream):
@@ -246,7 +247,7 @@ class StreamingCall(Stream):
             return
         if (self._kept or self._reader.buffered) and not self.is_closed:
             self._keep(self._reader.buffered - self._kept)
-        if self._owed * 2 >= self._streams.limits.stream_window:
+        if self._owed >= GRANT_BYTES or self._owed * 2 >= self._streams.limits.stream_window:
             self._grant(self._owed)
             self._owed = 0
 
