@@ -412,6 +412,28 @@ def test_replicas_get_snapshots_one_after_the_other_and_after_a_voter(monkeypatc
     run_scenario(play, retention=SHORT_LOG)
 
 
+@pytest.mark.parametrize("far_has_data", [False, True])
+def test_entries_from_disk_do_not_wait_for_a_slow_replica(far_has_data: bool):
+    async def play(cluster: Cluster) -> None:
+        near, far = await replicas(cluster, "near", "far")
+        await kill(far)
+        await put(cluster, 40, 150_000)
+        await trio.sleep(1)
+        await kill(near)
+        await put(cluster, 40)
+        if not far_has_data:
+            far.replace_disk(far.settings)
+        slow(cluster, far, Route(bytes_per_second=125_000))
+        far.boot()
+        await trio.sleep(3)
+        with trio.fail_after(3):
+            assert await outcome(near) == ""
+        with trio.fail_after(60):  # its 6 MB take 48 s
+            assert await outcome(far) == ""
+
+    run_scenario(play, members=1, data_dir=Path("data"), retention=replace(SHORT_LOG, max_wals=0))
+
+
 def test_frozen_and_far_replicas_delay_no_write():
     async def play(cluster: Cluster) -> None:
         frozen, far = await replicas(cluster, "r1", "r2")

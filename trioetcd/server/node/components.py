@@ -416,7 +416,7 @@ class Components:
                 standing=lambda: self.peer_filter.standing().encode(),
                 is_replica=self.membership.is_replica,
                 disowned=lambda voter: self.origins.note_disowned(voter),
-                catch_up=catch_up.replaces_snapshot,
+                catch_up=catch_up,
             )
         )
         interval = self.settings.heartbeat_interval

@@ -8,7 +8,8 @@ has acknowledged the beginning of the log in memory.
 
 from __future__ import annotations
 
-from collections.abc import Generator
+import math
+from collections.abc import Iterator
 from contextlib import closing, suppress
 
 import trio
@@ -36,13 +37,19 @@ class CatchUp:
         self._disk = disk
         self._directory = directory
         self._worker = worker
+        self._reading = trio.StrictFIFOLock()
+        self._reads_at = -math.inf  # earliest time for the next slice
+
+    def is_outdated(self, link: PeerLink, term: int) -> bool:
+        """Whether the snapshot that raft has asked for in this term is of no use any more."""
+        return self._awaited_after(link, term) is None
 
     async def replaces_snapshot(self, link: PeerLink, term: int, pause: Pause) -> bool:
         """Try entries instead of the snapshot that raft has asked for; False if it is needed."""
         core, log = self._core, self._core.log
         match = self._awaited_after(link, term)
         if match is None:
-            return True  # the request is outdated after its wait
+            return True  # the request is outdated
         limit = max(MIN_ENTRIES, core.config.snapshot_bytes() // ENTRY_BYTES)
         if not match or log.applied - match > limit or not core.status().peers[link.peer].has_room:
             return False
@@ -59,7 +66,7 @@ class CatchUp:
         link: PeerLink,
         term: int,
         match: int,
-        slices: Generator[list[Entry], None, None],
+        slices: Iterator[list[Entry]],
         pause: Pause,
     ) -> bool:
         """Send the entries after `match`; False if the log on disk lacks some."""
@@ -67,8 +74,7 @@ class CatchUp:
         sent = [match] * WINDOW  # the last index of each message
         while await self._has_acknowledged(link, term, sent, WINDOW):
             await pause()
-            began = trio.current_time()
-            entries = await self._worker.run(next, slices, None)
+            entries = await self._read(slices)
             if entries is None:
                 await self._has_acknowledged(link, term, sent, 1)  # or they would be sent again
                 return before is not None and before.index > match
@@ -83,8 +89,18 @@ class CatchUp:
                 link.send(append)
                 before = entries[-1]
                 sent.append(before.index)
-            await trio.sleep(PAUSE_FACTOR * (trio.current_time() - began))
         return True
+
+    async def _read(self, slices: Iterator[list[Entry]]) -> list[Entry] | None:
+        """Replicas take turns at each slice: together they cost as much as one, and a slow one
+        delays no other.
+        """
+        async with self._reading:
+            await trio.sleep_until(self._reads_at)
+            began = trio.current_time()
+            entries = await self._worker.run(next, slices, None)
+            self._reads_at = began + (1 + PAUSE_FACTOR) * (trio.current_time() - began)
+        return entries
 
     async def _has_acknowledged(
         self, link: PeerLink, term: int, sent: list[int], back: int

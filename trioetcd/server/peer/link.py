@@ -77,6 +77,14 @@ class Raft(Protocol):
     def snapshot_sent(self, peer: NodeID, *, arrived: bool) -> None: ...
 
 
+class CatchUp(Protocol):
+    """What is tried before a snapshot to a replica; see `catch_up.py`."""
+
+    async def replaces_snapshot(self, link: PeerLink, term: int, pause: Pause) -> bool: ...
+
+    def is_outdated(self, link: PeerLink, term: int) -> bool: ...
+
+
 @dataclass(frozen=True)
 class LinkSettings:
     """Settings and callbacks that all links of a member share.  Times in seconds."""
@@ -98,8 +106,7 @@ class LinkSettings:
     standing: Callable[[], bytes]  # what streams tell about this member's log
     is_replica: Callable[[NodeID], bool] = lambda _: False
     disowned: Callable[[NodeID], None] = lambda _: None  # a member has sent `ForeignReplica`
-    # Tried before a snapshot to a replica; see `CatchUp.replaces_snapshot`.
-    catch_up: Callable[[PeerLink, int, Pause], Awaitable[bool]] | None = None
+    catch_up: CatchUp | None = None
     turns: SnapshotTurns = field(default_factory=SnapshotTurns)
 
     @cached_property
@@ -521,9 +528,13 @@ class PeerLink(MemberLink):
     async def transfer(self, message: Message) -> bool:
         """Send the database with a SNAPSHOT message, and return whether it has arrived."""
         arrived, settings = False, self._settings
-        async with settings.turns.turn(is_replica=settings.is_replica(self.peer)) as pause:
-            catch_up = None if message.context else settings.catch_up  # for no repair or healing
-            if pause and catch_up and await catch_up(self, message.term, pause):
+        is_replica = settings.is_replica(self.peer)
+        # A repair or a healing, which has a context, needs the database.
+        catch_up = settings.catch_up if is_replica and not message.context else None
+        if catch_up and await catch_up.replaces_snapshot(self, message.term, settings.turns.pause):
+            return True
+        async with settings.turns.turn(is_replica=is_replica) as pause:
+            if catch_up and catch_up.is_outdated(self, message.term):  # after the wait for the turn
                 return True
             with suppress(BadURL):
                 async with self._channel(self._address, is_control=False) as channel:

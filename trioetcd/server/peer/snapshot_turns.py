@@ -22,8 +22,8 @@ class SnapshotTurns:
         """Wait until a transfer may begin.  Only those to replicas ever wait or pause."""
         if is_replica:
             async with self._replicas:
-                await self._pause()
-                yield self._pause
+                await self.pause()
+                yield self.pause
             return
         self._urgent += 1
         try:
@@ -32,6 +32,7 @@ class SnapshotTurns:
             self._urgent -= 1
             self._ended.unpark_all()
 
-    async def _pause(self) -> None:
+    async def pause(self) -> None:
+        """Wait while a member that is no replica gets a snapshot."""
         while self._urgent:
             await self._ended.park()
