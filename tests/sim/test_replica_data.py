@@ -382,6 +382,34 @@ def test_a_replica_is_not_forced_while_one_of_its_voters_runs(lost: str):
     run_scenario(play)
 
 
+@pytest.mark.parametrize("is_replica", [False, True])
+def test_voters_that_a_forced_member_stops_are_told_to_keep_their_later_writes(is_replica):
+    async def play(cluster: Cluster) -> None:
+        [forced] = await replicas(cluster, "r1") if is_replica else cluster.voters[:1]
+        await kill(forced)
+        others = [one for one in cluster.voters if one is not forced]
+        nodes = [one.node for one in others]
+        await trio.sleep(3)
+        await put(cluster, 1)
+        cluster.network.cut([forced.name], [one.name for one in others])
+        cluster.observer._members = []
+        forced.settings = replace(forced.settings, force_new_cluster=True, replica=False, join=())
+        assert await outcome(forced) == ""
+        cluster.network.heal()
+        await trio.sleep(10)
+        for node in nodes:
+            assert "keep this member's data directory" in node.stop_reason
+        for member in (forced, *others):
+            await kill(member)
+        for member in others:
+            member.boot()
+        assert [await outcome(member) for member in others] == [""] * len(others)
+        async with library(cluster, others[0]) as client:
+            assert await client.get("key/0") is not None
+
+    run_scenario(play)
+
+
 def test_a_deposed_leader_does_not_disown_a_replica_that_is_ahead_of_it():
     async def play(cluster: Cluster) -> None:
         [replica], old = await replicas(cluster, "r1"), await cluster.leader()

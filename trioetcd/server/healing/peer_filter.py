@@ -13,6 +13,7 @@ etcd and earlier releases send no standing, and are accepted.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import trio
@@ -21,7 +22,7 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Relation, relation
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.standing import Standing
-from trioetcd.server.peer.protocol import ForeignReplica, Introduction
+from trioetcd.server.peer.protocol import ForcedOut, ForeignReplica, Introduction
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.replica_ids import has_replica_mark
 
@@ -89,6 +90,11 @@ class PeerFilter:
                 await self._require_writes_of(caller, theirs)
             elif self._origins.compare(caller.sender, theirs.origin) is Relation.FOREIGN:
                 raise Refused(Status.FAILED_PRECONDITION, FOREIGN)
+            elif self._membership.is_removed(caller.sender):
+                with suppress(Refused):  # with an unreadable log, it has to keep its data, too
+                    if not await self._digests.differs(*theirs.last_request):
+                        return
+                raise ForcedOut
 
     async def _require_writes_of(self, replica: Introduction, theirs: Standing) -> None:
         """Check that this member's log has all that a replica has committed."""

@@ -393,6 +393,7 @@ class Components:
     def _build_links(self, seams: Seams, log: Log) -> None:
         """Build the links to the other members."""
         self.removed = trio.Event()  # set when this member was removed
+        self.forced_out = trio.Event()  # and the member that says so lacks some of its writes
         # At the last change of the membership:
         self._cluster_version = self.membership.version
         self._downgrade_target = self.membership.downgrade_target
@@ -410,6 +411,7 @@ class Components:
                 log=log,
                 election_timeout=self.settings.election_timeout,
                 removed=self.removed.set,
+                forced_out=self.forced_out.set,
                 formats=self.formats,
                 needed_format=self.state.needed_format,
                 release=self.settings.release,

@@ -175,7 +175,9 @@ async def _find_earlier_self(settings: NodeSettings, seams: Seams) -> Joining | 
     return await _ask_for_self(seams, urls, PeerTimeouts(settings.election_timeout).bootstrap, find)
 
 
-async def require_voters_down(settings: NodeSettings, seams: Seams, doubt: VotersMayRun) -> None:
+async def require_voters_down(
+    settings: NodeSettings, seams: Seams, log: Log, doubt: VotersMayRun
+) -> None:
     """Raises StartError if any responds: it may belong to a majority that this replica misses."""
     timeout = PeerTimeouts(settings.election_timeout).connect
     dialing = seams.network, seams.peer_tls, seams.rng
@@ -186,6 +188,11 @@ async def require_voters_down(settings: NodeSettings, seams: Seams, doubt: Voter
             f"{', '.join(running)}, which may have later writes: start it without that flag, or "
             "stop them first"
         )
+    log.warning(
+        "no voter responds, so this replica begins a new cluster; voters that still run will exit "
+        "when they reach it",
+        voters=sorted(voter.name for voter in doubt.voters),
+    )
 
 
 async def find_own_ids(settings: NodeSettings, seams: Seams, log: Log, lost: IdsLost) -> Joining:

@@ -83,7 +83,7 @@ from trioetcd.server.node.storage.recovery import (
 from trioetcd.server.node.tree import build_tree
 from trioetcd.server.peer.join import Joining
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
-from trioetcd.server.peer.protocol import Removed
+from trioetcd.server.peer.protocol import ForcedOut, Removed
 from trioetcd.wire.errors import EtcdError, LogIncomplete, TimeoutLeaderTransfer
 from trioetcd.wire.net.network import Network, RealNetwork
 from trioetcd.wire.support.log import Log
@@ -209,12 +209,20 @@ class Node:
         """The message for a member that is no longer in its cluster."""
         if self._is_leaving:
             return "the member has left the cluster"
+        if self._is_forced_out:
+            return ForcedOut.text
         remedy = f"delete its data directory {self.parts.settings.data_dir or ''}".rstrip()
         if self.parts.settings.replica and self.parts.settings.data_dir is None:
             remedy = "start it again"
         if is_last_founder(self.parts.settings, self.parts.membership, self.member_id):
             remedy = f"{NEW_FOUNDERS}, or it would found a second cluster; then {remedy}"
         return f"{Removed.text}; to join as a new member, {remedy}"
+
+    @property
+    def _is_forced_out(self) -> bool:
+        """If this member's own log has the removal, the other member was only behind."""
+        parts = self.parts
+        return parts.forced_out.is_set() and not parts.membership.is_removed(self.member_id)
 
     def end_block(self, reason: str) -> None:
         """Cancel the block of `open_node`, which then raises NodeStopped."""
@@ -258,7 +266,9 @@ class Node:
         await trio.sleep(pause)
         if parts.raft.status.is_leader or not (had_leader or parts.is_replica):
             await trio.sleep(FAREWELL_TIMEOUTS * timeout - pause)
-        if not parts.settings.replica:  # an embedded one decides that at startup (`rejoin.py`)
+        if self._is_forced_out:
+            self.log.error(self.why_removed)
+        elif not parts.settings.replica:  # an embedded one decides that at startup (`rejoin.py`)
             say("the data-dir used by this member must be removed")
         self.end_block(self.why_removed)
         scope.cancel()
@@ -467,7 +477,7 @@ async def start_node(
             joining = await find_own_ids(settings, seams, log, lost)
             storage = open_storage(settings, seams.disk, open_engine, joining)
         except VotersMayRun as doubt:
-            await require_voters_down(settings, seams, doubt)
+            await require_voters_down(settings, seams, log, doubt)
             storage = open_storage(settings, seams.disk, open_engine, voters_are_down=True)
         stack.callback(_close, storage)
         if settings.founders and not (is_new or settings.join) and storage.is_blank:

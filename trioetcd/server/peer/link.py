@@ -31,6 +31,7 @@ from trioetcd.server.peer.protocol import (
     MAX_MESSAGE_BYTES,
     MESSAGES,
     VERSION,
+    ForcedOut,
     ForeignReplica,
     Introduction,
     TooOld,
@@ -106,6 +107,7 @@ class LinkSettings:
     standing: Callable[[], bytes]  # what streams tell about this member's log
     is_replica: Callable[[NodeID], bool] = lambda _: False
     disowned: Callable[[NodeID], None] = lambda _: None  # a member has sent `ForeignReplica`
+    forced_out: Callable[[], None] = lambda: None  # `removed` follows, because of `ForcedOut`
     catch_up: CatchUp | None = None
     turns: SnapshotTurns = field(default_factory=SnapshotTurns)
 
@@ -421,9 +423,11 @@ class PeerLink(MemberLink):
                     return "the peer did not accept the stream in time"
                 reason = await self._send_batches(stream, queue)
         except EtcdError as error:
+            reason = str(error)
+            if reason == ForcedOut.text:
+                self._settings.forced_out()
             if is_removal(error):
                 self._settings.removed()
-            reason = str(error)
             if reason == ForeignReplica.text:
                 self._settings.disowned(self.peer)
         finally:

@@ -128,6 +128,16 @@ class Removed(Refused):
         super().__init__(Status.PERMISSION_DENIED, self.text)
 
 
+class ForcedOut(Removed):
+    """The caller was removed, and has committed writes that this member's log lacks."""
+
+    text = (
+        f"{Removed.text} by --force-new-cluster on a member that lacks some of its writes: keep "
+        "this member's data directory; to continue with these writes instead, stop the forced "
+        "cluster, and start the former voters again"
+    )
+
+
 class ForeignReplica(Refused):
     """The caller is a replica whose data this member's history does not continue."""
 
@@ -142,7 +152,7 @@ class ForeignReplica(Refused):
 
 def is_removal(error: EtcdError) -> bool:
     """Whether an error reports that this member was removed."""
-    return error.status is Status.PERMISSION_DENIED and str(error) == Removed.text
+    return error.status is Status.PERMISSION_DENIED and str(error) in (Removed.text, ForcedOut.text)
 
 
 def join_messages(messages: Iterable[Message]) -> bytes:
