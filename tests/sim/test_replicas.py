@@ -26,7 +26,8 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal import tail
 from trioetcd.actors.wal.memory_disk import MemoryDisk
-from trioetcd.server.node.node import Node
+from trioetcd.server.node.node import Node, start_node
+from trioetcd.server.node.ports import open_peer_ports
 from trioetcd.server.peer import snapshots
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import TraceLog
@@ -220,6 +221,39 @@ def test_a_replica_that_is_cut_off_says_so_and_serves_serializable_reads():
         await trio.sleep(4)
         assert (await page(replica, "/readyz"))[0] == 200
         assert await metric(replica, "trioetcd_replica_lag_seconds") < 0.5
+
+    run_scenario(play)
+
+
+def test_a_replica_of_serve_that_starts_while_it_is_cut_off_does_the_same(monkeypatch):
+    async def serve_early(node: Node, nursery: trio.Nursery) -> None:
+        async def serve_peers(task_status) -> None:
+            parts = node.parts
+            async with open_peer_ports(parts, node.services, parts.seams.network, None) as ports:
+                node.transport.start("peer-port", ports)
+                task_status.started()
+                await trio.sleep_forever()
+
+        await nursery.start(serve_peers)
+
+    async def play(cluster: Cluster) -> None:
+        [replica] = await replicas(cluster, "r1")
+        await put(cluster, 1)
+        await trio.sleep(2)
+        await kill(replica)
+        cluster.network.cut(["r1"], [one.name for one in cluster.voters])
+        as_serve = partial(start_node, serve_early=serve_early)
+        monkeypatch.setattr("trioetcd.testing.member.start_node", as_serve)
+        with trio.fail_after(8):
+            assert await outcome(replica) == ""
+        async with cluster.connect(replica) as connection:
+            assert (await connection.call("KV/Range", key=b"key/0", serializable=True)).count == 1
+            with pytest.raises(EtcdError):
+                await connection.call("KV/Range", key=b"key/0")
+        assert (await page(replica, "/readyz"))[0] == 503
+        cluster.network.heal()
+        await trio.sleep(5)
+        await check_liveness(cluster, replica)
 
     run_scenario(play)
 

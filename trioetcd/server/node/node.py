@@ -514,7 +514,7 @@ async def start_node(
             enter = partial(
                 _enter_cluster, node, seams, is_joining, is_embedded=serve_early is None
             )
-            if not await _unless_refusing(node, enter):
+            if not await _unless_refusing(node, enter, or_cut_off=serve_early is not None):
                 nursery.start_soon(enter)  # the ports open, to tell clients and probes the reason
             async with handing_over(node):
                 yield node
@@ -527,8 +527,13 @@ def _opened_once(
     return cache(lambda directory: stack.enter_context(closing(open_engine(directory))))
 
 
-async def _unless_refusing(node: Node, work: Callable[[], Awaitable[None]]) -> bool:
-    """Run `work`; cancel it and return False after clients were refused for a request timeout."""
+async def _unless_refusing(
+    node: Node, work: Callable[[], Awaitable[None]], *, or_cut_off: bool
+) -> bool:
+    """Run `work`; cancel it and return False after clients were refused for a request timeout.
+
+    With `or_cut_off`, also if this is a replica that has served before, and finds no leader.
+    """
     gate, scope = node.parts.gate, trio.CancelScope()
 
     async def watch() -> None:
@@ -540,7 +545,16 @@ async def _unless_refusing(node: Node, work: Callable[[], Awaitable[None]]) -> b
                 await gate.damage_changed.wait()
             scope.deadline = math.inf
 
-    async with background_tasks(watch):
+    async def watch_leader() -> None:
+        while True:
+            await trio.sleep(node.parts.settings.request_timeout)
+            own = node.parts.membership.members.get(node.member_id)
+            if own and own.is_replica and own.has_published and not node.parts.raft.status.leader:
+                scope.cancel()
+
+    async with background_tasks(watch) as nursery:
+        if or_cut_off:
+            nursery.start_soon(watch_leader)
         with scope:
             await work()
     return not scope.cancelled_caught
