@@ -98,7 +98,7 @@ class CatchUp:
         async with self._reading:
             await trio.sleep_until(self._reads_at)
             began = trio.current_time()
-            entries = await self._worker.run(next, slices, None)
+            entries: list[Entry] | None = await self._worker.run(next, slices, None)
             self._reads_at = began + (1 + PAUSE_FACTOR) * (trio.current_time() - began)
         return entries
 
