@@ -75,6 +75,10 @@ class ChunkCursor:
         self._target_bytes = target_bytes
         self._taken = 0  # rows in earlier chunks
 
+    @property
+    def delays_compaction(self) -> bool:
+        return self._counter.delays_compaction
+
     def close(self) -> None:
         """Release the pin.  The cursor cannot be read any further.  A second call has no effect."""
         self._counter.close()
@@ -180,6 +184,10 @@ class SortedChunkCursor:
         self._size = 0  # bytes of `_chunk`
         self._max_bytes = min(target_bytes, CHUNK_BYTES)
         self._next_row = b""  # did not fit into the chunk
+
+    @property
+    def delays_compaction(self) -> bool:
+        return self._range.delays_compaction
 
     def close(self) -> None:
         self._range.close()

@@ -177,6 +177,10 @@ class RangeCursor:
     def is_complete(self) -> bool:
         return self._pin is None
 
+    @property
+    def delays_compaction(self) -> bool:
+        return self._pin is not None and self.revision < self._store.compact_revision
+
     def close(self) -> None:
         """Release the pin.  The cursor cannot be read any further.  A second call has no effect."""
         if self._pin is not None:

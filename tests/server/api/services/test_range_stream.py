@@ -13,6 +13,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb as pb
+from trioetcd.wire.support.tasks import background_tasks
 
 MESSAGE_BYTES = 4 << 20  # gRPC's clients take no more, unless told otherwise
 REQUEST_BYTES = NodeSettings().max_request_bytes
@@ -199,6 +200,34 @@ async def test_changes_and_a_compaction_on_the_way_do_not_show(node: Node, calle
             chunks.append(await chunk())
     assert merged(chunks) == before
     assert len(node.parts.store.pins) == 0
+
+
+@pytest.mark.parametrize("pause", [4, 1000], ids=["slow", "frozen"])
+async def test_a_reader_delays_a_compaction_for_seconds_only(
+    node: Node, caller: Caller, pause: float, autojump_clock
+):
+    await fill(caller, [100_000] * 200)
+    stream = FakeStream(reading=False)
+    stream.ask(everything().SerializeToString())
+
+    async def read() -> None:
+        while True:
+            await trio.sleep(pause)
+            await stream.read()
+
+    async def compact() -> None:
+        await trio.sleep(10)
+        await fill(caller, [1])
+        request = pb.CompactionRequest(revision=node.parts.store.revision)
+        await caller.call("/etcdserverpb.KV/Compact", request, pb.CompactionResponse)
+
+    began = trio.current_time()
+    async with background_tasks(read, compact):
+        with pytest.raises(Compacted):
+            await node.registry.methods[STREAM.encode()].stream(stream)
+    assert 15 <= trio.current_time() - began < 17
+    with trio.fail_after(5):
+        await node.parts.apply_actor.wait_compacted(node.parts.store.revision)
 
 
 # -- As kube-apiserver reads it

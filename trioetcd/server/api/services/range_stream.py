@@ -8,17 +8,22 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import closing
 
+import trio
+
 from trioetcd.actors.mvcc.checks import check_range_stream
-from trioetcd.actors.mvcc.chunk_cursor import open_chunks
+from trioetcd.actors.mvcc.chunk_cursor import ChunkCursor, SortedChunkCursor, open_chunks
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.server.api.pipeline.sliced_work import read_through
+from trioetcd.wire.back_pressure.backlog import RATE_SECONDS, REPORT_SECONDS
+from trioetcd.wire.errors import Compacted
 from trioetcd.wire.grpc.server.handlers import send_unless_stalled
 from trioetcd.wire.grpc.server.service import ServerStream
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import encode
+from trioetcd.wire.support.tasks import background_tasks
 
 
 class RangeStream:
@@ -50,11 +55,29 @@ class RangeStream:
         key, end = request.key, request.range_end
         who = await self._permissions.require_read(stream.context, key, end)
         with closing(open_chunks(request, self._store, self._chunk_bytes)) as cursor:
-            while not cursor.is_last:
-                await read_through(cursor.step, client)
-                self._permissions.recheck(who)
-                header = self._header(cursor.current) if cursor.is_last else b""
-                await send_unless_stalled(stream, _chunk(header + cursor.take_chunk()))
+            async with background_tasks() as nursery:
+                nursery.start_soon(_cancel_if_compacted, cursor, nursery.cancel_scope)
+                while not cursor.is_last:
+                    await read_through(cursor.step, client)
+                    self._permissions.recheck(who)
+                    header = self._header(cursor.current) if cursor.is_last else b""
+                    await send_unless_stalled(stream, _chunk(header + cursor.take_chunk()))
+                return
+        raise Compacted
+
+
+async def _cancel_if_compacted(
+    cursor: ChunkCursor | SortedChunkCursor, scope: trio.CancelScope
+) -> None:
+    """Let a reader delay a compaction for RATE_SECONDS only, or the database would fill its quota.
+
+    etcd fails at the first chunk after the compaction.
+    """
+    while not cursor.delays_compaction:  # noqa: ASYNC110 - there is no event for it
+        await trio.sleep(REPORT_SECONDS)
+    await trio.sleep(RATE_SECONDS)
+    if cursor.delays_compaction:
+        scope.cancel()
 
 
 def _chunk(response: bytes) -> bytes:
