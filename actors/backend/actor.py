@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, closing, nullcontext
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -174,6 +174,8 @@ class BackendActor:
         self.backend = backend
         self.batch_rows = batch_rows
         self.large_writes = large_writes
+        self.is_stalled = False  # a commit waits for disk space
+        self._impatient: list[trio.CancelScope] = []  # see `unless_stalled`
         self.is_defragmenting = False
         self.defragmentations = Histogram(doubling(0.1, 13))
         self.snapshots = Histogram(doubling(0.01, 17))  # seconds from opening to closing
@@ -199,6 +201,28 @@ class BackendActor:
     def reset_notice(self) -> None:
         """Let the next change wake the actor again."""
         self._is_notified = False
+
+    def stall(self) -> None:
+        self.is_stalled = True
+        for scope in self._impatient:
+            scope.cancel()
+
+    @contextmanager
+    def unless_stalled(self) -> Iterator[None]:
+        """For clients' calls to the actor: raise Refused instead of waiting for disk space."""
+        if not self.is_stalled:
+            with trio.CancelScope() as scope:
+                self._impatient.append(scope)
+                try:
+                    yield
+                    return
+                finally:
+                    self._impatient.remove(scope)
+        raise Refused(
+            Status.RESOURCE_EXHAUSTED,
+            "etcdserver: no space left on device for the database's latest changes; free some, "
+            "or ask another member",
+        )
 
     async def flush(self) -> int:
         """Make everything that has been applied durable, and return its log index."""
@@ -346,7 +370,6 @@ class _Committer:
         room: Room,
     ) -> None:
         self._room = room
-        self._is_stalled = False  # a commit waits for disk space
         self._handle = handle
         self._backend = handle.backend
         self._engine = handle.backend.engine
@@ -442,7 +465,7 @@ class _Committer:
         Returns the number of bytes.  A cancellation waits until the commit is complete, because
         half of it would be useless.
         """
-        if self._handle.damage or self._is_stalled:
+        if self._handle.damage or self._handle.is_stalled:
             return 0
         try:
             return await self._commit()
@@ -498,11 +521,12 @@ class _Committer:
             "the disk is full; the database's changes wait in memory", error=str(error)
         )
         await self._worker.run(self._engine.abort)
-        self._is_stalled, shield.shield = True, False
+        self._handle.stall()
+        shield.shield = False
         await trio.sleep(FULL_DISK_PAUSE)
         while self._room.is_full(size):  # noqa: ASYNC110 - there is no event for it
             await trio.sleep(FULL_DISK_PAUSE)
-        self._is_stalled, shield.shield = False, True
+        self._handle.is_stalled, shield.shield = False, True
         await self._worker.run(self._engine.begin)
 
     async def _grow(self) -> None:

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import math
 from collections.abc import AsyncIterator, Iterator
 from hashlib import sha256
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -15,6 +17,7 @@ from tests.server.node.caller import Caller
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import MemorySnapshot
 from trioetcd.actors.wal.disk import Space
+from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.services.snapshot import BLOB_BYTES, PATH, STALL_SECONDS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node, open_node
@@ -22,6 +25,8 @@ from trioetcd.server.node.storage.disk_policy import Usage
 from trioetcd.wire.back_pressure.backlog import RATE_SECONDS
 from trioetcd.wire.back_pressure.snapshot_limits import PARALLEL, PARALLEL_WITHOUT_SPACE
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.grpc.server.service import Context
+from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -203,3 +208,26 @@ async def test_a_slow_receiver_does_not_pay_for_many_faster_ones(node: Node, aut
         for _ in range(2 * PARALLEL):
             nursery.start_soon(receivers.save, 0.2)
     assert {end for end, _ in receivers.ends} == {"saved"}
+
+
+@pytest.mark.parametrize("method", ["Snapshot", "Hash", "Defragment"])
+async def test_a_call_that_needs_a_commit_is_refused_while_the_disk_is_full(
+    node: Node, caller: Caller, method: str, monkeypatch, autojump_clock
+):
+    async def ask() -> None:
+        if method == "Snapshot":
+            await caller.stream(PATH, REQUEST)
+        else:
+            path = PATH.replace("Snapshot", method)
+            await call_unary(node.registry.methods[path.encode()], Context(path, {}, Peer()), b"")
+
+    await caller.put(b"a")
+    with monkeypatch.context() as patch:
+        full = OSError(errno.ENOSPC, "no space left on device")
+        patch.setattr(node.parts.rows.engine, "commit", Mock(side_effect=full))
+        patch.setattr(node.parts.disk_space, "is_full", lambda size: True)
+        for _ in ("its own commit meets the full disk", "an earlier commit waits"):
+            with pytest.raises(EtcdError, match="no space left on device"), trio.fail_after(1):
+                await ask()
+    await trio.sleep(1)
+    await ask()

@@ -159,7 +159,8 @@ class MaintenanceService:
         parse(etcdserverpb.DefragmentRequest, call)
         self._log.info("starting defragment")
         try:
-            await self._backend.defragment()
+            with self._backend.unless_stalled():
+                await self._backend.defragment()
         except EtcdError as refusal:
             self._log.warning("failed to defragment", error=str(refusal))
             raise
@@ -209,7 +210,9 @@ class MaintenanceService:
         parse(etcdserverpb.HashRequest, call)
         began, client = trio.current_time(), self._reads.clients.of(call.context)
         async with self._hash_slots.slot(client):
-            with closing(await self._backend.open_snapshot()) as snapshot:
+            with self._backend.unless_stalled():
+                snapshot = await self._backend.open_snapshot()
+            with closing(snapshot):
                 value = await in_turns(_hash_of(snapshot), client)
         self.hashes.note(trio.current_time() - began)
         return self._header() + etcdserverpb.HashResponse(hash=value).SerializeToString()

@@ -54,7 +54,8 @@ class SnapshotService:
         parse_streamed(etcdserverpb.SnapshotRequest, await stream.receive() or b"")
         client = self._clients.of(stream.context)
         async with self._slot(client) as transfer:
-            snapshot = await self._backend.open_snapshot()
+            with self._backend.unless_stalled():
+                snapshot = await self._backend.open_snapshot()
             began = trio.current_time()
             try:
                 with self._backend.large_writes():  # the client may write to the same disk
