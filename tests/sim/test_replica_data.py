@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from tests.sim.cluster import Cluster
+from tests.sim.damage.test_healing import damage
 from tests.sim.test_join import kill, outcome, roles
 from tests.sim.test_replicas import (
     SHORT_LOG,
@@ -408,6 +409,21 @@ def test_voters_that_a_forced_member_stops_are_told_to_keep_their_later_writes(i
             assert await client.get("key/0") is not None
 
     run_scenario(play)
+
+
+@pytest.mark.parametrize("lost", ["log", "database"])
+def test_a_replica_that_is_too_damaged_to_be_forced_is_told_to_start_without_the_flag(lost):
+    async def play(cluster: Cluster) -> None:
+        await put(cluster, 30)  # so that its log begins with a snapshot
+        [replica] = await replicas(cluster, "r1")
+        await damage(replica, lost)
+        ordinary = replica.settings
+        replica.settings = replace(ordinary, force_new_cluster=True, replica=False, join=())
+        assert "start it without --force-new-cluster" in await outcome(replica)
+        replica.settings = ordinary
+        assert await outcome(replica) == ""
+
+    run_scenario(play, retention=SHORT_LOG)
 
 
 def test_a_deposed_leader_does_not_disown_a_replica_that_is_ahead_of_it():

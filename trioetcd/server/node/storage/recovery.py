@@ -436,7 +436,7 @@ def _without_log(
     position = applied_position(backend)
     members = [member for member in _members(backend) if not member.is_replica]
     if settings.force_new_cluster or len(position.conf_state.voters) == len(members) == 1:
-        raise StartError(f"{damage}; no other member can heal this one: {LAST_RESORT}")
+        raise _hopeless(settings, f"{damage}; no other member can heal this one: {LAST_RESORT}")
     if not settings.auto_repair:
         raise StartError(without_healing(damage))
     if identity is None:
@@ -460,6 +460,13 @@ def _without_log(
         log_start=position,
         lost=damage,
     )
+
+
+def _hopeless(settings: NodeSettings, text: str) -> StartError:
+    """The error of a damaged member that is alone, or that only `force_new_cluster` makes so."""
+    if settings.force_new_cluster:
+        text += "; if its cluster still runs, start it without --force-new-cluster instead"
+    return StartError(text)
 
 
 def _set_aside(backend: Backend, damage: str) -> None:
@@ -498,7 +505,7 @@ def _recover(
         try:
             rebuilder.replace_database(backend, own, recovered)
         except CannotRebuild as error:
-            raise StartError(without_peers(damage, error)) from error
+            raise _hopeless(settings, without_peers(damage, error)) from error
     elif damage:  # `Repair` continues
         _set_aside(backend, damage)
         recovered = reach_back(disk, wal, snap, recovered)
