@@ -63,3 +63,9 @@ def test_the_commands_in_a_comment_are_found(pieces):
     step = shell.runnable(f"#   {''.join(pieces)}")
     assert shell.pieces(step) == [shell.runnable(piece) for piece in pieces]
     assert shell.pieces("ls; ls") == ["", "ls; ls", ""]
+
+
+def test_no_new_cluster_is_advised_while_a_member_leads():
+    [finding] = findings_of(member(3, leader=0))
+    assert finding.what == "m3 knows of no leader"
+    assert "force-new-cluster" not in " ".join(finding.fix)

@@ -144,20 +144,19 @@ def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
+    fix: tuple[str, ...] = (
+        "# start members until more than half of them run, and reach each other",
+        "# if most are lost permanently: start the one with the latest data with "
+        "--force-new-cluster, once, and the others with --join",
+        "# a configuration file makes flags void: there it is `force-new-cluster: "
+        "true`, to be taken out after that start",
+    )
+    if any(status.leader == status.header.member_id for _, status in answering_members(facts)):
+        fix = ("# the cluster has a leader: check the network between their peer URLs",)
     for one, status in answering_members(facts):
         if not (status.leader or disk_space.lacks_writing_majority(facts)):
-            yield Finding.about(
-                Severity.CRITICAL,
-                ("", name_of(one), " knows of no leader"),
-                f"term {status.raftTerm}",
-                (
-                    "# start members until more than half of them run, and reach each other",
-                    "# if most are lost permanently: start the one with the latest data with "
-                    "--force-new-cluster, once, and the others with --join",
-                    "# a configuration file makes flags void: there it is `force-new-cluster: "
-                    "true`, to be taken out after that start",
-                ),
-            )
+            what = "", name_of(one), " knows of no leader"
+            yield Finding.about(Severity.CRITICAL, what, f"term {status.raftTerm}", fix)
     leaders = {status.leader for _, status in answering_members(facts) if status.leader}
     if len(leaders) > 1:
         shown = ", ".join(f"{leader:x}" for leader in sorted(leaders))
