@@ -121,7 +121,10 @@ class IOLoop:
         finally:
             subscription.is_active = False
             if subscription.error is not None:
-                raise subscription.error
+                try:
+                    raise subscription.error
+                finally:
+                    subscription.error = None  # its traceback refers to the subscription
         return not subscription.is_at_end
 
     async def _read(self) -> None:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import gc
 import socket
 import sys
+import weakref
 from collections import Counter
 from contextlib import ExitStack, asynccontextmanager
 
@@ -80,6 +82,15 @@ async def send(recorders: list[Recorder], *chunks: bytes) -> None:
     for recorder, chunk in zip(recorders, chunks, strict=False):
         recorder.theirs.send(chunk)
     await trio.testing.wait_all_tasks_blocked()
+
+
+@pytest.mark.skipif(hasattr(gc, "hooks"), reason="PyPy counts no references")
+async def test_an_error_leaves_no_consumer_to_the_garbage_collector(loop, autojump_clock):
+    async with connected(loop, 2) as (recorders, _):
+        await send(recorders, b"fail")
+        failed = weakref.ref(recorders.pop(0))
+        await send(recorders, b"the next batch")
+        assert failed() is None
 
 
 async def test_input_of_several_connections_is_one_batch_and_its_output_follows(

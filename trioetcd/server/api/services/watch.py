@@ -143,6 +143,7 @@ class StreamSink:
 
     def stop(self) -> None:
         self._nursery.cancel_scope.cancel()
+        self._unblock = lambda: None  # a reference cycle would keep the connection's memory
 
 
 def go_error_text(error: EtcdError) -> str:
