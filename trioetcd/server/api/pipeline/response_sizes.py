@@ -12,7 +12,7 @@ SMALL_BYTES = 4096  # a get whose value is no longer counts as returning little
 
 _SIZES = {
     # By the request: the handler asks for admission once it has counted the values.
-    "Range Put DeleteRange Txn LeaseTimeToLive LeaseLeases UserGet": 0,
+    "Range Put DeleteRange Txn LeaseTimeToLive LeaseLeases UserGet MemberList": 0,
     # Streams that last, and that wait for their own unsent bytes.
     "Watch LeaseKeepAlive Observe ServerReflectionInfo": 0,
     # Little, or no more than the request.  Some wait for other calls, and must reserve nothing.
@@ -20,7 +20,7 @@ _SIZES = {
     "Lock Unlock Campaign Proclaim Resign Authenticate AuthEnable AuthDisable AuthStatus": 0,
     "UserAdd UserDelete UserChangePassword UserGrantRole UserRevokeRole": 0,
     "RoleAdd RoleDelete RoleGrantPermission RoleRevokePermission": 0,
-    "Leader Alarm MemberList MemberAdd MemberRemove MemberUpdate MemberPromote Add": VALUE_BYTES,
+    "Leader Alarm MemberAdd MemberRemove MemberUpdate MemberPromote Add": VALUE_BYTES,
     "RangeStream": 4 * VALUE_BYTES,  # two chunks
     "Snapshot": 2 * LIST_BYTES,  # two at a time, which leaves the other slots to other connections
 }

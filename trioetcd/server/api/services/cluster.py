@@ -46,6 +46,7 @@ from trioetcd.server.api.services.maintenance import transfer_leadership
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import PROMOTE, TOKEN
 from trioetcd.wire import errors
+from trioetcd.wire.back_pressure.backlog import VALUE_BYTES
 from trioetcd.wire.errors import (
     EtcdError,
     LearnerNotReady,
@@ -142,7 +143,9 @@ class ClusterService:
 
     def _answer_member_list(self, call: UnaryCall, batch: Batch) -> None:
         batch.known_user(call)
-        call.reply(batch.shared(self._member_list_response))
+        # It reserves nothing, so writes that wait for a quorum do not delay it.
+        if not call.connection.backlog.short.is_full or self._dispatcher.admit(call, VALUE_BYTES):
+            call.reply(batch.shared(self._member_list_response))
 
     def _member_list_response(self) -> bytes:
         response = etcdserverpb.MemberListResponse(members=self._members())
