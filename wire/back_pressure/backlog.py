@@ -8,7 +8,8 @@
    client does not read delay no stream that it reads.
 4. When the connections whose clients lag hold more than TOTAL_BYTES together, the one that holds
    most and reads least is closed.  Each kind of `Reader` pays for itself, so a large response is
-   not given up for many small ones that nobody reads.
+   not given up for many small ones that nobody reads.  A large event that many connections
+   share counts once.
 5. A client also lags if it sends its unfinished requests as slowly.  Requests that wait for the
    member, for a window or in the socket never make a client lag.
 
@@ -18,7 +19,7 @@ Pure: callers pass the time or the clock.
 from __future__ import annotations
 
 import math
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Callable
 from enum import IntEnum
 from itertools import cycle, repeat
@@ -31,6 +32,7 @@ RESERVED_BYTES = 128 << 20  # in one account; further calls wait
 # Unsent bytes at which an account is full.
 SHORT_BYTES, LONG_BYTES, STREAMS_BYTES = 8 << 20, 1 << 20, 8 << 20
 LITTLE_BYTES = 16 << 10  # that any stream may have unsent
+SHARED_BYTES = 64 << 10  # of a message, from which `Backlog.share` is worth calling
 
 TOTAL_BYTES = 512 << 20  # of all connections that lag
 OWN_PART = 8  # each kind of `Reader` may hold TOTAL_BYTES / OWN_PART, whatever the others hold
@@ -135,6 +137,8 @@ class Backlog:
         self.close = close
         self._total = total or Backlogs()
         self._is_over = False
+        self._shared_id = 0  # see `share`
+        self._shared = 0  # bytes of that message that are unsent, at least
         self._slow_checks = 0  # in a row
         self._overdue = 0  # bytes of the requests of a client that sends too little
         self._unsent = 0  # bytes, at the last report
@@ -155,6 +159,24 @@ class Backlog:
             return True
         return not unsent and self.has_room
 
+    def share(self, message: bytes) -> None:
+        """A stream has added a message that other connections may hold, too, without a copy.
+
+        Of its streams' messages, a connection shares only the one with most bytes left.
+        """
+        if len(message) > self._shared and not self._is_over:
+            self._keep_shared(0)
+            self._shared_id, self._shared = id(message), len(message)
+            self._total.sharers[self._shared_id] += 1
+
+    def _keep_shared(self, size: int) -> None:
+        sharers = self._total.sharers
+        if self._shared and not size:
+            sharers[self._shared_id] -= 1
+            if not sharers[self._shared_id]:
+                del sharers[self._shared_id]
+        self._shared = size
+
     def report(self, read: int, clock: Callable[[], float]) -> None:
         """Apply the rule after a write, of which the client has taken `read` bytes.
 
@@ -164,6 +186,8 @@ class Backlog:
         if short.waiting or long.waiting:
             short.advance()
             long.advance()
+        if self._shared:
+            self._keep_shared(max(0, min(self._shared - read, self.streams.unsent)))
         unsent = short.unsent + long.unsent + self.streams.unsent
         if not (unsent or self.held or self._overdue) or self._is_over:
             return
@@ -175,6 +199,9 @@ class Backlog:
             self._average(read, now)
         self._unsent = unsent
         held = unsent and unsent + short.request_bytes + long.request_bytes
+        if self._shared:
+            sharers = self._total.sharers[self._shared_id]
+            held -= self._shared * (sharers - 1) // sharers
         self._total.update(self, held + self._overdue)
         self._total.enforce(now)
 
@@ -209,6 +236,7 @@ class Backlog:
     def end(self) -> None:
         """The connection has closed."""
         self._is_over = True
+        self._keep_shared(0)
         self._total.update(self, 0)
 
     def lag(self, now: float) -> float:
@@ -239,6 +267,7 @@ class Backlogs:
         self.held = 0
         self.peak = 0  # of `held`, since its reader last reset it
         self.admitted = 0  # bytes of large requests; see `RequestAdmission`
+        self.sharers: Counter[int] = Counter()  # connections, by the identity of their message
         self._holders: dict[Backlog, None] = {}
         self._enforced_at = -math.inf
 

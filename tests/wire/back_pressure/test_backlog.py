@@ -201,3 +201,25 @@ def test_calls_that_wait_for_admission_do_not_make_a_good_reader_lag():
     for second in range(10):
         backlog.report(5 * MB, lambda second=second: second)
     assert not closed
+
+
+def test_a_shared_message_counts_for_those_that_have_yet_to_read_it():
+    total, message = Backlogs(), bytes(12 * MB)
+    reading, closing, frozen = backlogs = [Backlog(total) for _ in range(3)]
+
+    def held() -> list[float]:
+        for backlog in backlogs:
+            backlog.report(0, lambda: 0)
+        return [backlog.held / MB for backlog in backlogs]
+
+    for backlog in backlogs:
+        backlog.streams.unsent = len(message)
+        backlog.share(message)
+    assert held() == [4, 4, 4]
+    reading.streams.unsent = 1 * MB  # of later messages
+    reading.report(len(message), lambda: 0)
+    assert held() == [1, 6, 6]
+    closing.end()
+    assert held() == [1, 0, 12]
+    frozen.end()
+    assert not total.sharers

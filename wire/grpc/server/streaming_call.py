@@ -13,6 +13,7 @@ from functools import partial
 
 import trio
 
+from trioetcd.wire.back_pressure.backlog import SHARED_BYTES
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader, frame
 from trioetcd.wire.grpc.server.handlers import wait_for_admission
@@ -187,6 +188,8 @@ class StreamingCall(Stream):
         self._unanswered -= messages
         streams.registry.sent_bytes += size - messages * PREFIX_BYTES
         self._queue((data,), size)
+        if size >= SHARED_BYTES:
+            streams.backlog.share(data)
 
     @property
     def unsent(self) -> int:

@@ -31,6 +31,7 @@ from trioetcd.client.errors import MaybeApplied
 from trioetcd.client.txn import get_prefix, put
 from trioetcd.server.api.gateway.responses import TOO_SLOW
 from trioetcd.server.api.pipeline import reads
+from trioetcd.server.api.services.watch import StreamSink
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.memory import without_collections
 from trioetcd.server.node.node import Node, open_node
@@ -298,6 +299,48 @@ async def test_a_closed_json_watch_keeps_no_events(node, autojump_clock):
             nursery.cancel_scope.cancel()
         await trio.sleep(1)
         assert hasattr(gc, "hooks") or large_objects() < LIMIT  # PyPy counts no references
+
+
+@pytest.mark.skipif(hasattr(gc, "hooks"), reason="PyPy counts no references")
+async def test_a_closed_watch_leaves_no_connection_to_the_garbage_collector(node, autojump_clock):
+    gc.collect()
+    with without_collections():
+        async with not_reading(node) as peer:
+            await watch_history(node, peer, "grpc")
+        await trio.sleep(1)
+        async with node.client() as client, client.watch("other"):  # idle actors keep a message
+            assert sum(type(one) is StreamSink for one in gc.get_objects()) == 1
+
+
+@pytest.mark.parametrize("is_shared", [True, False])
+async def test_an_event_that_watchers_share_counts_once(node, is_shared, autojump_clock):
+    total = node.registry.backlogs
+    total.limit = 3 << 20
+    async with AsyncExitStack() as stack:
+        for number in range(10):
+            create = {"key": b"big", "watch_id": 1 if is_shared else 1 + number}
+            request = pb.WatchRequest(create_request=create).SerializeToString()
+            peer = await stack.enter_async_context(not_reading(node))
+            await peer.send(call(1, request, "/etcdserverpb.Watch/Watch"))
+        await trio.sleep(1)
+        await Caller(node).put(b"big", bytes(1_000_000))
+        await trio.sleep(10)
+        assert len(node.parts.hub.watches.streams) == (10 if is_shared else 3)
+        assert total.held == pytest.approx(1_000_000 if is_shared else 3_000_000, rel=0.01)
+    await trio.sleep(1)
+    assert total.held == 0
+
+
+async def test_writes_that_wait_for_a_quorum_delay_no_member_list(autojump_clock):
+    async with open_cluster(3) as cluster:
+        leader = await cluster.wait_leader()
+        cluster.partition(leader)
+        async with attacked(leader) as peer:
+            await peer.hello()
+            stream = (await send(peer, "prev_kv", 200))[-1] + 2
+            await peer.send(call(stream, b"", "/etcdserverpb.Cluster/MemberList"))
+            with trio.fail_after(0.1):
+                assert (await peer.response(stream)).status == 0
 
 
 async def test_a_count_waits_for_no_large_response(node, autojump_clock):
