@@ -245,8 +245,8 @@ class FastPath(UnaryResponses):
         stream = UnaryStream(self._streams, self, stream_id, head, deadline)
         stream.call, stream.ended = call, call is not None
 
-    def adopt_all(self) -> None:
-        for stream_id in (*self.incomplete, *self.open):
+    def adopt_all(self, *, only_incomplete: bool = False) -> None:
+        for stream_id in (*self.incomplete, *(() if only_incomplete else self.open)):
             self.adopt(stream_id)
 
     def adopt_overdue(self, now: float) -> float:

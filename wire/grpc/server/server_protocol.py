@@ -147,8 +147,8 @@ class ServerProtocol:
         h2, streams = self._h2, self.streams
         if not self.is_open and (kind != Type.SETTINGS or flags & Flag.ACK):
             raise ConnectionFault(Code.PROTOCOL_ERROR, "the first frame is not SETTINGS")
-        if kind == Type.SETTINGS:
-            self._fast.adopt_all()  # it may move their windows
+        if kind == Type.SETTINGS:  # it may move their windows; an ACK only those for requests
+            self._fast.adopt_all(only_incomplete=bool(flags & Flag.ACK))
         self._fast.adopt(stream_id)
         is_late = h2.is_late(stream_id) and len(data) > HEADER_BYTES
         is_useful = False
