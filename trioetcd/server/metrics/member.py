@@ -118,7 +118,7 @@ def _raft(parts: Components) -> Iterator[Family]:
 def _replicas(parts: Components) -> Iterator[Family]:
     """A replica's lag as it sees it, and as the leader does."""
     status, peers = parts.raft.status, parts.core.status().peers
-    seconds = gauge("trioetcd_replica_lag_seconds", "Age of this replica's state, at most.")
+    seconds = gauge("trioetcd_replica_lag_seconds", "Time since it was current, or else started.")
     if parts.is_replica:
         seconds.add(trio.current_time() - max(status.current_at, parts.started_at))
     entries = gauge("trioetcd_replica_lag_entries", "Committed entries that a replica lacks.")
