@@ -468,6 +468,26 @@ def test_entries_from_disk_do_not_wait_for_a_slow_replica(far_has_data: bool):
     run_scenario(play, members=1, data_dir=Path("data"), retention=replace(SHORT_LOG, max_wals=0))
 
 
+def test_replicas_that_together_are_slower_than_the_writes_catch_up_in_turn(monkeypatch):
+    monkeypatch.setattr(tail, "SLICE_BYTES", 1)
+    monkeypatch.setattr(tail, "CHUNK_BYTES", 2000)  # skipping stays much faster than reading
+
+    async def play(cluster: Cluster) -> None:
+        behind = await replicas(cluster, *"abcdef")
+        log = cluster.voters[0].node.parts.core.log
+        for replica in behind:
+            await kill(replica)
+        await put(cluster, 25)
+        async with writing(cluster, 0.06):
+            for replica in behind:
+                replica.boot()
+            await cluster.until_serving(30)
+            await trio.sleep(1)
+            assert all(one.node.parts.core.log.committed > log.offset for one in behind)
+
+    run_scenario(play, members=1, data_dir=Path("data"), retention=replace(SHORT_LOG, max_wals=0))
+
+
 def test_frozen_and_far_replicas_delay_no_write():
     async def play(cluster: Cluster) -> None:
         frozen, far = await replicas(cluster, "r1", "r2")

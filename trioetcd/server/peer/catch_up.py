@@ -8,7 +8,6 @@ has acknowledged the beginning of the log in memory.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 from contextlib import closing, suppress
 
@@ -37,8 +36,7 @@ class CatchUp:
         self._disk = disk
         self._directory = directory
         self._worker = worker
-        self._reading = trio.StrictFIFOLock()
-        self._reads_at = -math.inf  # earliest time for the next slice
+        self._turn = trio.StrictFIFOLock()
 
     def is_outdated(self, link: PeerLink, term: int) -> bool:
         """Whether the snapshot that raft has asked for in this term is of no use any more."""
@@ -69,38 +67,40 @@ class CatchUp:
         slices: Iterator[list[Entry]],
         pause: Pause,
     ) -> bool:
-        """Send the entries after `match`; False if the log on disk lacks some."""
+        """Send the entries after `match`; False if the log on disk lacks some.
+
+        One replica is served at a time: with equal shares, none would reach the end of a growing
+        log.  It gives up its turn when its window is full, so a slow one delays no other.
+        """
         before: Entry | None = None
         sent = [match] * WINDOW  # the last index of each message
-        while await self._has_acknowledged(link, term, sent, WINDOW):
-            await pause()
-            entries = await self._read(slices)
-            if entries is None:
-                await self._has_acknowledged(link, term, sent, 1)  # or they would be sent again
-                return before is not None and before.index > match
-            if entries and before is None and entries[0].index == match:
-                before, *entries = entries
-            if entries:
-                if before is None or entries[-1].index != before.index + len(entries):
-                    return False
-                append = Message(MessageType.APPEND, link.peer, self._core.id, term)
-                append.index, append.log_term = before.index, before.term
-                append.entries, append.commit = entries, entries[-1].index
-                link.send(append)
-                before = entries[-1]
-                sent.append(before.index)
-        return True
+        entries: list[Entry] | None = []
+        while entries is not None:
+            if not await self._has_acknowledged(link, term, sent, WINDOW):
+                return True
+            async with self._turn:
+                while self._awaited_after(link, term) in sent[-WINDOW:]:
+                    await pause()
+                    began = trio.current_time()
+                    if (entries := await self._worker.run(next, slices, None)) is None:
+                        break
+                    if entries and before is None and entries[0].index == match:
+                        before, *entries = entries
+                    if entries:
+                        if before is None or entries[-1].index != before.index + len(entries):
+                            return False
+                        self._append(link, term, before, entries)
+                        before = entries[-1]
+                        sent.append(before.index)
+                    await trio.sleep(PAUSE_FACTOR * (trio.current_time() - began))
+        await self._has_acknowledged(link, term, sent, 1)  # or they would be sent again
+        return sent[-1] > match
 
-    async def _read(self, slices: Iterator[list[Entry]]) -> list[Entry] | None:
-        """Replicas take turns at each slice: together they cost as much as one, and a slow one
-        delays no other.
-        """
-        async with self._reading:
-            await trio.sleep_until(self._reads_at)
-            began = trio.current_time()
-            entries: list[Entry] | None = await self._worker.run(next, slices, None)
-            self._reads_at = began + (1 + PAUSE_FACTOR) * (trio.current_time() - began)
-        return entries
+    def _append(self, link: PeerLink, term: int, before: Entry, entries: list[Entry]) -> None:
+        append = Message(MessageType.APPEND, link.peer, self._core.id, term)
+        append.index, append.log_term = before.index, before.term
+        append.entries, append.commit = entries, entries[-1].index
+        link.send(append)
 
     async def _has_acknowledged(
         self, link: PeerLink, term: int, sent: list[int], back: int
