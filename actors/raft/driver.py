@@ -37,7 +37,6 @@ HASTENED_SHARE = 0.3  # part of the random wait that remains when the connection
 
 _PROPOSE_REPLY = MessageType.PROPOSE_REPLY  # globals are faster to look up than members of an enum
 _HEARTBEAT = MessageType.HEARTBEAT
-_SIGNS_OF_READS = MessageType.READ_INDEX, MessageType.HEARTBEAT  # if they have a context
 
 
 class StableStorage(Protocol):
@@ -104,8 +103,6 @@ class Driver:
             proposer.declined(message, now)
         elif message.sender == proposer.lost_leader and message.type in LEADER_MESSAGES:
             proposer.leader_heard(now)
-        elif message.context and message.type in _SIGNS_OF_READS:
-            self.status.others_called_at = now
 
     def _note_lag(self, commit: int, now: float) -> None:
         """Handle the commit index in a heartbeat to a replica."""

@@ -165,11 +165,10 @@ class Proposer:
 
     def applied(self, entries: Sequence[Entry], results: Results, now: float) -> None:
         """Pass the results of applied entries to the callers that wait for them."""
-        own = self.appended.answer(entries, results, now) if self.appended.batches else 0
+        if self.appended.batches:
+            self.appended.answer(entries, results, now)
         if self.forwarded.groups:
-            own += self.forwarded.answer(entries, results)
-        if own < len(entries):
-            self._status.others_called_at = now
+            self.forwarded.answer(entries, results)
 
     def give_up(self) -> None:
         """Refuse what may be in a log: a leader's snapshot hides whether it was applied."""
@@ -330,15 +329,14 @@ class AppendedProposals:
             self._unwritten.append((batch.last, timing))
             self._uncommitted.append((batch.last, timing))
 
-    def answer(self, entries: Sequence[Entry], results: Results, now: float) -> int:
-        """Pass the results of applied entries to the callers that wait; return their number."""
-        base, last, own = entries[0].index, entries[-1].index, 0
+    def answer(self, entries: Sequence[Entry], results: Results, now: float) -> None:
+        """Pass the results of applied entries to the callers that wait."""
+        base, last = entries[0].index, entries[-1].index
         batches = self.batches
         while batches and batches[0].first <= last:
             batch = batches[0]
             start = batch.first + len(self._results) - base
             stop = min(batch.last, last) - base + 1
-            own += stop - start
             if entries[stop - 1].term == batch.term:
                 self._results += results[start:stop]
                 if batch.last > last:
@@ -352,7 +350,6 @@ class AppendedProposals:
                 ]
             batches.popleft()
             self._finish(batch, now)
-        return own
 
     def _finish(self, batch: AppendedBatch, now: float) -> None:
         """Reply to the first batch. Its entries without a result will never be applied."""
@@ -488,18 +485,15 @@ class ForwardedProposals:
         self.groups.clear()
         self._group_of.clear()
 
-    def answer(self, entries: Sequence[Entry], results: Sequence[Result]) -> int:
-        """Pass the results of applied entries to the callers that wait; return their number."""
-        own = 0
+    def answer(self, entries: Sequence[Entry], results: Sequence[Result]) -> None:
+        """Pass the results of applied entries to the callers that wait."""
         for entry, result in zip(entries, results, strict=True):
             one = self._id_of(entry)
             first = self._group_of.get(one)
             if first is not None:
-                own += 1
                 self._add_result(first, one, result)
         self._applied_term = entries[-1].term
         self._give_up_lost()
-        return own
 
     def _add_result(self, first: int, one: int, result: Result) -> None:
         group = self.groups[first]

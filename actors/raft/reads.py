@@ -36,12 +36,10 @@ class ReadIndexes:
                 reply.refuse(refusal.client_error())
             return
         self._waiting[token] = readers
-        self._status.awaits_read_index = True
         if len(self._waiting) > MAX_OPEN_REQUESTS:
             self._refuse(next(iter(self._waiting)))
 
     def answer(self, token: int, index: int) -> None:
-        self._status.awaits_read_index = False
         for reply in self._waiting.pop(token, ()):
             reply.answer(index)
 
@@ -50,7 +48,7 @@ class ReadIndexes:
 
         The term, the leader or the role has changed. They may ask again once a leader is known.
         """
-        self._status.reads_open = self._status.awaits_read_index = False
+        self._status.reads_open = False
         for token in list(self._waiting):
             self._refuse(token)
 

@@ -19,9 +19,7 @@ class RaftStatus:
     leading_term: int = 0  # `term` while this member leads, else 0
     commit_index: int = 0
     unapplied: int = 0  # entries in the log that are not applied yet
-    awaits_read_index: bool = False  # none has arrived since the latest request
     reads_open: bool = False  # local reads are linearizable without a read index
-    others_called_at: float = -math.inf  # the latest sign of a client's call at another member
     leader_heard_at: float = -math.inf  # when the latest message of a leader arrived
     current_at: float = -math.inf  # of a replica: it has applied all that was committed by then
     leader_changes: int = 0

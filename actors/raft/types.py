@@ -160,8 +160,6 @@ class DeclineReason(IntEnum):
 
 # `context` of an APPEND that only tells a commit index; a rejection is sent all the same
 NO_REPLY = 1
-# `context` of a HEARTBEAT outside a round of reads: another follower has requested a read index
-OTHERS_READ = 1 << 62
 # `context` of a VOTE in a leadership transfer, which the leader's lease does not prevent
 TRANSFER = 1
 # `context` of a SNAPSHOT that a member without a state machine has requested from any other member

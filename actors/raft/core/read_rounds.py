@@ -111,7 +111,6 @@ class LeaderReads:
         read, progress = WaitingRead(message.sender, message.context), self._replication.progress
         is_proof = message.term == self._raft.term and progress[message.sender].makes_quorum
         if is_proof and self._has_committed_in_term():
-            self._replication.readers.add(message.sender)
             self._answer(read, self._raft.log.committed)
         else:
             with suppress(TooManyReads):  # the follower will ask again

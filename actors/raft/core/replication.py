@@ -16,7 +16,6 @@ from trioetcd.actors.raft.core.progress import PROBE, REPLICATE, SNAPSHOT, Infli
 from trioetcd.actors.raft.core.ready import PeerStatus
 from trioetcd.actors.raft.types import (
     NO_REPLY,
-    OTHERS_READ,
     Entry,
     Message,
     MessageType,
@@ -38,7 +37,6 @@ class Replication:
         self.peers: list[tuple[NodeID, Progress]] = []  # the other members: these two lists
         self.followers: list[tuple[NodeID, Progress]] = []  # voters and ordinary learners, by id
         self._replicas: list[tuple[NodeID, Progress]] = []  # nothing waits or is kept for them
-        self.readers: set[NodeID] = set()  # requested a read index since the last heartbeats
         self.follow_configuration(active=False)
 
     def follow_configuration(self, *, active: bool) -> None:
@@ -213,11 +211,9 @@ class Replication:
     def send_heartbeats(self, context: int) -> None:
         """Send heartbeats to all but replicas; `context` is the newest round of reads, or 0.
 
-        From their context followers learn that clients read at other members, and then limit the
-        writes of their own clients.
         Source: etcd-io/raft `sendHeartbeat`.
         """
-        raft, readers = self._raft, self.readers
+        raft = self._raft
         for peer, progress in self.followers:
             raft.send(
                 Message(
@@ -227,10 +223,9 @@ class Replication:
                     # No more than the follower is known to have: its later entries may be another
                     # leader's.
                     commit=min(progress.match, raft.log.safe_commit),
-                    context=context or (OTHERS_READ if readers - {peer} else 0),
+                    context=context,
                 )
             )
-        readers.clear()
 
     # Replies
 
