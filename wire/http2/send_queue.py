@@ -120,7 +120,8 @@ class SendQueue:
         """Add frames of about `limit` bytes to `output`, streams taking turns; return how many."""
         put_out = frames = 0
         ready, small, connection = self.ready, self._small, self._h2
-        max_frame = connection.max_outbound_frame_size
+        # grpcio allows frames of megabytes, within which no renewal could overtake a list.
+        max_frame = min(connection.max_outbound_frame_size, MAX_FRAME_BYTES)
         while ready and put_out < limit and connection.outbound_flow_control_window > 0:
             stream_id = small.popleft() if small else next(iter(ready))
             stream = ready.pop(stream_id, None)

@@ -176,3 +176,13 @@ def test_pieces_added_together_are_sent_like_single_ones(queue: SendQueue) -> No
             b"".join(pieces)
         )
     assert queue.size == len(queue) == 0
+
+
+def test_a_small_response_waits_for_no_frame_as_large_as_the_client_allows(queue, connection):
+    connection.max_outbound_frame_size = 1 << 22
+    queue.add(Flow(1), bytes(1 << 19))
+    output: list[Piece] = []
+    queue.pump(1, output)
+    queue.add(Flow(3), b"renewed")
+    queue.pump(1, output)
+    assert frames(output) == [(1, bytes(16_384)), (3, b"renewed")]
