@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from trioetcd.wire.back_pressure.backlog import RATE_SECONDS
 
 PARALLEL, PARALLEL_WITHOUT_SPACE = 16, 4
+REST_SECONDS = 10.0  # in which a receiver that does not lag would finish
 KEPT_PART = 4  # lagging receivers may keep 1 / KEPT_PART of the slots
 
 
@@ -23,7 +24,8 @@ KEPT_PART = 4  # lagging receivers may keep 1 / KEPT_PART of the slots
 class Transfer:
     """The progress of one snapshot."""
 
-    sent: int = 0  # bytes
+    size: int = 0  # bytes
+    sent: int = 0
     waited: float = 0.0  # seconds for its receiver, before the present wait
     waits_since: float = math.inf
 
@@ -36,7 +38,9 @@ class Transfer:
         self.waits_since = math.inf
 
     def lags(self, now: float) -> bool:
-        return self.waited + max(0.0, now - self.waits_since) >= RATE_SECONDS
+        waited = self.waited + max(0.0, now - self.waits_since)
+        rest = waited * (self.size - self.sent) / max(self.sent, 1)
+        return waited >= RATE_SECONDS and rest > REST_SECONDS
 
 
 def may_begin(transfers: int, copies_fit: Callable[[int], bool]) -> bool:

@@ -199,14 +199,15 @@ async def test_slow_receivers_make_way_for_a_fast_one_and_those_ahead_finish(
             assert took <= RATE_SECONDS + 1
 
 
-async def test_a_slow_receiver_does_not_pay_for_many_faster_ones(node: Node, autojump_clock):
+@pytest.mark.parametrize("pause", [0.2, 0.9])
+async def test_a_slow_receiver_does_not_pay_for_many_faster_ones(node: Node, pause, autojump_clock):
     receivers = Receivers(node)
     await receivers.fill()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(receivers.save, 10)
         await trio.sleep(20)
         for _ in range(2 * PARALLEL):
-            nursery.start_soon(receivers.save, 0.2)
+            nursery.start_soon(receivers.save, pause)
     assert {end for end, _ in receivers.ends} == {"saved"}
 
 

@@ -106,7 +106,7 @@ class SnapshotService:
         began = trio.current_time()
         writer = BoltWriter(lambda: buckets_of(snapshot, STORAGE_VERSION))
         await in_turns(writer.layout(), client)
-        total = remaining = writer.size
+        total = remaining = transfer.size = writer.size
         self._log.info("sending database snapshot to client", total_bytes=total)
         blobs = cut_with_digest(writer.pages(), BLOB_BYTES)
         while some := await run_slice(lambda: list(islice(blobs, STEP_BLOBS)), client):
