@@ -16,7 +16,6 @@ from trioetcd.wire.pb.varint import encode, encode_length, encode_signed
 
 Header = Callable[[int], bytes]  # revision -> field 1 of a response, `header`
 
-PREFIX_BYTES = 5  # gRPC's: a flag (0: not compressed) and the length, big-endian
 NO_ID = -1  # watch id of responses that belong to no watch, or to all watches of a stream
 
 CREATED = b"\x18\x01"  # field 3, created = true
@@ -72,16 +71,15 @@ def frame(head: bytes, fields: bytes, events: bytes = b"") -> bytes:
     return b"\0%b%b%b%b" % (size.to_bytes(4, "big"), head, fields, events)
 
 
-def frames(head: bytes, fields: bytes, events: Sequence[bytes], limit: int) -> list[bytes]:
-    """Return the responses that carry `events` to a watcher that asked for fragments.
+def cut(events: Sequence[bytes], other_bytes: int, limit: int) -> list[bytes]:
+    """Join `events` into the bodies of fragments, whose header and id take `other_bytes`.
 
-    A response of `limit` bytes or more is split between events, and all parts but the last are
-    marked. A single event that is larger has a response of its own.
+    A response of `limit` bytes or more is split between events. A single event that is larger has a
+    response of its own.
     """
-    size = len(head) + len(fields) + sum(map(len, events))
-    if size < limit or len(events) < 2:
-        return [frame(head, fields, b"".join(events))]
-    empty = len(head) + len(fields) + len(_FRAGMENT)
+    if other_bytes + sum(map(len, events)) < limit or len(events) < 2:
+        return [b"".join(events)]
+    empty = other_bytes + len(_FRAGMENT)
     parts: list[list[bytes]] = [[]]
     size = empty
     for one in events:
@@ -90,5 +88,13 @@ def frames(head: bytes, fields: bytes, events: Sequence[bytes], limit: int) -> l
             size = empty
         parts[-1].append(one)
         size += len(one)
-    marked = [frame(head, fields + _FRAGMENT, b"".join(part)) for part in parts[:-1]]
-    return [*marked, frame(head, fields, b"".join(parts[-1]))]
+    return [b"".join(part) for part in parts]
+
+
+def frames(head: bytes, fields: bytes, bodies: Sequence[bytes]) -> list[tuple[bytes, bytes]]:
+    """Return each body, uncopied, with the start of its response; all but the last are marked."""
+    starts = [*[head + fields + _FRAGMENT] * (len(bodies) - 1), head + fields]
+    return [
+        (b"\0%b%b" % ((len(start) + len(body)).to_bytes(4, "big"), start), body)
+        for start, body in zip(starts, bodies, strict=True)
+    ]

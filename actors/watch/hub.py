@@ -22,9 +22,9 @@ from trioetcd.actors.watch.encoding import (
     CANCELED,
     CREATED,
     NO_ID,
-    PREFIX_BYTES,
     Header,
     compacted_fields,
+    cut,
     frame,
     frames,
     id_field,
@@ -32,6 +32,7 @@ from trioetcd.actors.watch.encoding import (
 )
 from trioetcd.actors.watch.key_interest import Interest, Interests
 from trioetcd.actors.watch.watcher import ProgressSchedule, State, Stream, Watcher, options_of
+from trioetcd.wire.back_pressure.backlog import SHARED_BYTES
 from trioetcd.wire.errors import TooManyRequests
 from trioetcd.wire.pb import etcdserverpb
 
@@ -355,6 +356,8 @@ class WatchSet:
         head = self.header(revision)
         body = b"".join(events)
         made: dict[bytes, bytes] = {}  # id field -> frame; watchers with the same id share it
+        fragments: dict[int, list[bytes]] = {}  # by the length of the id field
+        is_large = len(body) >= SHARED_BYTES  # too large for a copy for each id
         full = []
         refusing: set[Stream] = set()  # no further frames are built for them
         sent = 0
@@ -364,17 +367,19 @@ class WatchSet:
                 full.append(watcher)
                 continue
             self.served.append(stream)
-            data = made.get(fields)
-            if data is None:
-                if len(made) == SHARED_FRAMES:
-                    made.clear()
-                data = made[fields] = frame(head, fields, body)
-            if watcher.fragment and len(data) - PREFIX_BYTES >= self._fragment_bytes:
-                first, *others = frames(head, fields, events, self._fragment_bytes)
-                taken = stream.sink.offer(first)
-                for other in others if taken else ():
-                    stream.sink.push(other)
+            if watcher.fragment and len(head) + len(fields) + len(body) >= self._fragment_bytes:
+                if len(fields) not in fragments:
+                    others = len(head) + len(fields)
+                    fragments[len(fields)] = cut(events, others, self._fragment_bytes)
+                taken = stream.sink.offer_shared(frames(head, fields, fragments[len(fields)]))
+            elif is_large:
+                taken = stream.sink.offer_shared(frames(head, fields, [body]))
             else:
+                data = made.get(fields)
+                if data is None:
+                    if len(made) == SHARED_FRAMES:
+                        made.clear()
+                    data = made[fields] = frame(head, fields, body)
                 taken = stream.sink.offer(data)
             if taken:
                 sent += 1

@@ -33,11 +33,15 @@ class ResponseSink(Protocol):
         """
         ...
 
+    def offer_shared(self, frames: list[tuple[bytes, bytes]]) -> bool:
+        """Like `offer`, for all fragments of a response: each its start, and a shared body."""
+        ...
+
     def push(self, frame: bytes) -> None:
         """Accept a response even when the sink is full.
 
-        These are responses to requests, and fragments after the first.  They are few, because a
-        client's requests are read only while its sink has capacity.
+        These are responses to requests.  They are few, because a client's requests are read only
+        while its sink has capacity.
         """
         ...
 

@@ -137,8 +137,7 @@ class Backlog:
         self.close = close
         self._total = total or Backlogs()
         self._is_over = False
-        self._shared_id = 0  # see `share`
-        self._shared = 0  # bytes of that message that are unsent, at least
+        self._shared: list[tuple[int, int]] = []  # identity and least unsent bytes; see `share`
         self._slow_checks = 0  # in a row
         self._overdue = 0  # bytes of the requests of a client that sends too little
         self._unsent = 0  # bytes, at the last report
@@ -160,22 +159,26 @@ class Backlog:
         return not unsent and self.has_room
 
     def share(self, message: bytes) -> None:
-        """A stream has added a message that other connections may hold, too, without a copy.
+        """A stream has added bytes that other connections may hold, too, without a copy."""
+        if not self._is_over:
+            self._shared.append((id(message), len(message)))
+            self._total.sharers[id(message)] += 1
 
-        Of its streams' messages, a connection shares only the one with most bytes left.
-        """
-        if len(message) > self._shared and not self._is_over:
-            self._keep_shared(0)
-            self._shared_id, self._shared = id(message), len(message)
-            self._total.sharers[self._shared_id] += 1
+    def _drop_shared(self, count: int) -> None:
+        """Forget the oldest `count` shared bytes."""
+        shared, sharers = self._shared, self._total.sharers
+        while shared and count >= shared[0][1]:
+            identity, size = shared.pop(0)
+            count -= size
+            sharers[identity] -= 1
+            if not sharers[identity]:
+                del sharers[identity]
+        if shared:
+            shared[0] = shared[0][0], shared[0][1] - count
 
-    def _keep_shared(self, size: int) -> None:
-        sharers = self._total.sharers
-        if self._shared and not size:
-            sharers[self._shared_id] -= 1
-            if not sharers[self._shared_id]:
-                del sharers[self._shared_id]
-        self._shared = size
+    @property
+    def _shared_bytes(self) -> int:
+        return sum(size for _, size in self._shared)
 
     def report(self, read: int, clock: Callable[[], float]) -> None:
         """Apply the rule after a write, of which the client has taken `read` bytes.
@@ -187,7 +190,7 @@ class Backlog:
             short.advance()
             long.advance()
         if self._shared:
-            self._keep_shared(max(0, min(self._shared - read, self.streams.unsent)))
+            self._drop_shared(max(read, self._shared_bytes - self.streams.unsent))
         unsent = short.unsent + long.unsent + self.streams.unsent
         if not (unsent or self.held or self._overdue) or self._is_over:
             return
@@ -199,9 +202,9 @@ class Backlog:
             self._average(read, now)
         self._unsent = unsent
         held = unsent and unsent + short.request_bytes + long.request_bytes
-        if self._shared:
-            sharers = self._total.sharers[self._shared_id]
-            held -= self._shared * (sharers - 1) // sharers
+        for identity, size in self._shared:
+            sharers = self._total.sharers[identity]
+            held -= size * (sharers - 1) // sharers
         self._total.update(self, held + self._overdue)
         self._total.enforce(now)
 
@@ -236,7 +239,7 @@ class Backlog:
     def end(self) -> None:
         """The connection has closed."""
         self._is_over = True
-        self._keep_shared(0)
+        self._drop_shared(self._shared_bytes)
         self._total.update(self, 0)
 
     def lag(self, now: float) -> float:

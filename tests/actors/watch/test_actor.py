@@ -30,6 +30,13 @@ class Waiter(Client):
         self._hub = hub
         self._came = trio.Event()
 
+    def offer_shared(self, frames) -> bool:
+        first, *others = map(b"".join, frames)
+        taken = self.offer(first)
+        for other in others if taken else ():
+            self.push(other)
+        return taken
+
     def offer(self, frame: bytes) -> bool:
         self._came.set()
         return super().offer(frame)

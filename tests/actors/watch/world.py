@@ -10,9 +10,9 @@ from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.actors.mvcc.compaction import Compaction
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.actors.watch.encoding import PREFIX_BYTES
 from trioetcd.actors.watch.hub import WatchSet
 from trioetcd.actors.watch.watcher import ProgressSchedule, Stream
+from trioetcd.wire.grpc.framing import PREFIX_BYTES
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import encode
 
@@ -59,6 +59,13 @@ class Client:
         self.stopped = False
         self.was_refused = False
         self.used = 0.0
+
+    def offer_shared(self, frames) -> bool:
+        first, *others = map(b"".join, frames)
+        taken = self.offer(first)
+        for other in others if taken else ():
+            self.push(other)
+        return taken
 
     def offer(self, frame: bytes) -> bool:
         if len(self.frames) >= self.limit:

@@ -6,7 +6,7 @@ from collections import deque
 
 import trio
 
-from trioetcd.wire.grpc.framing import PREFIX_BYTES, frame
+from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader, frame
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer
 
@@ -25,6 +25,7 @@ class FakeStream:
         self._came = trio.Event()
         self._taken = trio.Event()
         self._unsent = 0
+        self._reader = MessageReader(1 << 32)
         self.peak = 0  # the most bytes that were ever unsent
 
     # -- The handler's side
@@ -43,14 +44,13 @@ class FakeStream:
         await self.drained(1 << 18)
         self.send_framed(frame(message))
 
-    def send_framed(self, data: bytes) -> None:
-        while data:
-            size = PREFIX_BYTES + int.from_bytes(data[1:PREFIX_BYTES], "big")
-            self._sent.append(data[PREFIX_BYTES:size])
+    def send_framed(self, data: bytes, messages: int = 1) -> None:
+        for message in self._reader.feed(data):
+            size = PREFIX_BYTES + len(message)
+            self._sent.append(message)
             if not self.reading:
                 self._unsent += size
                 self.peak = max(self.peak, self._unsent)
-            data = data[size:]
         self._came.set()
 
     @property

@@ -159,8 +159,8 @@ class FakeStream:
         await trio.lowlevel.checkpoint()
         self.sent.append(message)
 
-    def send_framed(self, data: bytes) -> None:
-        self.sent.append(data[PREFIX_BYTES:])
+    def send_framed(self, data: bytes, messages: int = 1) -> None:
+        self.sent.append(data[PREFIX_BYTES:] if messages else self.sent.pop() + data)
 
     async def drained(self, below: int) -> None:
         pass

@@ -192,6 +192,7 @@ class ServerStream(Protocol):
         """Send messages that have their gRPC prefixes already, without waiting.
 
         This lets one encoding go to many streams.  The caller has to watch `unsent` and `accepts`.
+        `messages` begin in `data`; the rest of the last may follow in the same step.
         """
         ...
 

@@ -312,21 +312,25 @@ async def test_a_closed_watch_leaves_no_connection_to_the_garbage_collector(node
             assert sum(type(one) is StreamSink for one in gc.get_objects()) == 1
 
 
-@pytest.mark.parametrize("is_shared", [True, False])
-async def test_an_event_that_watchers_share_counts_once(node, is_shared, autojump_clock):
+@pytest.mark.parametrize("fragment", [False, True])
+@pytest.mark.parametrize("ids", [1, 10])
+async def test_events_that_watchers_share_count_once(node, ids, fragment, autojump_clock):
     total = node.registry.backlogs
-    total.limit = 3 << 20
+    total.limit = 5 << 20
+    for key in (b"k1", b"k2", b"k3", b"k4"):
+        await Caller(node).put(key, bytes(1_000_000))
     async with AsyncExitStack() as stack:
         for number in range(10):
-            create = {"key": b"big", "watch_id": 1 if is_shared else 1 + number}
-            request = pb.WatchRequest(create_request=create).SerializeToString()
+            create = {"key": b"k", "range_end": b"l", "prev_kv": True, "fragment": fragment}
+            request = pb.WatchRequest(create_request=create | {"watch_id": 1 + number % ids})
             peer = await stack.enter_async_context(not_reading(node))
-            await peer.send(call(1, request, "/etcdserverpb.Watch/Watch"))
+            await peer.send(call(1, request.SerializeToString(), "/etcdserverpb.Watch/Watch"))
         await trio.sleep(1)
-        await Caller(node).put(b"big", bytes(1_000_000))
+        async with node.client() as client:
+            await client.delete_prefix("k")
         await trio.sleep(10)
-        assert len(node.parts.hub.watches.streams) == (10 if is_shared else 3)
-        assert total.held == pytest.approx(1_000_000 if is_shared else 3_000_000, rel=0.01)
+        assert len(node.parts.hub.watches.streams) == 10
+        assert total.held == pytest.approx(4_000_000, rel=0.01)
     await trio.sleep(1)
     assert total.held == 0
 

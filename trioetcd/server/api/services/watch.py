@@ -127,6 +127,19 @@ class StreamSink:
             self._stream.send_framed(frame)
             self._client.bytes += len(frame)
             return True
+        return self._refuse()
+
+    def offer_shared(self, frames: list[tuple[bytes, bytes]]) -> bool:
+        stream = self._stream
+        if stream.unsent >= UNSENT_BYTES or not stream.accepts(sum(map(len, frames[0]))):
+            return self._refuse()
+        for start, body in frames:
+            stream.send_framed(start)
+            stream.send_framed(body, 0)
+            self._client.bytes += len(start) + len(body)
+        return True
+
+    def _refuse(self) -> bool:
         if not self._is_waiting and not self._nursery.cancel_scope.cancel_called:
             self._is_waiting = True
             self._nursery.start_soon(self._unblock_when_drained)
