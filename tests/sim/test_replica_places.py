@@ -21,7 +21,7 @@ from tests.sim.test_replicas import (
 from tests.sim.test_scenarios import library
 from trioetcd.actors.backend.buckets import MEMBERS_REMOVED
 from trioetcd.actors.cluster import change_checks, join_checks
-from trioetcd.actors.cluster.versions import QUOTAS, REPLICAS
+from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS, REPLICAS
 from trioetcd.server.node.duties.monitor import UNLIMITED_SECONDS
 from trioetcd.server.node.node import StartError
 from trioetcd.server.node.storage.log_damage import Paths
@@ -231,3 +231,19 @@ def test_a_removed_replica_without_a_data_directory_is_not_told_to_delete_one():
             assert node.why_removed.endswith("to join as a new member, start it again")
 
     run_scenario(play, members=1)
+
+
+def test_an_etcd_that_has_missed_the_addition_of_a_replica_gets_a_snapshot(monkeypatch):
+    async def play(cluster: Cluster) -> None:
+        leader = await cluster.leader()
+        behind = next(one for one in cluster.voters if one is not leader)
+        own, parts = behind.node.member_id, leader.node.parts
+        await kill(behind)
+        async with embedded(cluster, "app"):
+            pass
+        monkeypatch.setattr(parts.formats, "of", lambda one: LONG_NAMES if one == own else REPLICAS)
+        assert await outcome(behind) == ""
+        await put(cluster, 3)
+        assert parts.links.traffic.of(own).snapshots_sent.succeeded == 1
+
+    run_scenario(play)

@@ -64,7 +64,7 @@ class Config:
     min_kept_bytes: int = 64 * MIB
     max_kept_bytes: int = 256 * MIB
     catch_up_seconds: float = 30.0  # after the snapshot's arrival; etcd's value
-    # Whether a follower with an empty log gets a snapshot, because it cannot apply old entries.
+    # Whether a follower gets a snapshot instead of the whole log, or of a replica's addition.
     skips_history: Callable[[NodeID], bool] = lambda peer: False
 
     def __post_init__(self) -> None:

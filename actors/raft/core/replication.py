@@ -16,13 +16,16 @@ from trioetcd.actors.raft.core.progress import PROBE, REPLICATE, SNAPSHOT, Infli
 from trioetcd.actors.raft.core.ready import PeerStatus
 from trioetcd.actors.raft.types import (
     NO_REPLY,
+    ConfChangeType,
     Entry,
     Message,
     MessageType,
     NodeID,
     Snapshot,
     SnapshotMetadata,
+    conf_change_of,
 )
+from trioetcd.wire.replica_ids import has_replica_mark
 
 
 class Replication:
@@ -152,6 +155,10 @@ class Replication:
             limits = config.max_message_bytes, config.max_message_entries
             entries = log.slice(progress.next, last_index, *limits)
             size_bytes = log.size_bytes(before, before + len(entries))
+            may_skip = before < log.applied and config.skips_history(peer)
+            if may_skip and any(map(_adds_replica, entries[: log.applied - before])):
+                self._send_snapshot(peer, progress)
+                return False
         # Nothing depends on the answer to a commit index alone, unless it commits a change of
         # configuration: then the leader may wait until a quorum knows of it.
         wants_reply = (
@@ -320,6 +327,13 @@ class Replication:
             )
             for node, progress in self.progress.items()
         }
+
+
+def _adds_replica(entry: Entry) -> bool:
+    changes = conf_change_of(entry).as_v2().changes if entry.type and entry.data else ()
+    return any(
+        one.type is ConfChangeType.ADD_LEARNER and has_replica_mark(one.node_id) for one in changes
+    )
 
 
 # When to send
