@@ -119,3 +119,14 @@ def test_etcd_joins_a_cluster_that_has_had_two_replicas(tmp_path: Path):
         with running("etcd-3.5.1", tmp_path / "b", joining_flags(added, url), name="b") as joined:
             assert joined.etcdctl("get", "greeting").stdout == "greeting\nhello\n"
             assert voters(joined) == ["a", "b"]
+
+
+def test_a_member_does_not_move_to_etcd_while_there_are_replicas(tmp_path: Path):
+    with running("trioetcd", tmp_path / "a", name="a") as seed:
+        given = [f"--join=http://{seed.address}", "--replica"]
+        with running("trioetcd", tmp_path / "r1", given, name="r1"):
+            seed.etcdctl("defrag")  # commits the addition to the database
+    [member] = (tmp_path / "a").rglob("member")
+    command = [sys.executable, "-m", "trioetcd", "util", "migrate", "--back", str(member.parent)]
+    done = subprocess.run(command, env=clean_environment(), capture_output=True, text=True)
+    assert (done.returncode, "the cluster has replicas" in done.stderr) == (1, True), done.stderr

@@ -359,6 +359,11 @@ def write_for_etcd(
     try:
         applied = metadata_of(snapshot)
         members = [Member.from_json(value) for _, value in snapshot.rows(MEMBERS)]
+        if any(member.is_replica for member in members):
+            raise CannotMove(
+                "the cluster has replicas, which etcd takes for too many learners: start the "
+                "member, `member remove` them, stop it, and repeat this command"
+            )
         removed = [int(key, 16) for key, _ in snapshot.rows(MEMBERS_REMOVED)]
         rest = _rest(recovered, applied, parse_version(version))
         disk.mkdir(snap)
