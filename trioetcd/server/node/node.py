@@ -216,6 +216,9 @@ class Node:
             remedy = "start it again"
         if is_last_founder(self.parts.settings, self.parts.membership, self.member_id):
             remedy = f"{NEW_FOUNDERS}, or it would found a second cluster; then {remedy}"
+        if not (self.parts.settings.replica or self.parts.membership.is_removed(self.member_id)):
+            # A forced member that has dropped its log cannot tell which writes it lacks.
+            remedy += "; if --force-new-cluster removed it, keep a copy: it may have later writes"
         return f"{Removed.text}; to join as a new member, {remedy}"
 
     @property
@@ -269,7 +272,7 @@ class Node:
         if self._is_forced_out:
             self.log.error(self.why_removed)
         elif not parts.settings.replica:  # an embedded one decides that at startup (`rejoin.py`)
-            say("the data-dir used by this member must be removed")
+            say("the data-dir used by this member must be removed", reason=self.why_removed)
         self.end_block(self.why_removed)
         scope.cancel()
 
