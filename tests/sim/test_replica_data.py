@@ -426,6 +426,36 @@ def test_a_replica_that_is_too_damaged_to_be_forced_is_told_to_start_without_the
     run_scenario(play, retention=SHORT_LOG)
 
 
+def test_a_replica_serves_nothing_once_its_voter_has_another_cluster_id():
+    async def play(cluster: Cluster) -> None:
+        [replica], [voter] = await replicas(cluster, "r1"), cluster.voters
+        await kill(voter)
+        cluster.observer._members = []
+        cluster.network.cut(["r1"], ["m1"])
+        voter.replace_disk(replace(voter.settings, cluster_token="restored"))
+        assert await outcome(voter) == ""
+        cluster.network.heal()
+        await trio.sleep(10)
+        async with cluster.connect(replica) as connection:
+            with pytest.raises(OtherHistory):
+                await connection.call("KV/Range", key=b"a", serializable=True)
+
+    run_scenario(play, members=1)
+
+
+def test_a_voter_that_cannot_know_why_it_was_removed_is_warned_of_a_force():
+    async def play(cluster: Cluster) -> None:
+        away, staying, _ = cluster.voters
+        own = away.node.member_id
+        await kill(away)
+        await cluster.leader()
+        async with library(cluster, staying) as client:
+            await client.cluster.remove(own)
+        assert "if --force-new-cluster removed it, keep a copy" in await outcome(away)
+
+    run_scenario(play)
+
+
 def test_a_deposed_leader_does_not_disown_a_replica_that_is_ahead_of_it():
     async def play(cluster: Cluster) -> None:
         [replica], old = await replicas(cluster, "r1"), await cluster.leader()

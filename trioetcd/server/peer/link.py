@@ -31,6 +31,7 @@ from trioetcd.server.peer.protocol import (
     MAX_MESSAGE_BYTES,
     MESSAGES,
     VERSION,
+    ClusterMismatch,
     ForcedOut,
     ForeignReplica,
     Introduction,
@@ -106,7 +107,7 @@ class LinkSettings:
     release: str  # reported to etcd members
     standing: Callable[[], bytes]  # what streams tell about this member's log
     is_replica: Callable[[NodeID], bool] = lambda _: False
-    disowned: Callable[[NodeID], None] = lambda _: None  # a member has sent `ForeignReplica`
+    disowned: Callable[[NodeID], None] = lambda _: None  # a voter lacks this replica's writes
     forced_out: Callable[[], None] = lambda: None  # `removed` follows, because of `ForcedOut`
     catch_up: CatchUp | None = None
     turns: SnapshotTurns = field(default_factory=SnapshotTurns)
@@ -428,7 +429,9 @@ class PeerLink(MemberLink):
                 self._settings.forced_out()
             if is_removal(error):
                 self._settings.removed()
-            if reason == ForeignReplica.text:
+            is_replica = self._settings.is_replica(self._settings.own)
+            # A restore usually gives the voters a new cluster id.
+            if reason == ForeignReplica.text or (is_replica and reason == ClusterMismatch.text):
                 self._settings.disowned(self.peer)
         finally:
             self._closed(queue, reason)

@@ -104,7 +104,9 @@ class Introduction(NamedTuple):
 class ClusterMismatch(Refused):
     """The other side belongs to another cluster, or is not the intended member."""
 
-    def __init__(self, text: str = "cluster ID mismatch") -> None:
+    text = "cluster ID mismatch"
+
+    def __init__(self, text: str = text) -> None:
         super().__init__(Status.FAILED_PRECONDITION, text)
 
 
