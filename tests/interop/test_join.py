@@ -127,6 +127,7 @@ def test_a_member_does_not_move_to_etcd_while_there_are_replicas(tmp_path: Path)
         with running("trioetcd", tmp_path / "r1", given, name="r1"):
             seed.etcdctl("defrag")  # commits the addition to the database
     [member] = (tmp_path / "a").rglob("member")
-    command = [sys.executable, "-m", "trioetcd", "util", "migrate", "--back", str(member.parent)]
+    command = [sys.executable, "-m", "trioetcd", "util", "migrate", "--back"]
+    command += ["--in-place", str(member.parent)]
     done = subprocess.run(command, env=clean_environment(), capture_output=True, text=True)
     assert (done.returncode, "the cluster has replicas" in done.stderr) == (1, True), done.stderr
