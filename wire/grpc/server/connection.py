@@ -17,6 +17,7 @@ import math
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from functools import partial
+from itertools import islice
 
 import trio
 
@@ -43,6 +44,7 @@ FLUSH_SECONDS = 5.0  # for the last output after a connection fault
 REFILL_SECONDS = 1.0  # between two refills of the budgets, while there is input
 REFILL_SHARE = 0.1  # of the budgets that one second gives back
 SWEEP_SECONDS = 0.01  # between two scans of the deadlines of all calls
+CLOSED_STREAMS = 100  # in one pass of the loop: cancelling thousands of tasks takes seconds
 PING = b"trioetcd"  # the eight bytes of our pings
 
 
@@ -159,6 +161,11 @@ class Connection:
         finally:  # from here on the nursery may close at any time, so `flush` must start no task
             self._is_closed = True
         await self._lifecycle.turn()
+        while len(self._streams.by_id) > CLOSED_STREAMS:
+            for stream in list(islice(self._streams.by_id.values(), CLOSED_STREAMS)):
+                if not stream.is_closed:
+                    stream.close()
+            await trio.lowlevel.checkpoint()
         self.nursery.cancel_scope.cancel()
 
     def release(self) -> None:

@@ -381,3 +381,18 @@ async def test_lists_that_wait_for_their_turn_hold_no_rows(node, monkeypatch, au
             await trio.sleep(0.1)
         assert len(cursors) == 3 * reads.LONG_READS
         assert sum(bool(cursor.body) for cursor in cursors) <= reads.LONG_READS
+
+
+async def test_the_streams_of_a_closed_connection_end_over_several_passes(node, autojump_clock):
+    request = pb.WatchRequest(create_request={"key": b"a"}).SerializeToString()
+    async with not_reading(node) as peer:
+        await peer.send(*(call(n, request, "/etcdserverpb.Watch/Watch") for n in range(1, 2000, 2)))
+        await trio.sleep(1)
+        client = node.parts.clients.named("ann", Peer(), 0)
+        assert (before := client.watch_streams) == 1000
+        await peer.stream.aclose()
+        for _ in range(100):
+            await trio.lowlevel.checkpoint()
+            assert before - client.watch_streams <= 400
+            before = client.watch_streams
+        assert before == 0
