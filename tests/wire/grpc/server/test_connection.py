@@ -72,7 +72,7 @@ async def test_an_answer_is_cut_to_the_peers_frames_and_windows(path, autojump_c
 
         sizes = [len(frame.data) for frame in peer.of(DataFrame)]
         assert sum(sizes) == 50_000
-        assert max(sizes) == 20_000
+        assert max(sizes) == 16_384  # as in etcd, so that small responses can overtake
         await peer.send(window_update(1, 1 << 20))
         await peer.settled()
         assert len(peer.bodies(1)) == 65535  # the connection's window
