@@ -367,14 +367,14 @@ def test_a_replica_is_not_forced_while_one_of_its_voters_runs(lost: str):
         ordinary = replica.settings
         forced = replace(ordinary, force_new_cluster=True, replica=False, join=())
         replica.settings = forced
-        assert "would stop the running voters m1, m2, m3," in await outcome(replica)
+        assert "next to the running voters m1, m2, m3," in await outcome(replica)
         replica.settings = ordinary
         assert await outcome(replica) == ""
         assert await roles(cluster) == ["m1", "m2", "m3", "r1*"]
         for member in (replica, first, second):
             await kill(member)
         replica.settings = forced
-        assert "would stop the running voters m3," in await outcome(replica)
+        assert "next to the running voters m3," in await outcome(replica)
         await kill(third)
         cluster.observer._members = []
         assert await outcome(replica) == ""
@@ -383,12 +383,35 @@ def test_a_replica_is_not_forced_while_one_of_its_voters_runs(lost: str):
     run_scenario(play)
 
 
-@pytest.mark.parametrize("is_replica", [False, True])
-def test_voters_that_a_forced_member_stops_are_told_to_keep_their_later_writes(is_replica):
+def test_a_replica_that_is_forced_while_cut_off_stops_no_voter():
     async def play(cluster: Cluster) -> None:
-        [forced] = await replicas(cluster, "r1") if is_replica else cluster.voters[:1]
+        voters, [forced] = cluster.voters, await replicas(cluster, "r1")
+        nodes = [one.node for one in voters]
+        await put(cluster, 1)
+        await trio.sleep(1)
         await kill(forced)
-        others = [one for one in cluster.voters if one is not forced]
+        cluster.network.cut(["r1"], [one.name for one in voters])
+        cluster.observer._members = []
+        forced.settings = replace(forced.settings, force_new_cluster=True, replica=False, join=())
+        assert await outcome(forced) == ""
+        new_id = forced.node.cluster_id
+        cluster.network.heal()
+        await trio.sleep(10)
+        assert [node.stop_reason for node in nodes] == [""] * 3
+        for member in (*voters, forced):
+            await kill(member)
+            assert await outcome(member) == ""
+            async with library(cluster, member) as client:
+                assert await client.get("key/0") is not None
+        assert forced.node.cluster_id == new_id != nodes[0].cluster_id
+
+    run_scenario(play)
+
+
+def test_voters_that_a_forced_member_stops_are_told_to_keep_their_later_writes():
+    async def play(cluster: Cluster) -> None:
+        forced, *others = cluster.voters
+        await kill(forced)
         nodes = [one.node for one in others]
         await trio.sleep(3)
         await put(cluster, 1)

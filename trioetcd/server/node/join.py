@@ -184,13 +184,13 @@ async def require_voters_down(
     reports = await ask_reports(*dialing, doubt.voters, doubt.cluster_id, timeout)
     if running := sorted(voter.name for voter, report in reports.items() if not report.error):
         raise StartError(
-            f"--force-new-cluster on this replica would stop the running voters "
-            f"{', '.join(running)}, which may have later writes: start it without that flag, or "
-            "stop them first"
+            f"--force-new-cluster on this replica would begin a second cluster next to the running "
+            f"voters {', '.join(running)}, which may have later writes: start it without that "
+            "flag, or stop them first"
         )
     log.warning(
-        "no voter responds, so this replica begins a new cluster; voters that still run will exit "
-        "when they reach it",
+        "no voter responds, so this replica begins a new cluster with a new cluster id; voters "
+        "that still run, or come back, continue as the old cluster: keep them stopped",
         voters=sorted(voter.name for voter in doubt.voters),
     )
 

@@ -531,8 +531,10 @@ def _recover(
             raise VotersMayRun(identity.cluster_id, alone.replicated)
     log = LogWriter.resume(disk, wal, recovered.log)
     if alone is not None:
-        if alone.member_id != own:
+        if alone.member_id != own or alone.replicated:
             _remove(disk, paths.identity)  # it would witness against the new log
+        if alone.replicated:  # voters that are only cut off must not accept their removal
+            identity.cluster_id = cluster_id((identity.cluster_id, own))
         identity.member_id, identity.healed_at = alone.member_id, {}
         entries, hard_state = alone.entries, alone.hard_state
         log.replace(_metadata(identity), SnapshotRecord(*position), entries, hard_state)
