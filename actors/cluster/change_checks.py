@@ -11,7 +11,7 @@ api/membership/cluster.go (IsReadyTo…), api/v3rpc/member.go.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from ipaddress import IPv6Address
 from itertools import islice
 
@@ -153,14 +153,15 @@ def check_learners(membership: Membership, member: Member, max_learners: int) ->
         raise TooManyLearners()
 
 
-def check_replica_support(membership: Membership, own: int, formats: Formats) -> None:
+def check_replica_support(
+    membership: Membership, own: int, formats: Formats, known: Mapping[int, int]
+) -> None:
     """Check that the voters' releases allow replicas.  Raises Refused.
 
-    A voter that is down counts with its last known release, so that programs which embed a replica
+    A voter that is down counts with its version in `known`, so that programs which embed a replica
     can start meanwhile.
     """
     others = {one.id: one.name or f"{one.id:x}" for one in membership.voters if one.id != own}
-    known = formats.last_known(others)
     for voter, name in others.items():
         if voter not in known:
             raise Refused(Status.ABORTED, f"{REPLICAS_NEED}, and {name} has not been reached")

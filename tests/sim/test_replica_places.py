@@ -223,6 +223,36 @@ def test_a_voter_that_is_down_counts_with_its_last_known_release(last_heard, ref
     run_scenario(play)
 
 
+@pytest.mark.parametrize(
+    ("at_asked", "at_other", "is_down", "joins"),
+    [
+        (REPLICAS, QUOTAS, True, False),
+        (QUOTAS, REPLICAS, True, False),
+        (None, REPLICAS, True, True),
+        (REPLICAS, QUOTAS, False, True),
+    ],
+)
+def test_a_voter_that_is_down_counts_with_the_earliest_release_that_any_voter_recalls(
+    at_asked, at_other, is_down, joins
+):
+    async def play(cluster: Cluster) -> None:
+        asked, other, third = cluster.voters
+        third_id = third.node.member_id
+        await trio.sleep(5)
+        if is_down:
+            await kill(third)
+        await trio.sleep(5)
+        for voter, recalled in ((asked, at_asked), (other, at_other)):
+            voter.node.parts.formats.forget(third_id)
+            if recalled:
+                voter.node.parts.formats.note(third_id, recalled)
+        settings = replace(settings_of(cluster, "r1"), join=("http://m1:2379",))
+        found = await outcome(cluster.add(settings))
+        assert not found if joins else "m3 runs etcd or an earlier" in found
+
+    run_scenario(play)
+
+
 def test_a_removed_replica_without_a_data_directory_is_not_told_to_delete_one():
     async def play(cluster: Cluster) -> None:
         async with library(cluster, cluster.voters[0]) as client, embedded(cluster, "app") as node:

@@ -32,8 +32,16 @@ from trioetcd.server.node.duties.corruption import CorruptionChecks
 from trioetcd.server.node.duties.monitor import answer_report
 from trioetcd.server.node.duties.promotion import promote_learners
 from trioetcd.server.node.storage.snapshots import BackendTarget
-from trioetcd.server.peer.protocol import DATABASE_SIZE, DEFRAGMENT, DISK_SPACE, HEAL, STANDING
+from trioetcd.server.peer.protocol import (
+    DATABASE_SIZE,
+    DEFRAGMENT,
+    DISK_SPACE,
+    HEAL,
+    STANDING,
+    VOTER_FORMATS,
+)
 from trioetcd.server.peer.server import PeerService, RPCHandler
+from trioetcd.server.peer.voter_formats import report_formats
 from trioetcd.wire.grpc.server.service import Registry
 
 if TYPE_CHECKING:
@@ -128,13 +136,15 @@ class Services:
             self.corruption.verified_hash,
             parts.repair.send_database,
         )
-        healing = {STANDING: parts.peer_filter.report_standing, HEAL: parts.healer.heal}
-        about_space: dict[str, RPCHandler] = {
+        others: dict[str, RPCHandler] = {
+            STANDING: parts.peer_filter.report_standing,
+            HEAL: parts.healer.heal,
+            VOTER_FORMATS: partial(report_formats, parts.membership, parts.formats),
             DISK_SPACE: partial(answer_report, parts),
             DATABASE_SIZE: parts.reclaimer.report,
             DEFRAGMENT: parts.reclaimer.defragment,
         }
-        service.register(self.peer_registry, {**questions.answers, **healing, **about_space})
+        service.register(self.peer_registry, {**questions.answers, **others})
         questions.register_open(self.peer_registry)
         self.peer_questions = questions.answers
 

@@ -40,6 +40,7 @@ VERSION = f"{_SERVICE}/Version"
 SEND_DATABASE = f"{_SERVICE}/SendDatabase"  # asks for a Snapshot call; since trioetcd 0.3
 STANDING = f"{_SERVICE}/Standing"  # see `trioetcd/server/healing`; since 0.4
 HEAL = f"{_SERVICE}/Heal"  # asks the leader for a Snapshot call that replaces the log; since 0.4
+VOTER_FORMATS = f"{_SERVICE}/VoterFormats"  # see `voter_formats.py`; since 0.4
 DISK_SPACE = f"{_SERVICE}/DiskSpace"  # exchanges reports; this and the next two since trioetcd 0.4
 DATABASE_SIZE = f"{_SERVICE}/DatabaseSize"
 DEFRAGMENT = f"{_SERVICE}/Defragment"

@@ -45,6 +45,7 @@ from trioetcd.server.api.pipeline.request_parser import parse, parse_flat
 from trioetcd.server.api.services.maintenance import transfer_leadership
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import PROMOTE, TOKEN
+from trioetcd.server.peer.voter_formats import voter_formats
 from trioetcd.wire import errors
 from trioetcd.wire.back_pressure.backlog import VALUE_BYTES
 from trioetcd.wire.errors import (
@@ -177,7 +178,7 @@ class ClusterService:
         async with self._adding_replica:
             while True:
                 await self._reads.current()
-                check_replica_support(self._membership, self._raft.status.node_id, self._formats)
+                await self._check_replica_support()
                 if request.checkOnly:
                     return self._headers.write(0)
                 check_replica_limit(self._membership)
@@ -185,6 +186,12 @@ class ClusterService:
                 with suppress(MemberExists, MemberNotFound):  # another member has taken the id
                     await self._change(addition(member))
                     return self._added(member)
+
+    async def _check_replica_support(self) -> None:
+        own = self._raft.status.node_id
+        others = [voter.id for voter in self._membership.voters if voter.id != own]
+        known = await voter_formats(self._links, self._formats, others)
+        check_replica_support(self._membership, own, self._formats, known)
 
     def _added(self, member: Member) -> bytes:
         """Tools make --initial-cluster from the response, so it lists no other replica."""
