@@ -71,14 +71,14 @@ def frame(head: bytes, fields: bytes, events: bytes = b"") -> bytes:
     return b"\0%b%b%b%b" % (size.to_bytes(4, "big"), head, fields, events)
 
 
-def cut(events: Sequence[bytes], other_bytes: int, limit: int) -> list[bytes]:
-    """Join `events` into the bodies of fragments, whose header and id take `other_bytes`.
+def cut(events: list[bytes], other_bytes: int, limit: float) -> list[list[bytes]]:
+    """Divide `events` among fragments, whose header and id take `other_bytes`.
 
     A response of `limit` bytes or more is split between events. A single event that is larger has a
     response of its own.
     """
     if other_bytes + sum(map(len, events)) < limit or len(events) < 2:
-        return [b"".join(events)]
+        return [events]
     empty = other_bytes + len(_FRAGMENT)
     parts: list[list[bytes]] = [[]]
     size = empty
@@ -88,13 +88,15 @@ def cut(events: Sequence[bytes], other_bytes: int, limit: int) -> list[bytes]:
             size = empty
         parts[-1].append(one)
         size += len(one)
-    return [b"".join(part) for part in parts]
+    return parts
 
 
-def frames(head: bytes, fields: bytes, bodies: Sequence[bytes]) -> list[tuple[bytes, bytes]]:
-    """Return each body, uncopied, with the start of its response; all but the last are marked."""
+def frames(
+    head: bytes, fields: bytes, bodies: Sequence[Sequence[bytes]]
+) -> list[tuple[bytes, Sequence[bytes]]]:
+    """Return each fragment's start and the pieces of its events; all but the last are marked."""
     starts = [*[head + fields + _FRAGMENT] * (len(bodies) - 1), head + fields]
     return [
-        (b"\0%b%b" % ((len(start) + len(body)).to_bytes(4, "big"), start), body)
+        (b"\0%b%b" % ((len(start) + sum(map(len, body))).to_bytes(4, "big"), start), body)
         for start, body in zip(starts, bodies, strict=True)
     ]

@@ -11,7 +11,8 @@ Source: etcd server/storage/mvcc/watchable_store.go, watcher.go; api/v3rpc/watch
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+import math
+from collections.abc import Collection, Iterable, Iterator
 from typing import Protocol
 
 from sortedcontainers import SortedDict
@@ -31,6 +32,7 @@ from trioetcd.actors.watch.encoding import (
     refused_fields,
 )
 from trioetcd.actors.watch.key_interest import Interest, Interests
+from trioetcd.actors.watch.shared_pieces import PIECE_BYTES, SharedPieces
 from trioetcd.actors.watch.watcher import ProgressSchedule, State, Stream, Watcher, options_of
 from trioetcd.wire.back_pressure.backlog import SHARED_BYTES
 from trioetcd.wire.errors import TooManyRequests
@@ -46,6 +48,8 @@ WATCHERS_PER_STREAM = 1_000_000
 
 EMPTY_RANGE = "mvcc: watcher range is empty"
 DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
+
+_Bodies = dict[tuple[int, float], list[list[bytes]]]  # arguments of `cut` -> each fragment's pieces
 
 
 class WatchableStore(History, Protocol):
@@ -81,6 +85,8 @@ class WatchSet:
         self.behind = CatchUp()
         self._fragment_bytes = fragment_bytes
         self._synced = Interests()
+        self._pieces = SharedPieces()
+        self._offers = 0  # since `publish` last paused; each piece of a large response counts
         self._future: SortedDict = SortedDict()  # revision -> watchers that start at it
         self.served: list[Stream] = []  # once for each response or read; the caller clears it
         self.events_total = 0
@@ -246,7 +252,7 @@ class WatchSet:
         if start > self.position + 1:  # the feed has dropped changes that were too many for it
             yield from self._place_anew(last)
             return
-        offers = 0
+        self._offers = 0
         for batch in _batches(changes):
             matched = self._synced.gather(batch[:MATCHED_PER_TURN], self.previous)
             for at in range(MATCHED_PER_TURN, len(batch), MATCHED_PER_TURN):
@@ -255,11 +261,12 @@ class WatchSet:
             for interest in matched:
                 for watchers in _slices(interest.watchers):
                     self._publish_to(watchers, interest)
-                    offers += len(watchers)
-                    if offers >= OFFERS_PER_TURN:
-                        offers = 0
+                    self._offers += len(watchers)
+                    if self._offers >= OFFERS_PER_TURN:
+                        self._offers = 0
                         yield
                 interest.clear()
+            self._pieces.clear()
             self._reach(batch[-1].main)
         self._release_feed()
 
@@ -314,6 +321,7 @@ class WatchSet:
         if not self.behind:
             return
         outcome = self.behind.step(self.store, self.previous, self.send)
+        self._pieces.clear()
         self.served += [watcher.stream for watcher in outcome.served]
         for watcher in outcome.caught_up:
             self._place(watcher)
@@ -350,14 +358,14 @@ class WatchSet:
         return None if before < self.store.compact_revision else self.store.row_at(key, before)
 
     def send(
-        self, watchers: Iterable[Watcher], events: Sequence[bytes], revision: int
+        self, watchers: Iterable[Watcher], events: list[bytes], revision: int
     ) -> list[Watcher]:
         """Offer the same events to many watchers.  Returns those whose sink is full."""
-        head = self.header(revision)
-        body = b"".join(events)
+        head, size = self.header(revision), sum(map(len, events))
+        is_large = size >= SHARED_BYTES  # too large for a copy for each id
+        body = b"" if is_large else b"".join(events)
         made: dict[bytes, bytes] = {}  # id field -> frame; watchers with the same id share it
-        fragments: dict[int, list[bytes]] = {}  # by the length of the id field
-        is_large = len(body) >= SHARED_BYTES  # too large for a copy for each id
+        bodies: _Bodies = {}
         full = []
         refusing: set[Stream] = set()  # no further frames are built for them
         sent = 0
@@ -367,13 +375,11 @@ class WatchSet:
                 full.append(watcher)
                 continue
             self.served.append(stream)
-            if watcher.fragment and len(head) + len(fields) + len(body) >= self._fragment_bytes:
-                if len(fields) not in fragments:
-                    others = len(head) + len(fields)
-                    fragments[len(fields)] = cut(events, others, self._fragment_bytes)
-                taken = stream.sink.offer_shared(frames(head, fields, fragments[len(fields)]))
-            elif is_large:
-                taken = stream.sink.offer_shared(frames(head, fields, [body]))
+            if is_large or (
+                watcher.fragment and len(head) + len(fields) + size >= self._fragment_bytes
+            ):
+                self._offers += size // PIECE_BYTES
+                taken = self._offer_pieces(watcher, head, events, bodies)
             else:
                 data = made.get(fields)
                 if data is None:
@@ -389,6 +395,21 @@ class WatchSet:
                 refusing.add(stream)
         self.events_total += sent * len(events)
         return full
+
+    def _offer_pieces(
+        self, watcher: Watcher, head: bytes, events: list[bytes], bodies: _Bodies
+    ) -> bool:
+        """Offer a large response, in fragments if the watcher wants them."""
+        sink, fields = watcher.stream.sink, watcher.id_field
+        shape = len(head) + len(fields), self._fragment_bytes if watcher.fragment else math.inf
+        if shape not in bodies:
+            bodies[shape] = [self._pieces.join(part) for part in cut(events, *shape)]
+        first, *others = frames(head, fields, bodies[shape])
+        if not sink.offer(*first):
+            return False
+        for other in others:
+            sink.push(*other)
+        return True
 
 
 def _slices(watchers: Collection[Watcher]) -> list[Collection[Watcher]]:

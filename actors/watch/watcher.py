@@ -6,7 +6,7 @@ Source: etcd server/storage/mvcc/watcher.go, watchable_store.go.
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from enum import Enum
 from typing import Protocol
 
@@ -26,22 +26,19 @@ NEVER = float("inf")
 class ResponseSink(Protocol):
     """Receiver of the responses of one stream.  Its methods neither block nor raise."""
 
-    def offer(self, frame: bytes) -> bool:
+    def offer(self, frame: bytes, rest: Sequence[bytes] = ()) -> bool:
         """Accept a whole framed response, or refuse it (False) because the sink is full.
 
+        A large one continues in `rest`, whose pieces other sinks get, too.
         After a refusal the hub must be notified when the sink accepts more; see `WatchHub.unblock`.
         """
         ...
 
-    def offer_shared(self, frames: list[tuple[bytes, bytes]]) -> bool:
-        """Like `offer`, for all fragments of a response: each its start, and a shared body."""
-        ...
-
-    def push(self, frame: bytes) -> None:
+    def push(self, frame: bytes, rest: Sequence[bytes] = ()) -> None:
         """Accept a response even when the sink is full.
 
-        These are responses to requests.  They are few, because a client's requests are read only
-        while its sink has capacity.
+        These are further fragments of an accepted response, and responses to requests.  The latter
+        are few, because a client's requests are read only while its sink has capacity.
         """
         ...
 

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from enum import IntEnum
 from itertools import cycle, repeat
 from typing import Any, TypeVar
@@ -32,7 +32,7 @@ RESERVED_BYTES = 128 << 20  # in one account; further calls wait
 # Unsent bytes at which an account is full.
 SHORT_BYTES, LONG_BYTES, STREAMS_BYTES = 8 << 20, 1 << 20, 8 << 20
 LITTLE_BYTES = 16 << 10  # that any stream may have unsent
-SHARED_BYTES = 64 << 10  # of a message, from which `Backlog.share` is worth calling
+SHARED_BYTES = 64 << 10  # of a piece of a message, from which its sharers are counted
 
 TOTAL_BYTES = 512 << 20  # of all connections that lag
 OWN_PART = 8  # each kind of `Reader` may hold TOTAL_BYTES / OWN_PART, whatever the others hold
@@ -158,11 +158,12 @@ class Backlog:
             return True
         return not unsent and self.has_room
 
-    def share(self, message: bytes) -> None:
+    def share(self, pieces: Iterable[bytes]) -> None:
         """A stream has added bytes that other connections may hold, too, without a copy."""
-        if not self._is_over:
-            self._shared.append((id(message), len(message)))
-            self._total.sharers[id(message)] += 1
+        for piece in pieces:
+            if len(piece) >= SHARED_BYTES and not self._is_over:
+                self._shared.append((id(piece), len(piece)))
+                self._total.sharers[id(piece)] += 1
 
     def _drop_shared(self, count: int) -> None:
         """Forget the oldest `count` shared bytes."""
@@ -270,7 +271,7 @@ class Backlogs:
         self.held = 0
         self.peak = 0  # of `held`, since its reader last reset it
         self.admitted = 0  # bytes of large requests; see `RequestAdmission`
-        self.sharers: Counter[int] = Counter()  # connections, by the identity of their message
+        self.sharers: Counter[int] = Counter()  # connections, by the identity of a piece
         self._holders: dict[Backlog, None] = {}
         self._enforced_at = -math.inf
 

@@ -30,20 +30,9 @@ class Waiter(Client):
         self._hub = hub
         self._came = trio.Event()
 
-    def offer_shared(self, frames) -> bool:
-        first, *others = map(b"".join, frames)
-        taken = self.offer(first)
-        for other in others if taken else ():
-            self.push(other)
-        return taken
-
-    def offer(self, frame: bytes) -> bool:
+    def push(self, frame: bytes, rest=()) -> None:
         self._came.set()
-        return super().offer(frame)
-
-    def push(self, frame: bytes) -> None:
-        self._came.set()
-        super().push(frame)
+        super().push(frame, rest)
 
     def stop(self) -> None:
         super().stop()

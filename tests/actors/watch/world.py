@@ -60,22 +60,15 @@ class Client:
         self.was_refused = False
         self.used = 0.0
 
-    def offer_shared(self, frames) -> bool:
-        first, *others = map(b"".join, frames)
-        taken = self.offer(first)
-        for other in others if taken else ():
-            self.push(other)
-        return taken
-
-    def offer(self, frame: bytes) -> bool:
+    def offer(self, frame: bytes, rest=()) -> bool:
         if len(self.frames) >= self.limit:
             self.was_refused = True
             return False
-        self.frames.append(frame)
+        self.push(frame, rest)
         return True
 
-    def push(self, frame: bytes) -> None:
-        self.frames.append(frame)
+    def push(self, frame: bytes, rest=()) -> None:
+        self.frames.append(b"".join((frame, *rest)) if rest else frame)
 
     def stop(self) -> None:
         self.stopped = True

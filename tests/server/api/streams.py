@@ -44,8 +44,8 @@ class FakeStream:
         await self.drained(1 << 18)
         self.send_framed(frame(message))
 
-    def send_framed(self, data: bytes, messages: int = 1) -> None:
-        for message in self._reader.feed(data):
+    def send_framed(self, data: bytes, rest=()) -> None:
+        for message in self._reader.feed(b"".join((data, *rest))):
             size = PREFIX_BYTES + len(message)
             self._sent.append(message)
             if not self.reading:

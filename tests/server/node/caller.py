@@ -159,8 +159,8 @@ class FakeStream:
         await trio.lowlevel.checkpoint()
         self.sent.append(message)
 
-    def send_framed(self, data: bytes, messages: int = 1) -> None:
-        self.sent.append(data[PREFIX_BYTES:] if messages else self.sent.pop() + data)
+    def send_framed(self, data: bytes, rest=()) -> None:
+        self.sent.append(b"".join((data, *rest))[PREFIX_BYTES:])
 
     async def drained(self, below: int) -> None:
         pass

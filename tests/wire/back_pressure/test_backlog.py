@@ -214,7 +214,7 @@ def test_a_shared_message_counts_for_those_that_have_yet_to_read_it():
 
     for backlog in backlogs:
         backlog.streams.unsent = len(message)
-        backlog.share(message)
+        backlog.share([message])
     assert held() == [4, 4, 4]
     reading.streams.unsent = 1 * MB  # of later messages
     reading.report(len(message), lambda: 0)

@@ -170,5 +170,5 @@ class _BodySender:
         self._http_call.set_head(status, headers)
 
     async def send(self, piece: bytes) -> None:
+        self._http_call.add(piece)  # first, so that it counts in the backlog while this waits
         await self._http_call.drained(UNSENT_BYTES)
-        self._http_call.add(piece)

@@ -188,11 +188,11 @@ class ServerStream(Protocol):
         """Send a response message; waits while too much is unsent."""
         ...
 
-    def send_framed(self, data: bytes, messages: int = 1) -> None:
-        """Send messages that have their gRPC prefixes already, without waiting.
+    def send_framed(self, data: bytes, rest: Sequence[bytes] = ()) -> None:
+        """Send a message that has its gRPC prefix, and continues in `rest`, without waiting.
 
-        This lets one encoding go to many streams.  The caller has to watch `unsent` and `accepts`.
-        `messages` begin in `data`; the rest of the last may follow in the same step.
+        This lets one encoding go to many streams: large pieces of `rest` count once for all.  The
+        caller has to watch `unsent` and `accepts`.
         """
         ...
 

@@ -8,12 +8,11 @@ Source: RFC 9113 §6.9; grpc/doc/PROTOCOL-HTTP2.md.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 import trio
 
-from trioetcd.wire.back_pressure.backlog import SHARED_BYTES
 from trioetcd.wire.errors import DeadlineExceeded, EtcdError, Refused, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES, MessageReader, frame
 from trioetcd.wire.grpc.server.handlers import wait_for_admission
@@ -180,16 +179,17 @@ class StreamingCall(Stream):
             await trio.lowlevel.checkpoint()
         self.send_framed(frame(message))
 
-    def send_framed(self, data: bytes, messages: int = 1) -> None:
-        if self.is_closed or not data:
+    def send_framed(self, data: bytes, rest: Sequence[bytes] = ()) -> None:
+        if self.is_closed:
             return  # the handler's cancellation is under way
         size, streams = len(data), self._streams
-        self.method.counts.sent += messages
-        self._unanswered -= messages
-        streams.registry.sent_bytes += size - messages * PREFIX_BYTES
-        self._queue((data,), size)
-        if size >= SHARED_BYTES:
-            streams.backlog.share(data)
+        if rest:
+            size += sum(map(len, rest))
+            streams.backlog.share(rest)
+        self.method.counts.sent += 1
+        self._unanswered -= 1
+        streams.registry.sent_bytes += size - PREFIX_BYTES
+        self._queue((data, *rest), size)
 
     @property
     def unsent(self) -> int:

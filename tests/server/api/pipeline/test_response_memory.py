@@ -335,6 +335,48 @@ async def test_events_that_watchers_share_count_once(node, ids, fragment, autoju
     assert total.held == 0
 
 
+@pytest.mark.parametrize("protocol", ["grpc", "json"])
+@pytest.mark.parametrize("fragment", [False, True])
+async def test_watchers_of_overlapping_ranges_share_events(
+    node, fragment, protocol, autojump_clock
+):
+    for number in range(500):
+        await Caller(node).put(b"k%03d" % number, bytes(10_000))
+    gateway = gateway_of(node.registry)
+
+    class Frozen:
+        async def begin(self, status, headers) -> None:
+            await trio.sleep_forever()
+
+    async with AsyncExitStack() as stack, trio.open_nursery() as nursery:
+        for number in range(20):
+            keys = {"key": b"k%03d" % (3 * number), "range_end": b"k%03d" % (500 - number)}
+            request = pb.WatchRequest(create_request=keys | {"prev_kv": True, "fragment": fragment})
+            if protocol == "json":
+                body = MessageToJson(request).encode()
+                response = await gateway.handle(HTTPRequest("POST", "/v3/watch", (), body))
+                nursery.start_soon(response.stream_body, Frozen())
+            else:
+                nursery.start_soon(watch_without_reading, node, request)
+        await trio.sleep(1)
+        tracemalloc.start()
+        stack.callback(tracemalloc.stop)
+        async with node.client() as client:
+            await client.delete_prefix("k")
+        await trio.sleep(10)
+        copies = node.parts.hub.watches.events_total * 10_000
+        assert copies > 90_000_000
+        assert tracemalloc.get_traced_memory()[0] < copies / 3
+        assert 5_000_000 < node.registry.backlogs.held < copies / 3
+        nursery.cancel_scope.cancel()
+
+
+async def watch_without_reading(node: Node, request: pb.WatchRequest) -> None:
+    async with not_reading(node) as peer:
+        await peer.send(call(1, request.SerializeToString(), "/etcdserverpb.Watch/Watch"))
+        await trio.sleep_forever()
+
+
 async def test_writes_that_wait_for_a_quorum_delay_no_member_list(autojump_clock):
     async with open_cluster(3) as cluster:
         leader = await cluster.wait_leader()

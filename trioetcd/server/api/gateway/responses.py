@@ -53,8 +53,8 @@ TOO_SLOW = Refused(Status.UNAVAILABLE, "too much is unsent to all clients, and t
 InTurns = Callable[[Slices[None]], Awaitable[None]]
 """Runs long work in the turns of a call's client."""
 
-ToJSON = Callable[[bytes], Awaitable[bytes]]
-"""Converts a response of one call.  Raises EtcdError if it has a damaged row."""
+ToJSON = Callable[[Sequence[bytes]], Awaitable[bytes]]
+"""Converts the pieces of a call's response.  Raises EtcdError if it has a damaged row."""
 
 
 class GatewayStream(LocalStream):
@@ -74,7 +74,7 @@ class GatewayStream(LocalStream):
         super().__init__(context, requests)
         self._holder = holder
         self._backlog = Backlog(total, self._drop_messages) if holder is None else holder.backlog
-        self._in_progress = 0  # bytes of the message whose line is being made or sent
+        self._in_progress: Sequence[bytes] = ()  # the message whose line is being made or sent
         self._converting = trio.CancelScope()
 
     def accepts(self, size: int) -> bool:
@@ -84,14 +84,16 @@ class GatewayStream(LocalStream):
         if self._holder is not None:
             await self._holder.wait_for_room()
 
-    def _put(self, message: bytes) -> None:
-        super()._put(message)
+    def _put(self, *pieces: bytes) -> None:
+        super()._put(*pieces)
+        if not self._is_closed:
+            self._backlog.share(pieces[1:])
         self._count()
 
     def _count(self) -> None:
         if self._is_closed:
             return
-        account, held = self._backlog.streams, self._unsent + self._in_progress
+        account, held = self._backlog.streams, self._unsent + sum(map(len, self._in_progress))
         if self._holder is not None:
             self._holder.hold(account, held)
         else:
@@ -100,16 +102,17 @@ class GatewayStream(LocalStream):
 
     async def next_line(self, convert: ToJSON) -> bytes | None:
         """The next message as a line of JSON; None after the last.  Raises EtcdError."""
-        self._in_progress = 0
+        self._in_progress = ()
         self._count()
         with trio.CancelScope() as self._converting:
-            if (message := await self.next()) is not None:
-                self._in_progress = len(message)
-                return b'{"result":%b}\n' % await convert(message)
+            if pieces := await self._next_pieces():
+                self._in_progress = pieces
+                return b'{"result":%b}\n' % await convert(pieces)
         return None
 
     def close(self) -> None:
         super().close()
+        self._in_progress = ()
         if self._holder is None:
             self._backlog.end()
         else:
@@ -230,7 +233,7 @@ class WaitingCall:
         with self._scope:
             try:
                 answer = await call_unary(self._method, self._context, self._request)
-                response = HTTPResponse(200, await self._convert(answer), [JSON, GRPC])
+                response = HTTPResponse(200, await self._convert([answer]), [JSON, GRPC])
             except EtcdError as error:
                 response = refusal(error)
         length = (b"content-length", b"%d" % len(response.body))

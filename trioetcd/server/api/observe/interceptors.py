@@ -147,8 +147,8 @@ class _Stream:
     async def send(self, message: bytes) -> None:
         await self._stream.send(message)
 
-    def send_framed(self, data: bytes, messages: int = 1) -> None:
-        self._stream.send_framed(data, messages)
+    def send_framed(self, data: bytes, rest: Sequence[bytes] = ()) -> None:
+        self._stream.send_framed(data, rest)
 
     async def drained(self, below: int) -> None:
         await self._stream.drained(below)

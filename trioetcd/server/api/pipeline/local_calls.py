@@ -24,12 +24,11 @@ from trioetcd.wire.errors import (
     Status,
     Unanswered,
 )
-from trioetcd.wire.grpc.framing import MessageReader
+from trioetcd.wire.grpc.framing import PREFIX_BYTES
 from trioetcd.wire.grpc.server.handlers import run_unary
 from trioetcd.wire.grpc.server.service import Context, Method, Registry, Responder, UnaryCall
 from trioetcd.wire.http import ResponseHolder
 
-MESSAGE_BYTES = (1 << 31) - 1  # of a response; gRPC's own limit
 UNSENT_BYTES = 256 * 1024  # unread bytes at which `send` waits
 
 M = TypeVar("M", bound=Message)
@@ -185,8 +184,7 @@ class LocalStream:
     def __init__(self, context: Context, requests: Sequence[bytes]) -> None:
         self.context = context
         self._requests = deque(requests)
-        self._reader = MessageReader(MESSAGE_BYTES)
-        self._messages: deque[bytes] = deque()
+        self._messages: deque[Sequence[bytes]] = deque()  # each in pieces
         self._unsent = 0
         self._changed = trio.lowlevel.ParkingLot()
         self._ended = False
@@ -212,14 +210,13 @@ class LocalStream:
         await self.drained(UNSENT_BYTES)
         self._put(message)
 
-    def send_framed(self, data: bytes, messages: int = 1) -> None:
-        for message in self._reader.feed(data):
-            self._put(message)
+    def send_framed(self, data: bytes, rest: Sequence[bytes] = ()) -> None:
+        self._put(data[PREFIX_BYTES:], *rest)
 
-    def _put(self, message: bytes) -> None:
-        self._unsent += len(message)
+    def _put(self, *pieces: bytes) -> None:
+        self._unsent += sum(map(len, pieces))
         if not self._is_closed:
-            self._messages.append(message)
+            self._messages.append(pieces)
             self._changed.unpark_all()
 
     @property
@@ -259,11 +256,15 @@ class LocalStream:
 
     async def next(self) -> bytes | None:
         """The next message; None after the last."""
+        pieces = await self._next_pieces()
+        return b"".join(pieces) if pieces else None
+
+    async def _next_pieces(self) -> Sequence[bytes]:
         while not self._messages:
             if self._ended:
-                return None
+                return ()
             await self._changed.park()
-        message = self._messages.popleft()
-        self._unsent -= len(message)
+        pieces = self._messages.popleft()
+        self._unsent -= sum(map(len, pieces))
         self._changed.unpark_all()
-        return message
+        return pieces

@@ -5,7 +5,7 @@ Source: etcd server/etcdserver/api/v3rpc/watch.go.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
@@ -122,24 +122,12 @@ class StreamSink:
         self._unblock = unblock
         self._is_waiting = False  # a task waits until the stream has drained
 
-    def offer(self, frame: bytes) -> bool:
-        if self._stream.unsent < UNSENT_BYTES and self._stream.accepts(len(frame)):
-            self._stream.send_framed(frame)
-            self._client.bytes += len(frame)
+    def offer(self, frame: bytes, rest: Sequence[bytes] = ()) -> bool:
+        size = len(frame) + sum(map(len, rest)) if rest else len(frame)
+        if self._stream.unsent < UNSENT_BYTES and self._stream.accepts(size):
+            self._stream.send_framed(frame, rest)
+            self._client.bytes += size
             return True
-        return self._refuse()
-
-    def offer_shared(self, frames: list[tuple[bytes, bytes]]) -> bool:
-        stream = self._stream
-        if stream.unsent >= UNSENT_BYTES or not stream.accepts(sum(map(len, frames[0]))):
-            return self._refuse()
-        for start, body in frames:
-            stream.send_framed(start)
-            stream.send_framed(body, 0)
-            self._client.bytes += len(start) + len(body)
-        return True
-
-    def _refuse(self) -> bool:
         if not self._is_waiting and not self._nursery.cancel_scope.cancel_called:
             self._is_waiting = True
             self._nursery.start_soon(self._unblock_when_drained)
@@ -151,8 +139,9 @@ class StreamSink:
         self._is_waiting = False
         self._unblock()
 
-    def push(self, frame: bytes) -> None:
-        self._stream.send_framed(frame)
+    def push(self, frame: bytes, rest: Sequence[bytes] = ()) -> None:
+        self._stream.send_framed(frame, rest)
+        self._client.bytes += len(frame) + sum(map(len, rest))
 
     def stop(self) -> None:
         self._nursery.cancel_scope.cancel()
