@@ -71,19 +71,26 @@ class WebSocket:
 
     async def _write(self) -> None:
         async for data in self._unwritten:
-            await self._send_bytes(data)
+            if data:
+                await self._send_bytes(data)
         self._has_written.set()
 
-    async def send(self, text: str) -> None:
-        """Send a text message.  Raises trio.BrokenResourceError after the client's close frame."""
-        await self._send(TextMessage(data=text))
+    async def send(self, line: bytes) -> None:
+        """Send UTF-8 as a text message, without its newline, and wait until it is written.
+
+        Raises trio.BrokenResourceError after the client's close frame.
+        """
+        await self._output.send(self._encode(TextMessage(data=line.decode().rstrip("\n"))))
+        await self._output.send(b"")  # the writer takes this afterwards, and releases the message
 
     async def _send(self, event: Event) -> None:
+        await self._output.send(self._encode(event))
+
+    def _encode(self, event: Event) -> bytes:
         try:
-            data = self._connection.send(event)
+            return self._connection.send(event)
         except LocalProtocolError as error:
             raise trio.BrokenResourceError from error
-        await self._output.send(data)
 
     async def receive(self, start: bytes = b"") -> bytes | None:
         """Return the next message, text or binary; None when the client has closed.

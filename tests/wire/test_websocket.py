@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -22,7 +23,7 @@ BODY_BYTES = 100_000
 
 async def echo(socket: WebSocket) -> None:
     while (message := await socket.receive()) is not None:
-        await socket.send(message.decode())
+        await socket.send(message)
 
 
 @asynccontextmanager
@@ -138,7 +139,7 @@ async def test_a_message_has_a_limit():
 async def test_the_last_message_arrives():
     async def talk(socket: WebSocket) -> None:
         await socket.receive()
-        await socket.send("goodbye")
+        await socket.send(b"goodbye")
 
     async with talking(talk) as client:
         await client.say("one", "two")
@@ -155,7 +156,7 @@ async def test_a_client_that_reads_nothing_blocks_the_sender_and_is_disconnected
     async def talk(socket: WebSocket) -> None:
         nonlocal sent
         while True:
-            await socket.send("x" * 10_000)
+            await socket.send(b"x" * 10_000)
             sent += 10_000
 
     async with talking(talk) as client:
@@ -164,3 +165,23 @@ async def test_a_client_that_reads_nothing_blocks_the_sender_and_is_disconnected
         await trio.sleep(2)
         while await client.hear() != ENDED:
             pass
+
+
+async def test_a_message_is_written_before_the_next_is_made_and_is_not_kept(autojump_clock):
+    is_sent = trio.Event()
+
+    async def talk(socket: WebSocket) -> None:
+        await socket.send(b"x" * 10_000_000)
+        is_sent.set()
+        await socket.receive()
+
+    tracemalloc.start()
+    try:
+        async with talking(talk) as client:
+            await trio.sleep(1)
+            assert not is_sent.is_set()
+            assert len((await client.hear())[1]) == 10_000_000
+            await trio.sleep(1)
+            assert tracemalloc.get_traced_memory()[0] < 5_000_000
+    finally:
+        tracemalloc.stop()

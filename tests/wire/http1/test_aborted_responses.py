@@ -42,7 +42,7 @@ async def test_an_aborted_response_is_freed_without_a_collection(kind, is_closed
     async def talk(socket) -> None:
         body = new_body()
         while True:
-            await socket.send(body.decode())
+            await socket.send(body)
 
     async def handle(request: HTTPRequest) -> HTTPResponse:
         if kind == "whole":

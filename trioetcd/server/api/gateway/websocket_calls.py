@@ -75,7 +75,7 @@ class WebSocketCall:
             document = await self._unary(request or b"")
         except EtcdError as error:
             document = error_json(error)
-        await socket.send(document.decode())
+        await socket.send(document)
 
     async def _read_requests(self, socket: WebSocket, everything: trio.CancelScope) -> None:
         """Read requests until the client disconnects, or sends a malformed document."""
@@ -86,7 +86,7 @@ class WebSocketCall:
         except (BadJSON, EtcdError) as error:
             refusal = error if isinstance(error, EtcdError) else Refused(Status.UNKNOWN, str(error))
             if not self._stream.begun.is_set():
-                await socket.send(error_json(refusal).decode())
+                await socket.send(error_json(refusal))
                 everything.cancel()
             elif error is refusal:
                 self._stream.end(refusal)
@@ -157,4 +157,4 @@ class LineSender:
         await trio.lowlevel.checkpoint()  # a WebSocket has no trailers
 
     async def send(self, piece: bytes) -> None:
-        await self._socket.send(piece.rstrip(b"\n").decode())
+        await self._socket.send(piece)
