@@ -218,7 +218,7 @@ class CatchUp:
                     self._new.extend((watcher,))
                 else:
                     outcome.caught_up.append(watcher)
-            size += more
+            size += max([more, *map(_gathered, matched)])
             if size > STEP_BYTES:
                 break
 

@@ -344,3 +344,15 @@ def test_a_full_stream_is_offered_one_response_however_many_watchers_it_has(worl
     world.settle()
     assert len(stream.blocked) == 400
     assert len(offers) == 1
+
+
+def test_previous_values_count_towards_a_step_of_lookups(world):
+    world.put(*[(b"a%d" % n, bytes(500_000)) for n in range(4)])
+    world.delete(b"a", b"b")
+    for _ in range(10):
+        since = world.store.revision
+        world.watch(world.client(), b"a", range_end=b"b", start_revision=since, prev_kv=True)
+    world.watches.catch_up()
+    assert world.watches.events_total == 4
+    world.settle()
+    assert world.watches.events_total == 40
