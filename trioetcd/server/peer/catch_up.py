@@ -8,7 +8,7 @@ has acknowledged the beginning of the log in memory.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import closing, suppress
 
 import trio
@@ -16,7 +16,7 @@ from google.protobuf.message import DecodeError
 
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.raft.core.raft import Raft
-from trioetcd.actors.raft.types import Entry, Message, MessageType
+from trioetcd.actors.raft.types import Entry, Message, MessageType, NodeID
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.segments import LogCorrupt
 from trioetcd.actors.wal.tail import committed_entries
@@ -28,6 +28,10 @@ MIN_ENTRIES = 20_000  # that are sent instead of a snapshot, however small the d
 ENTRY_BYTES = 256  # of a snapshot that take as long as one entry, roughly
 WINDOW = 4  # slices of the log that are sent ahead of the acknowledgements
 POLL_SECONDS = 0.01  # between looks at the replica's progress
+
+
+class _Missing(Exception):
+    """The log on disk lacks entries that the replica needs."""
 
 
 class CatchUp:
@@ -51,56 +55,63 @@ class CatchUp:
         limit = max(MIN_ENTRIES, core.config.snapshot_bytes() // ENTRY_BYTES)
         if not match or log.applied - match > limit or not core.status().peers[link.peer].has_room:
             return False
-        last = 0, 0  # no entry: the log grows meanwhile, and is read to its end
         with (
-            suppress(LogCorrupt, DecodeError, OSError),  # a segment may be removed meanwhile
-            closing(committed_entries(self._disk, self._directory, match, *last)) as slices,
+            suppress(_Missing, LogCorrupt, DecodeError, OSError),  # a segment may vanish meanwhile
+            closing(self._appends(link.peer, term, match)) as appends,
         ):
-            return await self._send(link, term, match, slices, pause)
+            return await self._send(link, term, match, appends, pause)
         return False
 
+    def _appends(self, replica: NodeID, term: int, match: int) -> Generator[Message]:
+        """Read the entries after `match`, a message for each slice of the log.  Blocks.
+
+        Slices before them give messages without entries.  Raises _Missing.
+        """
+        before: Entry | None = None
+        last = 0, 0  # no entry: the log grows meanwhile, and is read to its end
+        with closing(committed_entries(self._disk, self._directory, match, *last)) as slices:
+            for found in slices:
+                append, entries = Message(MessageType.APPEND, replica, self._core.id, term), found
+                if found and before is None and found[0].index == match:
+                    before, *entries = found
+                if entries:
+                    if before is None or entries[-1].index != before.index + len(entries):
+                        raise _Missing
+                    append.index, append.log_term = before.index, before.term
+                    append.entries, append.commit = entries, entries[-1].index
+                    before = entries[-1]
+                yield append
+
     async def _send(
-        self,
-        link: PeerLink,
-        term: int,
-        match: int,
-        slices: Iterator[list[Entry]],
-        pause: Pause,
+        self, link: PeerLink, term: int, match: int, appends: Iterator[Message], pause: Pause
     ) -> bool:
-        """Send the entries after `match`; False if the log on disk lacks some.
+        """Send the entries after `match`; False if there are none.
 
         One replica is served at a time: with equal shares, none would reach the end of a growing
         log.  It gives up its turn when its window is full, so a slow one delays no other.
         """
-        before: Entry | None = None
         sent = [match] * WINDOW  # the last index of each message
-        entries: list[Entry] | None = []
-        while entries is not None:
+        has_more = True
+        while has_more:
             if not await self._has_acknowledged(link, term, sent, WINDOW):
                 return True
             async with self._turn:
-                while self._awaited_after(link, term) in sent[-WINDOW:]:
+                while has_more and self._awaited_after(link, term) in sent[-WINDOW:]:
                     await pause()
-                    began = trio.current_time()
-                    if (entries := await self._worker.run(next, slices, None)) is None:
-                        break
-                    if entries and before is None and entries[0].index == match:
-                        before, *entries = entries
-                    if entries:
-                        if before is None or entries[-1].index != before.index + len(entries):
-                            return False
-                        self._append(link, term, before, entries)
-                        before = entries[-1]
-                        sent.append(before.index)
-                    await trio.sleep(PAUSE_FACTOR * (trio.current_time() - began))
+                    has_more = await self._send_next(link, appends, sent)
         await self._has_acknowledged(link, term, sent, 1)  # or they would be sent again
         return sent[-1] > match
 
-    def _append(self, link: PeerLink, term: int, before: Entry, entries: list[Entry]) -> None:
-        append = Message(MessageType.APPEND, link.peer, self._core.id, term)
-        append.index, append.log_term = before.index, before.term
-        append.entries, append.commit = entries, entries[-1].index
-        link.send(append)
+    async def _send_next(self, link: PeerLink, appends: Iterator[Message], sent: list[int]) -> bool:
+        """Send one slice, and leave the disk to the log for a while; False after the last."""
+        began = trio.current_time()
+        if (append := await self._worker.run(next, appends, None)) is None:
+            return False
+        if append.entries:
+            link.send(append)
+            sent.append(append.commit)
+        await trio.sleep(PAUSE_FACTOR * (trio.current_time() - began))
+        return True
 
     async def _has_acknowledged(
         self, link: PeerLink, term: int, sent: list[int], back: int
