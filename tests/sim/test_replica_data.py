@@ -31,7 +31,7 @@ from trioetcd.actors.wal.disk import Space
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.healing import request_digests
 from trioetcd.server.healing.origins import Origins
-from trioetcd.server.node import join_request
+from trioetcd.server.node.joining import join_request
 from trioetcd.server.node.node import StartError
 from trioetcd.server.node.storage import departure
 from trioetcd.server.node.storage.log_damage import Paths

@@ -15,7 +15,7 @@ from trioetcd import NodeSettings, open_node
 from trioetcd.actors.wal.disk import DiskFull, RealDisk, Space
 from trioetcd.errors import NoSpace
 from trioetcd.server.node.embedded_node import serve_clients
-from trioetcd.server.node.preflight import preflight
+from trioetcd.server.node.joining.preflight import preflight
 from trioetcd.server.node.storage.rebuild import CannotRebuild, Rebuilder
 from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.wire.net.memory_network import MemoryNetwork

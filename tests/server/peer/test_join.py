@@ -13,7 +13,7 @@ from tests.wire.ports import LinesLog
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.join import LEADERLESS_SECONDS
+from trioetcd.server.node.joining.join import LEADERLESS_SECONDS
 from trioetcd.server.node.node import open_node
 from trioetcd.server.node.storage.recovery import StartError, open_storage
 from trioetcd.testing.disk import SimulatedDisk

@@ -1,4 +1,4 @@
-"""A running member: starts, serves, hands over its leadership, and stops."""
+"""The startup of a member: finds its place, opens its storage, and enters the cluster."""
 
 from __future__ import annotations
 
@@ -17,41 +17,29 @@ from contextlib import (
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.actors.auth.tokens import BadTokenOptions
 from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.kernel import (
-    ActorStopped,
-    ThreadWorker,
-    TreeNode,
     Worker,
-    describe,
 )
 from trioetcd.actors.wal.disk import Disk
-from trioetcd.server.api.pages.endpoints import ClientPages, Page, made_late
-from trioetcd.server.api.services.joining import JoiningService
-from trioetcd.server.api.services.maintenance import transfer_leadership
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.corruption import Inconsistent
-from trioetcd.server.node.duties.founders import NEW_FOUNDERS, is_last_founder, other_founders
 from trioetcd.server.node.embedded_node import (
     StandardLog,
     accepting,
     bound,
     ending_with,
-    open_node_client,
     peer_tls_of,
 )
-from trioetcd.server.node.join import (
+from trioetcd.server.node.joining.join import (
     find_own_ids,
     find_place,
-    missing_voters,
     promote_if_due,
     publish,
     request_place,
@@ -60,16 +48,15 @@ from trioetcd.server.node.join import (
     uses_lobby,
     wait_in_lobby,
 )
+from trioetcd.server.node.joining.preflight import preflight
 from trioetcd.server.node.ports import (
     PeerTLS,
     ServeLobby,
-    Transport,
     open_peer_ports,
     serve_lobby_at,
 )
-from trioetcd.server.node.preflight import preflight
+from trioetcd.server.node.running_node import Node
 from trioetcd.server.node.seams import open_engine, real_seams
-from trioetcd.server.node.services import Services
 from trioetcd.server.node.storage.departure import discard_data, is_discarding
 from trioetcd.server.node.storage.recovery import (
     IdsLost,
@@ -80,11 +67,8 @@ from trioetcd.server.node.storage.recovery import (
     open_storage,
     record_join,
 )
-from trioetcd.server.node.tree import build_tree
 from trioetcd.server.peer.join import Joining
-from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
-from trioetcd.server.peer.protocol import ForcedOut, Removed
-from trioetcd.wire.errors import EtcdError, LogIncomplete, TimeoutLeaderTransfer
+from trioetcd.wire.errors import LogIncomplete
 from trioetcd.wire.net.network import Network, RealNetwork
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import (
@@ -93,242 +77,8 @@ from trioetcd.wire.support.tasks import (
     is_in_trio,
     move_on_when,
     outer_nursery,
-    split,
 )
-from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError, TLSSettings
-
-if TYPE_CHECKING:
-    from trioetcd.client.client import Client
-
-
-FAREWELL_SECONDS = 0.5  # in which a removed member sends its last responses
-LEAVE_RETRY = 0.5  # seconds between attempts to leave
-EXIT_TIMEOUTS = 4  # election timeouts in which a replica tries to leave at its exit
-
-
-class Node:
-    """A member that has joined its cluster and serves."""
-
-    def __init__(self, parts: Components, log: Log, peer_tls: ClientTLS | None = None) -> None:
-        self.parts = parts
-        self.services = services = Services(parts, parts.seams)
-        self.registry = services.registry
-        if parts.settings.founders:
-            _admit_members(parts, services)
-        self.member_id = parts.member_id  # as in `client.cluster.members()`
-        self.cluster_id = parts.cluster_id  # the same on all members
-        self.tree = TreeNode("member")
-        self.web = ClientPages(
-            self.tree,
-            parts.membership,
-            parts.alarms,
-            parts.raft.status,
-            parts.reads,
-            parts.gate,
-            log,
-        )
-        self.log = log
-        self.transport = Transport(self._log_failure, peer_tls)
-        _add_lazy_endpoints(self.web, parts, services, self.transport)
-        self.stopped = trio.Event()  # set when it was removed from its cluster and has ended
-        # The failure that ended it, with names of the tree.
-        self.failure: ExceptionGroup | None = None
-        self.client_urls: tuple[str, ...] = ()  # the URLs at which `open_node` listens
-        self.block = trio.CancelScope()  # of the block of `open_node`
-        self.stop_reason = ""  # why `block` was cancelled
-        self._is_leaving = False
-
-    def client(self, *, user: str = "", password: str = "") -> AbstractAsyncContextManager[Client]:
-        """`async with`: a client in this program, without any socket."""
-        return open_node_client(self, user=user, password=password)
-
-    async def leave(self) -> None:
-        """Take this member out of its cluster for good; a leader hands over first.
-
-        The block of `open_node` should end next; otherwise it is ended with `NodeStopped`.
-
-        Raises:
-            RuntimeError: it is the only voter, or the last of the `founders`.
-            UnhealthyCluster: for 21 s the others have had no majority without it; it stays.
-            NoAnswer: the cluster has not responded, and may still remove it.
-        """
-        parts = self.parts
-        deadline = trio.current_time() + parts.links.timeouts.join
-        self._is_leaving = True
-        try:
-            async with move_on_when(parts.removed):
-                while not await self._try_to_leave(deadline):  # noqa: ASYNC110
-                    await trio.sleep(LEAVE_RETRY)
-                parts.removed.set()
-        finally:
-            self._is_leaving = parts.removed.is_set()
-
-    @asynccontextmanager
-    async def leaving_if_replica(self) -> AsyncIterator[None]:
-        """Take a replica out of its cluster at the end of the block, even a cancelled one."""
-        parts = self.parts
-        try:
-            yield
-        finally:
-            if parts.is_replica and self.failure is None and not parts.removed.is_set():
-                deadline = trio.current_time() + EXIT_TIMEOUTS * parts.settings.election_timeout
-                with trio.CancelScope(deadline=deadline, shield=True), suppress(EtcdError):
-                    await self.leave()
-                    self.stopped.set()  # no member needs its last responses
-                if not self._is_leaving:
-                    self.log.warning("this replica failed to leave; its next startup replaces it")
-
-    async def _try_to_leave(self, deadline: float) -> bool:
-        """Return whether this member is removed.  Raises EtcdError after the deadline."""
-        parts = self.parts
-        if parts.removed.is_set():
-            return True
-        if [voter.id for voter in parts.membership.voters] == [self.member_id]:
-            raise RuntimeError("the only voter cannot leave: stop it, and delete its data")
-        if is_last_founder(parts.settings, parts.membership, self.member_id):
-            raise RuntimeError(
-                "the last founder cannot leave, since founders without data would found a second "
-                f"cluster: {NEW_FOUNDERS}"
-            )
-        # The other founders may be leaving, too; only the leader sees in which order.
-        is_founder = parts.settings.name in parts.settings.founders
-        needed = other_founders(parts.settings, parts.membership, self.member_id)
-        try:
-            self.services.cluster.check_removal(self.member_id)  # before it gives up leading
-            await self.hand_over()
-            await self.services.cluster.remove(self.member_id, needed if is_founder else ())
-        except EtcdError as error:
-            if trio.current_time() >= deadline:
-                if missing := missing_voters(parts):
-                    error.text += f": this member does not reach {missing}"  # type: ignore[misc]
-                raise
-        return parts.membership.is_removed(self.member_id)
-
-    @property
-    def why_removed(self) -> str:
-        """The message for a member that is no longer in its cluster."""
-        if self._is_leaving:
-            return "the member has left the cluster"
-        if self._is_forced_out:
-            return ForcedOut.text
-        remedy = f"delete its data directory {self.parts.settings.data_dir or ''}".rstrip()
-        if self.parts.settings.replica and self.parts.settings.data_dir is None:
-            remedy = "start it again"
-        if is_last_founder(self.parts.settings, self.parts.membership, self.member_id):
-            remedy = f"{NEW_FOUNDERS}, or it would found a second cluster; then {remedy}"
-        if not (self.parts.settings.replica or self.parts.membership.is_removed(self.member_id)):
-            # A forced member that has dropped its log cannot tell which writes it lacks.
-            remedy += "; if --force-new-cluster removed it, keep a copy: it may have later writes"
-        return f"{Removed.text}; to join as a new member, {remedy}"
-
-    @property
-    def _is_forced_out(self) -> bool:
-        """If this member's own log has the removal, the other member was only behind."""
-        parts = self.parts
-        return parts.forced_out.is_set() and not parts.membership.is_removed(self.member_id)
-
-    def end_block(self, reason: str) -> None:
-        """Cancel the block of `open_node`, which then raises NodeStopped."""
-        self.stop_reason = self.stop_reason or reason
-        self.block.cancel()
-
-    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Run until cancelled, until a vital part fails, or until the member is removed from its
-        cluster."""
-        root = build_tree(
-            self.parts, self.services, self.tree, self.transport.child, self._log_failure
-        )
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._leave_when_removed, nursery.cancel_scope)
-            try:
-                await root.run(task_status=task_status)
-            except ExceptionGroup as failure:
-                self.failure = failure
-                raise
-        self.stopped.set()
-
-    def _log_failure(self, name: str, error: BaseException) -> None:
-        self.log.error("actor failed", actor=name, error=describe(error))
-        if split(error, DatabaseDamaged)[0] is not None:  # a row of a watch or a long list
-            self.parts.backend.suspect()
-
-    async def _leave_when_removed(self, scope: trio.CancelScope) -> None:
-        """End soon after this member was removed; later if the others may not know of it yet.
-
-        They know if their leader has told this member, or if this member has led and then stepped
-        down (`Leader._maybe_step_down`).  Otherwise they may need its vote.
-        """
-        parts = self.parts
-        await parts.removed.wait()
-        parts.gate.is_removed = True
-        say = self.log.info if self._is_leaving else self.log.warning
-        say("the member has been permanently removed from the cluster")
-        parts.dispatcher.pending.give_up()
-        timeout, had_leader = parts.settings.election_timeout, bool(parts.raft.status.leader)
-        pause = min(FAREWELL_SECONDS, timeout / 2)  # too short to lose the leadership by silence
-        await trio.sleep(pause)
-        if parts.raft.status.is_leader or not (had_leader or parts.is_replica):
-            await trio.sleep(FAREWELL_TIMEOUTS * timeout - pause)
-        if self._is_forced_out:
-            self.log.error(self.why_removed)
-        elif not parts.settings.replica:  # an embedded one decides that at startup (`rejoin.py`)
-            say("the data-dir used by this member must be removed", reason=self.why_removed)
-        self.end_block(self.why_removed)
-        scope.cancel()
-
-    def hasten_election(self) -> None:
-        """Start the first election early: no leader can be alive that would have to fall silent."""
-        parts = self.parts
-        if parts.settings.hasten_first_election:
-            shortest = parts.settings.heartbeat_interval
-            parts.raft.hasten_election(parts.rng.uniform(2, 6) * shortest)
-
-    async def defragment_at_start(self) -> None:
-        """Defragment the database if that frees `defrag_threshold_bytes`."""
-        threshold = self.parts.settings.defrag_threshold_bytes
-        engine = self.parts.rows.engine
-        unused = engine.size() - engine.size_in_use()
-        if not threshold:
-            return
-        shown = {"unused_bytes": unused, "threshold_bytes": threshold}
-        if unused < threshold:
-            self.log.info("Skipping defragmentation", **shown)
-            return
-        try:
-            await self.parts.backend.defragment()
-        except EtcdError as error:  # the database is as it was
-            self.log.warning("failed to defragment before serving", error=str(error), **shown)
-        else:
-            self.log.info("defragmented before serving", bytes_now=engine.size(), **shown)
-
-    async def hand_over(self) -> None:
-        """Transfer the leadership before stopping, so that clients wait for no election."""
-        raft, links = self.parts.raft, self.parts.links
-        since = {
-            member.id: links.active_since(member.id) for member in self.parts.membership.voters
-        }
-        reached = {member: at for member, at in since.items() if at is not None}
-        if not raft.status.is_leader or not reached:
-            return
-        aside = {peer for peer, one in self.parts.core.status().peers.items() if not one.has_room}
-        successor = min(reached, key=lambda member: (member in aside, reached[member], member))
-        try:
-            with trio.move_on_after(self.parts.settings.election_timeout) as waiting:
-                await transfer_leadership(raft, successor, self.log)
-            if waiting.cancelled_caught:
-                raise TimeoutLeaderTransfer
-        except (EtcdError, ActorStopped) as error:
-            self.log.warning("leadership transfer failed", error=str(error))
-        else:
-            # Until other members learn of the new leader, they send proposals here and get them
-            # back.  A member of Go's etcd gets none back, and its clients would time out.
-            settings, is_mixed = self.parts.settings, bool(links.etcd_members)
-            await trio.sleep(settings.election_timeout if is_mixed else settings.heartbeat_interval)
-
-    async def publish(self) -> None:
-        """Make this member's name and client URLs known to the cluster again."""
-        await publish(self.parts, self.log)
-
+from trioetcd.wire.tls.factory import ServerTLS, TLSError, TLSSettings
 
 ServeEarly = Callable[[Node, trio.Nursery], Awaitable[None]]
 """Starts to accept connections that cannot wait until this member has joined, such as those of
@@ -568,7 +318,7 @@ async def _enter_cluster(node: Node, seams: Seams, is_joining: bool, *, is_embed
     parts, log = node.parts, node.log
     may_rejoin = is_embedded and parts.settings.replica and not is_joining
     if may_rejoin and parts.peer_filter.standing().is_replica:
-        from trioetcd.server.node.rejoin import keeps_place  # loads the whole client
+        from trioetcd.server.node.joining.rejoin import keeps_place  # loads the whole client
 
         if not await keeps_place(parts, seams, log):
             raise _Displaced(node.why_removed)
@@ -599,7 +349,7 @@ async def handing_over(node: Node) -> AsyncIterator[None]:
         raise
     await node.hand_over()
     if node.parts.removed.is_set():
-        await node.stopped.wait()  # see `_leave_when_removed`
+        await node.stopped.wait()  # see `Node._leave_when_removed`
 
 
 @asynccontextmanager
@@ -637,77 +387,6 @@ def _close(storage: Storage) -> None:
     storage.backend.engine.close()
     if storage.lock is not None:
         storage.lock.release()
-
-
-def _admit_members(parts: Components, services: Services) -> None:
-    """Let processes with the same founders join at the peer port."""
-
-    def size_in_use() -> int:
-        return parts.rows.engine.size_in_use()
-
-    joining = JoiningService(services.cluster, parts.membership, parts.reads, size_in_use)
-    joining.register(services.peer_registry)
-
-
-def _add_lazy_endpoints(
-    pages: ClientPages, parts: Components, services: Services, transport: Transport
-) -> None:
-    """Add the HTTP endpoints for metrics and debugging; each is imported at its first request."""
-
-    def metrics() -> Page:
-        from trioetcd.server.metrics.page import MetricsPage
-
-        return MetricsPage(parts, services, pages, transport.reload_failures)
-
-    def revisions() -> Page:
-        from trioetcd.server.api.pages.debug import RevisionsPage
-
-        return RevisionsPage(parts.revision_times, parts.unix_seconds, parts.timekeeper.settle)
-
-    def backup_histories() -> Page:
-        from trioetcd.actors.backup.own_histories import read_own_histories
-        from trioetcd.server.api.pages.debug import BackupHistoriesPage
-
-        # Without a backup now, the member may have had one before its startup.
-        noted = read_own_histories(parts.disk, parts.log.directory).histories
-        return BackupHistoriesPage(lambda: parts.shipper.own_histories if parts.shipper else noted)
-
-    def reused_leases() -> Page:
-        from trioetcd.server.api.pages.debug import ReusedLeasesPage
-
-        return ReusedLeasesPage(parts.ended_leases, parts.leases.exists)
-
-    def clients() -> Page:
-        from trioetcd.server.api.pages.debug import ClientsPage
-
-        return ClientsPage(parts.clients, parts.permissions)
-
-    def lease_holders() -> Page:
-        from trioetcd.server.api.pages.debug import LeaseHoldersPage
-
-        return LeaseHoldersPage(parts.lessors.holders, parts.permissions)
-
-    def variables() -> Page:
-        from trioetcd.server.api.pages.debug import VariablesPage
-
-        return VariablesPage(parts.core.status)
-
-    def profile() -> Page:
-        from trioetcd.actors.kernel.sampler import Sampler
-        from trioetcd.server.api.pages.debug import ProfilePage
-
-        return ProfilePage(ThreadWorker(1), Sampler)
-
-    pages.add("/metrics", made_late(metrics))
-    pages.add("/debug/backup-histories", made_late(backup_histories))
-    pages.add("/debug/clients", made_late(clients))
-    pages.add("/debug/lease-holders", made_late(lease_holders))
-    pages.add("/debug/history", parts.history.page)
-    pages.add("/debug/reused-leases", made_late(reused_leases))
-    pages.add("/debug/revisions", made_late(revisions))
-    pages.add("/debug/vars", made_late(variables))
-    if parts.settings.profiles:
-        pages.add("/debug/profile", made_late(profile))
 
 
 __all__ = ["Node", "StartError", "handing_over", "open_node", "start_node"]

@@ -26,8 +26,8 @@ from trioetcd.server.api.pages.startup_probe import serving_on_thread, starting_
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.tokens import token_settings
 from trioetcd.server.node.memory import keep_freed_memory, return_freed_memory, spare_collector
-from trioetcd.server.node.node import Node
 from trioetcd.server.node.ports import Answers, PeerTLS, make_port, peer_answers, running
+from trioetcd.server.node.running_node import Node
 from trioetcd.server.node.storage.recovery import StartError, has_log
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found, plain_refusal

@@ -1,4 +1,4 @@
-"""Empties the data directory of a replica whose removal is confirmed (`node/rejoin.py`)."""
+"""Empties the data directory of a replica whose removal is confirmed (`node/joining/rejoin.py`)."""
 
 from __future__ import annotations
 

@@ -144,7 +144,7 @@ async def request_place(
     Raises:
         StartError: the member cannot join.
     """
-    from trioetcd.server.node.join_request import request_join  # loads the whole client
+    from trioetcd.server.node.joining.join_request import request_join  # loads the whole client
 
     try:
         return await request_join(settings, seams, log, earlier)
@@ -253,7 +253,7 @@ async def require_contact(parts: Components, seams: Seams, log: Log) -> None:
     Raises:
         StartError: the leader has not called in time.
     """
-    from trioetcd.server.node.join_request import withdraw
+    from trioetcd.server.node.joining.join_request import withdraw
 
     settings = parts.settings
     with trio.move_on_after(PeerTimeouts(settings.election_timeout).join):

@@ -17,8 +17,12 @@ from trioetcd.client.client import Client
 from trioetcd.client.cluster import Member
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Components, Seams
-from trioetcd.server.node.join import PUBLISH_RETRY, finds_leader, with_members_to_join
-from trioetcd.server.node.join_request import open_join_client, raise_if_not_root, require_room
+from trioetcd.server.node.joining.join import PUBLISH_RETRY, finds_leader, with_members_to_join
+from trioetcd.server.node.joining.join_request import (
+    open_join_client,
+    raise_if_not_root,
+    require_room,
+)
 from trioetcd.server.node.storage.recovery import StartError, first_members
 from trioetcd.server.peer.join import CannotJoin, Verdict, ask_about_replica
 from trioetcd.server.peer.protocol import Introduction
