@@ -24,9 +24,17 @@ def failing(number: int, error: str):
     return replace(member(number), status=None, error=error)
 
 
+def of_another_cluster(**changes):
+    replica = replace(member(4, leader=4), **changes)
+    replica.status.header.cluster_id = 9
+    return replica
+
+
 @pytest.mark.parametrize(
     ("replica", "words"),
     [
+        (of_another_cluster(), "belongs to another cluster"),
+        (of_another_cluster(hash=(78, 500, 3)), "belongs to another cluster"),
         (member(4), None),
         (replace(member(4), lag=6000), "is behind"),
         (member(4, LATE), "is behind"),

@@ -26,6 +26,13 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
     """What is wrong, the evidence, and the lines of the fix; empty if all is well."""
     seconds = one.metrics.number("trioetcd_replica_lag_seconds") if one.metrics else 0.0
     lag = lag_of(one) + (f", {seconds:.1f} s" if seconds else "")
+    cluster_ids = {other.status.header.cluster_id for other in facts.members if other.status}
+    if one.status and cluster_ids and one.status.header.cluster_id not in cluster_ids:
+        return (
+            "belongs to another cluster",
+            f"its cluster id is {one.status.header.cluster_id:x}, as after --force-new-cluster",
+            "# stop one of the two clusters; keep its data, which may have writes of its own",
+        )
     if is_aside(one):
         return "is short of disk space", lag, FULL_DISK, "# it catches up by itself with space"
     if is_repairing(one):
