@@ -383,6 +383,60 @@ def test_a_replica_is_not_forced_while_one_of_its_voters_runs(lost: str):
     run_scenario(play)
 
 
+def test_a_replica_is_not_forced_while_a_voter_that_only_its_join_urls_name_runs():
+    async def play(cluster: Cluster) -> None:
+        [replica], voters = await replicas(cluster, "r1"), cluster.voters
+        await kill(replica)
+        [later] = await replicas(cluster, "r2")
+        async with library(cluster, voters[0]) as client:
+            await trio.sleep(6)
+            await client.cluster.promote(later.node.member_id)
+        await trio.sleep(1)
+        for voter in voters:
+            await kill(voter)
+        urls = (*replica.settings.join, "http://r2:2379")
+        replica.settings = replace(replica.settings, force_new_cluster=True, join=urls)
+        assert "next to the running voters http://r2:2379," in await outcome(replica)
+
+    run_scenario(play)
+
+
+def test_a_force_that_is_left_in_the_settings_of_a_former_replica_removes_no_running_voter():
+    async def play(cluster: Cluster) -> None:
+        [voter], [forced] = cluster.voters, await replicas(cluster, "r1")
+        await kill(voter)
+        await kill(forced)
+        cluster.observer._members = []
+        forced.settings = replace(forced.settings, force_new_cluster=True)
+        assert await outcome(forced) == ""
+        voter.replace_disk(replace(voter.settings, join=("http://r1:2379",)))
+        assert await outcome(voter) == ""
+        await trio.sleep(3)
+        await kill(forced)
+        assert "next to the running voters m1," in await outcome(forced)
+
+    run_scenario(play, members=1)
+
+
+def test_each_force_of_the_same_replica_gives_another_cluster_id():
+    async def play(cluster: Cluster) -> None:
+        [voter], [forced] = cluster.voters, await replicas(cluster, "r1")
+        ids = {forced.node.cluster_id}
+        await kill(voter)
+        await kill(forced)
+        cluster.observer._members = []
+        forced.settings = replace(forced.settings, force_new_cluster=True)
+        old = deepcopy((forced.disk, forced._engine), {id(forced._engine._mount): None})
+        for _ in range(2):
+            assert await outcome(forced) == ""
+            ids.add(forced.node.cluster_id)
+            await kill(forced)
+            forced.disk, forced._engine = old
+        assert len(ids) == 3
+
+    run_scenario(play, members=1)
+
+
 def test_a_replica_that_is_forced_while_cut_off_stops_no_voter():
     async def play(cluster: Cluster) -> None:
         voters, [forced] = cluster.voters, await replicas(cluster, "r1")

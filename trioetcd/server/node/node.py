@@ -231,7 +231,8 @@ async def start_node(
             storage = open_storage(settings, seams.disk, open_engine, joining)
         except VotersMayRun as doubt:
             await require_voters_down(settings, seams, log, doubt)
-            storage = open_storage(settings, seams.disk, open_engine, voters_are_down=True)
+            new_id = seams.rng.randrange(1, 1 << 64)  # a copy of these data may have been forced
+            storage = open_storage(settings, seams.disk, open_engine, new_cluster_id=new_id)
         stack.callback(_close, storage)
         if settings.founders and not (is_new or settings.join) and storage.is_blank:
             settings, joining = await lobby(

@@ -179,18 +179,22 @@ async def require_voters_down(
     settings: NodeSettings, seams: Seams, log: Log, doubt: VotersMayRun
 ) -> None:
     """Raises StartError if any responds: it may belong to a majority that this replica misses."""
+    from trioetcd.server.node.joining.join_request import running_at_join  # loads the whole client
+
     timeout = PeerTimeouts(settings.election_timeout).connect
     dialing = seams.network, seams.peer_tls, seams.rng
-    reports = await ask_reports(*dialing, doubt.voters, doubt.cluster_id, timeout)
-    if running := sorted(voter.name for voter, report in reports.items() if not report.error):
+    founders = [Member(0, tuple(urls), name=name) for name, urls in settings.founders.items()]
+    reports = await ask_reports(*dialing, doubt.voters + founders, doubt.cluster_id, timeout)
+    known = {one.name or f"{one.id:x}" for one, report in reports.items() if not report.error}
+    if running := known or await running_at_join(settings, seams, doubt.cluster_id, timeout):
         raise StartError(
-            f"--force-new-cluster on this replica would begin a second cluster next to the running "
-            f"voters {', '.join(running)}, which may have later writes: start it without that "
-            "flag, or stop them first"
+            "--force-new-cluster would begin a second cluster next to the running voters "
+            f"{', '.join(sorted(running))}, which may have later writes: start this member without "
+            "that flag, or stop them first"
         )
     log.warning(
-        "no voter responds, so this replica begins a new cluster with a new cluster id; voters "
-        "that still run, or come back, continue as the old cluster: keep them stopped",
+        "no voter responds, so this member begins a new cluster; keep the former voters stopped, "
+        "and remove --force-new-cluster from the settings",
         voters=sorted(voter.name for voter in doubt.voters),
     )
 

@@ -8,7 +8,8 @@ The only change of the voters is the removal of one that is down.  `join.py` has
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import replace
 
 import trio
 
@@ -128,6 +129,27 @@ async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> No
             f"no space left on device to join: the cluster's database has {show_size(size)}, "
             f"and the disks of {directory} and its log need at least {show_size(lack)} more"
         )
+
+
+async def running_at_join(
+    settings: NodeSettings, seams: Seams, cluster_id: int, seconds: float
+) -> set[str]:
+    """The URLs of `--join` that lead to a voter of this cluster, or to a member with a leader."""
+    running: set[str] = set()
+
+    async def ask(url: str) -> None:
+        request = etcdserverpb.StatusRequest()
+        with suppress(EtcdError, CannotJoin):
+            async with open_join_client(replace(settings, join=(url,)), seams) as client:
+                status = await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
+            if status.header.cluster_id == cluster_id and (status.leader or not status.isLearner):
+                running.add(url)
+
+    with trio.move_on_after(seconds):
+        async with trio.open_nursery() as nursery:
+            for url in settings.join:
+                nursery.start_soon(ask, url)
+    return running
 
 
 def raise_if_not_root(error: EtcdError) -> None:

@@ -52,7 +52,8 @@ class LastMember:
     member_id: int  # a new one if the old id was removed: ids are never used again
     entries: list[Entry]  # after the snapshot; all committed
     hard_state: HardState
-    replicated: list[Member]  # the voters of which it was a replica; empty if it was none
+    other_voters: list[Member]  # that the entries remove
+    was_replica: bool
 
 
 def go_on_alone(
@@ -76,7 +77,7 @@ def go_on_alone(
     future = _Future(backend, conf_state)
     kept = [_applicable(entry, future, backend.applied_index) for entry in entries]
     is_replica = has_replica_mark(own) and not future.configuration.is_voter(own)
-    replicated = future.membership.voters if is_replica else []
+    others = [voter for voter in future.membership.voters if voter.id != own]
     own = _permitted_id(own, peer_urls, future.membership)
     changes = list(_changes(own, peer_urls, future))
     if not changes and kept == entries:
@@ -93,7 +94,8 @@ def go_on_alone(
         Entry(change.entry_type, term, index, change.marshal())
         for index, change in enumerate(changes, last_index + 1)
     ]
-    return LastMember(own, kept, HardState(term, own, last_index + len(changes)), replicated)
+    committed = HardState(term, own, last_index + len(changes))
+    return LastMember(own, kept, committed, others, is_replica)
 
 
 class _Future:

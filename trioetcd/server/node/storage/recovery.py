@@ -89,7 +89,7 @@ class IdsLost(StartError):
 
 
 class VotersMayRun(StartError):
-    """A replica is to force a new cluster, which would make its running voters exit."""
+    """A member that has joined as a replica is to force a new cluster, and the old one may run."""
 
     def __init__(self, cluster: int, voters: list[Member]) -> None:
         super().__init__("--force-new-cluster on a replica needs all of its voters to be down")
@@ -228,7 +228,7 @@ def open_storage(
     open_engine: Callable[[Path], Engine],
     joining: Joining | None = None,
     *,
-    voters_are_down: bool = False,
+    new_cluster_id: int = 0,
 ) -> Storage:
     """Create or recover a member's storage.  Blocks.
 
@@ -236,7 +236,8 @@ def open_storage(
 
     Raises:
         IdsLost: call again with a `joining` that names the ids.
-        VotersMayRun: the log is unchanged; call again with `voters_are_down` if they are.
+        VotersMayRun: the log is unchanged; if they are down, call again with a random
+            `new_cluster_id`, which a replica takes.
         StartError: the directory is locked, foreign, or broken.
     """
     paths = Paths.of(settings)
@@ -244,7 +245,7 @@ def open_storage(
         lock = _lock(disk, paths)
         on_failure.callback(lock.release)
         backend = _open_backend(disk, paths, open_engine)
-        storage = _open(settings, disk, paths, backend, joining, voters_are_down)
+        storage = _open(settings, disk, paths, backend, joining, new_cluster_id)
         on_failure.callback(storage.log.close)
         storage.record_identity()
         on_failure.pop_all()
@@ -302,7 +303,7 @@ def _open(
     paths: Paths,
     backend: Backend,
     joining: Joining | None,
-    voters_are_down: bool,
+    new_cluster_id: int,
 ) -> Storage:
     metadata = read_metadata(disk, paths.wal)
     identity = _find_identity(settings, disk, paths, backend, metadata)
@@ -313,7 +314,7 @@ def _open(
             damage = str(error)
         else:
             assert identity is not None  # the log has the ids
-            storage = _recover(settings, disk, paths, backend, identity, recovered, voters_are_down)
+            storage = _recover(settings, disk, paths, backend, identity, recovered, new_cluster_id)
             storage.skipped_damage = skipped
             return storage
     elif _has_state(disk, paths, backend):
@@ -482,7 +483,7 @@ def _recover(
     backend: Backend,
     identity: Identity,
     recovered: Recovered,
-    voters_are_down: bool,
+    new_cluster_id: int,
 ) -> Storage:
     wal, snap, own = paths.wal, paths.snap, identity.member_id
     position = recovered.position
@@ -527,14 +528,14 @@ def _recover(
                 "from its cluster: use the flag on another member, or begin anew without "
                 f"{settings.data_dir}"
             ) from None
-        if alone is not None and alone.replicated and not voters_are_down:
-            raise VotersMayRun(identity.cluster_id, alone.replicated)
+        if alone is not None and has_replica_mark(own) and not new_cluster_id:
+            raise VotersMayRun(identity.cluster_id, alone.other_voters)
     log = LogWriter.resume(disk, wal, recovered.log)
     if alone is not None:
-        if alone.member_id != own or alone.replicated:
+        if alone.member_id != own or alone.was_replica:
             _remove(disk, paths.identity)  # it would witness against the new log
-        if alone.replicated:  # voters that are only cut off must not accept their removal
-            identity.cluster_id = cluster_id((identity.cluster_id, own))
+        if alone.was_replica:  # voters that are only cut off must not accept their removal
+            identity.cluster_id = new_cluster_id
         identity.member_id, identity.healed_at = alone.member_id, {}
         entries, hard_state = alone.entries, alone.hard_state
         log.replace(_metadata(identity), SnapshotRecord(*position), entries, hard_state)
