@@ -75,12 +75,15 @@ class WebSocket:
                 await self._send_bytes(data)
         self._has_written.set()
 
-    async def send(self, line: bytes) -> None:
+    async def send(self, line: bytes, *, is_last: bool = True) -> None:
         """Send UTF-8 as a text message, without its newline, and wait until it is written.
 
+        Without `is_last`, the next call continues the message.
         Raises trio.BrokenResourceError after the client's close frame.
         """
-        await self._output.send(self._encode(TextMessage(data=line.decode().rstrip("\n"))))
+        await self._output.send(
+            self._encode(TextMessage(line.decode().rstrip("\n"), message_finished=is_last))
+        )
         await self._output.send(b"")  # the writer takes this afterwards, and releases the message
 
     async def _send(self, event: Event) -> None:

@@ -185,3 +185,14 @@ async def test_a_message_is_written_before_the_next_is_made_and_is_not_kept(auto
             assert tracemalloc.get_traced_memory()[0] < 5_000_000
     finally:
         tracemalloc.stop()
+
+
+async def test_a_message_may_be_sent_in_parts_with_a_pong_between():
+    async def talk(socket: WebSocket) -> None:
+        await socket.send(b"[1,", is_last=False)
+        await socket.receive()
+        await socket.send(b"2]\n")
+
+    async with talking(talk) as client:
+        await client.say(Ping(payload=b"1"), "continue")
+        assert [await client.hear() for _ in range(2)] == [("pong", b"1"), ("text", "[1,2]")]

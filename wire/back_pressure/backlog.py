@@ -134,6 +134,7 @@ class Backlog:
         self.stalled = 0  # bytes of `streams` that wait for their own window, while it is full
         self.held = 0  # bytes, at the last report
         self.received = 0  # bytes of input; `check_input` resets it
+        self.expansion = 0  # unsent bytes by which shared pieces have grown as JSON
         self.close = close
         self._total = total or Backlogs()
         self._is_over = False
@@ -190,8 +191,10 @@ class Backlog:
         if short.waiting or long.waiting:
             short.advance()
             long.advance()
-        if self._shared:
-            self._drop_shared(max(read, self._shared_bytes - self.streams.unsent))
+        if self._shared or self.expansion:
+            grown = min(read, self.expansion)
+            self.expansion = min(self.expansion - grown, self.streams.unsent + short.unsent)
+            self._drop_shared(max(read - grown, self._shared_bytes - self.streams.unsent))
         unsent = short.unsent + long.unsent + self.streams.unsent
         if not (unsent or self.held or self._overdue) or self._is_over:
             return

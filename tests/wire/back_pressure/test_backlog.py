@@ -223,3 +223,14 @@ def test_a_shared_message_counts_for_those_that_have_yet_to_read_it():
     assert held() == [1, 0, 12]
     frozen.end()
     assert not total.sharers
+
+
+def test_shared_pieces_stay_shared_while_the_longer_json_of_earlier_ones_is_read():
+    total, pieces = Backlogs(), [bytes(2 * MB) for _ in range(3)]
+    reading, frozen = Backlog(total), Backlog(total)
+    for backlog in (reading, frozen):
+        backlog.streams.unsent = 6 * MB
+        backlog.share(pieces)
+    reading.expansion, reading.streams.unsent = 3 * MB, 4 * MB
+    reading.report(5 * MB, lambda: 0)
+    assert (reading.held, reading.expansion) == (2 * MB, 0)

@@ -9,7 +9,7 @@ Source: grpc-gateway runtime (handler.go, errors.go, context.go); grpc-websocket
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
@@ -73,8 +73,6 @@ class Gateway:
         self._unconverted = Backlog()  # see `_Conversion`
         self._unconverted.long = Account(LONG_BYTES, both_ends=True)  # of many clients
         self._encoders = FairLimiter(sys.maxsize, LISTS_AT_ONCE)  # each copies its response
-        # Any number of watchers may wait with the same large event, which costs nothing until then.
-        self._shared_events = FairLimiter(LISTS_AT_ONCE, both_ends=True)
         self._decoders = FairLimiter(LISTS_AT_ONCE)  # each holds an object for every value
 
     async def handle(self, request: HTTPRequest) -> HTTPResponse:
@@ -147,17 +145,14 @@ class Gateway:
         try:
             with self._registry.uploads.holding(len(payload)) if is_upload else nullcontext():
                 response = await call_unary(method, context, payload, holder or conversion)
-            return await convert([response])
+            return await convert(response)
         finally:
             conversion.end()
 
-    async def _to_json(self, route: Route, context: Context, pieces: Sequence[bytes]) -> bytes:
-        in_turns = partial(self._in_turns, self._encoders, context)
+    async def _to_json(self, route: Route, context: Context, response: bytes) -> bytes:
         try:
-            if len(pieces) == 1:
-                return await encode_response(route, pieces[0], in_turns)
-            async with self._shared_events.slot(self._clients.of(context)):
-                return await encode_response(route, b"".join(pieces), in_turns)
+            in_turns = partial(self._in_turns, self._encoders, context)
+            return await encode_response(route, response, in_turns)
         except DecodeError as error:  # stored rows are joined without being parsed
             raise self._registry.unreadable_response() from error
 

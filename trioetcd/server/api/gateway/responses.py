@@ -5,6 +5,7 @@ Source: grpc-gateway runtime (handler.go, errors.go).
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
 
@@ -49,12 +50,13 @@ GRPC = (b"grpc-metadata-content-type", b"application/grpc")
 # server stops.
 STOPPING = Refused(Status.UNAVAILABLE, "error reading from server: EOF")
 TOO_SLOW = Refused(Status.UNAVAILABLE, "too much is unsent to all clients, and this one lags most")
+_EVENTS = b'"events":['  # the last field of a WatchResponse
 
 InTurns = Callable[[Slices[None]], Awaitable[None]]
 """Runs long work in the turns of a call's client."""
 
-ToJSON = Callable[[Sequence[bytes]], Awaitable[bytes]]
-"""Converts the pieces of a call's response.  Raises EtcdError if it has a damaged row."""
+ToJSON = Callable[[bytes], Awaitable[bytes]]
+"""Converts a response of one call.  Raises EtcdError if it has a damaged row."""
 
 
 class GatewayStream(LocalStream):
@@ -74,7 +76,8 @@ class GatewayStream(LocalStream):
         super().__init__(context, requests)
         self._holder = holder
         self._backlog = Backlog(total, self._drop_messages) if holder is None else holder.backlog
-        self._in_progress: Sequence[bytes] = ()  # the message whose line is being made or sent
+        self._in_progress = 0  # bytes of the piece whose JSON is being made or sent
+        self._rest: deque[bytes] = deque()  # the further pieces of its message
         self._converting = trio.CancelScope()
 
     def accepts(self, size: int) -> bool:
@@ -93,26 +96,47 @@ class GatewayStream(LocalStream):
     def _count(self) -> None:
         if self._is_closed:
             return
-        account, held = self._backlog.streams, self._unsent + sum(map(len, self._in_progress))
+        account = self._backlog.streams
+        held = self._unsent + self._in_progress + sum(map(len, self._rest))
         if self._holder is not None:
             self._holder.hold(account, held)
         else:
             read, account.unsent = max(0, account.unsent - held), held
             self._backlog.report(read, trio.current_time)
 
-    async def next_line(self, convert: ToJSON) -> bytes | None:
-        """The next message as a line of JSON; None after the last.  Raises EtcdError."""
-        self._in_progress = ()
+    async def next_text(self, convert: ToJSON) -> bytes | None:
+        """The next message as a line of JSON; None after the last.  Raises EtcdError.
+
+        Of a watch's large response, which many watchers share, one piece is converted at a time.
+        The text ends with a comma if its line continues.
+        """
+        self._in_progress = 0
         self._count()
         with trio.CancelScope() as self._converting:
+            if self._rest:
+                return await self._next_events(convert)
             if pieces := await self._next_pieces():
-                self._in_progress = pieces
-                return b'{"result":%b}\n' % await convert(pieces)
+                self._in_progress = len(pieces[0])
+                self._rest += pieces[1:]
+                fields = await convert(pieces[0])
+                if len(pieces) == 1:
+                    return b'{"result":%b}\n' % fields
+                events = await self._next_events(convert)
+                return b'{"result":%b,%b%b' % (fields.removesuffix(b"}"), _EVENTS, events)
         return None
+
+    async def _next_events(self, convert: ToJSON) -> bytes:
+        """A piece is by itself a response that has only events."""
+        piece = self._rest.popleft()
+        self._in_progress, end = len(piece), b"," if self._rest else b"]}}\n"
+        text = (await convert(piece)).partition(_EVENTS)[2].removesuffix(b"]}") + end
+        if self._holder is not None:
+            self._backlog.expansion += max(0, len(text) - len(piece))
+        return text
 
     def close(self) -> None:
         super().close()
-        self._in_progress = ()
+        self._rest.clear()
         if self._holder is None:
             self._backlog.end()
         else:
@@ -193,21 +217,26 @@ class StreamedCall:
 
     async def _write_lines(self, sender: BodySender) -> bool:
         """Write the handler's messages; return whether there was any."""
-        begun = False
-        while True:
-            try:
-                line = await self._stream.next_line(self._convert)
-            except EtcdError as error:
-                self._stream.end(error)
-                return begun
-            if line is None:
-                return begun
-            self._method.counts.sent += 1
+        begun = is_within_line = False
+        while (text := await self._next_text()) is not None:
             if not begun:
                 await sender.begin(200, [JSON, GRPC])
                 begun = True
-            await sender.send(line)
-            del line  # the next one may be long in coming
+            is_within_line = text.endswith(b",")
+            if not is_within_line:
+                self._method.counts.sent += 1
+            await sender.send(text)
+            del text  # the next one may be long in coming
+        if is_within_line:
+            await sender.send(b"\n")  # an error follows
+        return begun
+
+    async def _next_text(self) -> bytes | None:
+        try:
+            return await self._stream.next_text(self._convert)
+        except EtcdError as error:
+            self._stream.end(error)
+            return None
 
 
 def _first_error(error: EtcdError) -> bytes:
@@ -233,7 +262,7 @@ class WaitingCall:
         with self._scope:
             try:
                 answer = await call_unary(self._method, self._context, self._request)
-                response = HTTPResponse(200, await self._convert([answer]), [JSON, GRPC])
+                response = HTTPResponse(200, await self._convert(answer), [JSON, GRPC])
             except EtcdError as error:
                 response = refusal(error)
         length = (b"content-length", b"%d" % len(response.body))

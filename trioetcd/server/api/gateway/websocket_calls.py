@@ -157,4 +157,4 @@ class LineSender:
         await trio.lowlevel.checkpoint()  # a WebSocket has no trailers
 
     async def send(self, piece: bytes) -> None:
-        await self._socket.send(piece)
+        await self._socket.send(piece, is_last=not piece.endswith(b","))  # see `next_text`
