@@ -39,6 +39,7 @@ from trioetcd.server.peer import catch_up
 from trioetcd.server.peer.protocol import STANDING, Introduction
 from trioetcd.testing.trace import TraceLog
 from trioetcd.wire.errors import EtcdError, OtherHistory, Status
+from trioetcd.wire.tls.factory import TLSSettings
 
 
 def test_the_directory_of_a_replica_that_has_left_starts_again():
@@ -383,7 +384,8 @@ def test_a_replica_is_not_forced_while_one_of_its_voters_runs(lost: str):
     run_scenario(play)
 
 
-def test_a_replica_is_not_forced_while_a_voter_that_only_its_join_urls_name_runs():
+@pytest.mark.parametrize("password", [None, "", "secret", "outdated"])
+def test_a_replica_is_not_forced_while_a_voter_that_only_its_join_urls_name_runs(password):
     async def play(cluster: Cluster) -> None:
         [replica], voters = await replicas(cluster, "r1"), cluster.voters
         await kill(replica)
@@ -391,6 +393,12 @@ def test_a_replica_is_not_forced_while_a_voter_that_only_its_join_urls_name_runs
         async with library(cluster, voters[0]) as client:
             await trio.sleep(6)
             await client.cluster.promote(later.node.member_id)
+            if password is not None:
+                await client.auth.add_user("root", "secret")
+                await client.auth.grant_role("root", "root")
+                await client.auth.enable()
+                login = {"join_user": password and "root", "join_password": password}
+                replica.settings = replace(replica.settings, **login)
         await trio.sleep(1)
         for voter in voters:
             await kill(voter)
@@ -399,6 +407,19 @@ def test_a_replica_is_not_forced_while_a_voter_that_only_its_join_urls_name_runs
         assert "next to the running voters http://r2:2379," in await outcome(replica)
 
     run_scenario(play)
+
+
+def test_a_replica_is_not_forced_if_its_join_urls_cannot_be_asked(tmp_path):
+    async def play(cluster: Cluster) -> None:
+        [voter], [replica] = cluster.voters, await replicas(cluster, "r1")
+        await kill(voter)
+        await kill(replica)
+        missing = TLSSettings(cert_file=f"{tmp_path}/cert.pem", key_file=f"{tmp_path}/key.pem")
+        join = {"join": ("https://m1:2379",), "join_tls": missing}
+        replica.settings = replace(replica.settings, force_new_cluster=True, **join)
+        assert "cannot use --join" in await outcome(replica)
+
+    run_scenario(play, members=1)
 
 
 def test_a_force_that_is_left_in_the_settings_of_a_former_replica_removes_no_running_voter():

@@ -186,7 +186,11 @@ async def require_voters_down(
     founders = [Member(0, tuple(urls), name=name) for name, urls in settings.founders.items()]
     reports = await ask_reports(*dialing, doubt.voters + founders, doubt.cluster_id, timeout)
     known = {one.name or f"{one.id:x}" for one, report in reports.items() if not report.error}
-    if running := known or await running_at_join(settings, seams, doubt.cluster_id, timeout):
+    try:
+        running = known or await running_at_join(settings, seams, doubt.cluster_id, timeout)
+    except CannotJoin as error:
+        raise StartError(str(error)) from error
+    if running:
         raise StartError(
             "--force-new-cluster would begin a second cluster next to the running voters "
             f"{', '.join(sorted(running))}, which may have later writes: start this member without "

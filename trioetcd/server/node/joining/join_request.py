@@ -8,7 +8,7 @@ The only change of the voters is the removal of one that is down.  `join.py` has
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 
 import trio
@@ -119,8 +119,7 @@ async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> No
         raise CannotJoin(f"cannot measure the free disk space: {error}") from error
     if data is None or wal is None:
         return
-    request = etcdserverpb.StatusRequest()
-    status = await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
+    status = await _status(client)
     size, keeps_copy = status.dbSizeInUse, settings.reserve_defrag_space
     if lack := lack_of_room_to_join(
         data, wal, size, has_log=has_log(settings, disk), keeps_copy=keeps_copy
@@ -134,22 +133,29 @@ async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> No
 async def running_at_join(
     settings: NodeSettings, seams: Seams, cluster_id: int, seconds: float
 ) -> set[str]:
-    """The URLs of `--join` that lead to a voter of this cluster, or to a member with a leader."""
+    """The URLs of `--join` at which this cluster may run.  Raises CannotJoin if one is unusable."""
     running: set[str] = set()
-
-    async def ask(url: str) -> None:
-        request = etcdserverpb.StatusRequest()
-        with suppress(EtcdError, CannotJoin):
-            async with open_join_client(replace(settings, join=(url,)), seams) as client:
-                status = await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
-            if status.header.cluster_id == cluster_id and (status.leader or not status.isLearner):
+    for url in settings.join:
+        # A login would wait for a quorum, which a running voter may lack.
+        anonymous = replace(settings, join=(url,), join_user="", join_password="")
+        async with open_join_client(anonymous, seams) as client:
+            if await _may_run(client.with_timeout(seconds), cluster_id):
                 running.add(url)
-
-    with trio.move_on_after(seconds):
-        async with trio.open_nursery() as nursery:
-            for url in settings.join:
-                nursery.start_soon(ask, url)
     return running
+
+
+async def _may_run(client: Client, cluster_id: int) -> bool:
+    """Whether a voter of this cluster responds, or a member that has a leader."""
+    try:
+        status = await _status(client)
+    except EtcdError as error:
+        return isinstance(error, _NOT_ROOT)  # a member runs, and does not say in which cluster
+    return status.header.cluster_id == cluster_id and bool(status.leader or not status.isLearner)
+
+
+async def _status(client: Client) -> etcdserverpb.StatusResponse:
+    request = etcdserverpb.StatusRequest()
+    return await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
 
 
 def raise_if_not_root(error: EtcdError) -> None:
