@@ -7,8 +7,8 @@ import json
 
 import pytest
 
+from tests.cli.ctl.doctor.test_diagnosis import GOOD, cluster, member
 from tests.cli.ctl.terminal import Terminal, open_terminal
-from tests.cli.ctl.test_diagnosis import GOOD, cluster, member
 from tests.interop.processes import running
 from trioetcd.cli.ctl.doctor.findings import Severity
 from trioetcd.cli.ctl.doctor.migrate import has_v2_keys, obstacles, order

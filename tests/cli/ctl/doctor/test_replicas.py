@@ -9,8 +9,8 @@ from dataclasses import replace
 import pytest
 import trio
 
+from tests.cli.ctl.doctor.test_diagnosis import GOOD, NOW, cluster, member, said_of
 from tests.cli.ctl.terminal import URL, Terminal
-from tests.cli.ctl.test_diagnosis import GOOD, NOW, cluster, member, said_of
 from trioetcd import NodeSettings, open_node
 from trioetcd.cli.ctl.doctor.diagnosis import diagnose
 from trioetcd.cli.ctl.doctor.findings import Severity, grouped
