@@ -1,4 +1,4 @@
-"""Backup archives of release 0.3.0 restore, and the releases continue each other's histories."""
+"""Backup archives of earlier releases restore, and the releases continue each other's histories."""
 
 from __future__ import annotations
 
@@ -13,17 +13,15 @@ import pytest
 
 from tests.interop.processes import Server, clean_environment, running, serve_command
 from tests.interop.snapshots import PEER_URL, fill, restored, state_of
-from tests.promises.test_releases import PATIENCE, unpack
+from tests.promises.test_releases import PATIENCE, RELEASES, unpack
 
 pytestmark = pytest.mark.realtime
 
-RELEASE = "5515ef75"
 
-
-@pytest.fixture(scope="module")
-def earlier(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The kind of a member of 0.3.0."""
-    return f"trioetcd:{unpack(RELEASE, tmp_path_factory.mktemp(RELEASE))}"
+@pytest.fixture(scope="module", params=RELEASES[2:])
+def earlier(request, tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The kind of a member of each release that writes archives."""
+    return f"trioetcd:{unpack(request.param, tmp_path_factory.mktemp(request.param))}"
 
 
 @pytest.fixture
@@ -66,7 +64,7 @@ def revision_of(kind: str, archive: Path, *flags: str) -> int:
     return int(backup(kind, "restore", archive, f"--output={output}", *flags).split()[2])
 
 
-def test_an_archive_of_the_last_release_restores_whole(server: Server, tmp_path: Path):
+def test_an_archive_of_an_earlier_release_restores_whole(server: Server, tmp_path: Path):
     archive = tmp_path / "archive"
     fill(server)
     when, revision = mark(server, archive)

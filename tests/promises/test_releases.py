@@ -18,13 +18,14 @@ from tests.free_port import free_port
 from tests.interop.processes import ROOT, running
 from tests.interop.snapshots import PEER_URL, fill, restored, save, state_of
 from tests.interop.test_join import join_and_replace
+from tests.prerequisites import missing, require_program
 from tests.system.cluster import Cluster, Member, cluster_of, until
 from tests.system.load import load_on
 from trioetcd import open_client
 from trioetcd.client import Client
 from trioetcd.wire.errors import EtcdError
 
-RELEASES = ("61845ce", "b1729a42", "5515ef75")  # commits; their format versions are 1, 2 and 3
+RELEASES = ("61845ce", "b1729a42", "5515ef75", "dc8c2036")  # commits with formats 1, 2, 3 and 4
 PATIENCE = 60.0
 OPERATIONS = 60  # that must succeed in each state of a mixed cluster
 LONG = "n" * 600
@@ -45,13 +46,12 @@ def first_release(sources: dict[str, Path]) -> str:
 
 def unpack(commit: str, source: Path) -> Path:
     archive = subprocess.run(
-        ["git", "archive", commit, "actors", "trioetcd", "wire"], cwd=ROOT, capture_output=True
+        [require_program("git"), "archive", commit, "actors", "trioetcd", "wire"],
+        cwd=ROOT,
+        capture_output=True,
     )
     if archive.returncode:
-        pytest.fail(
-            f"commit {commit} is not in this repository; fetch its whole history: "
-            + archive.stderr.decode()
-        )
+        missing(f"commit {commit}; fetch the whole history: {archive.stderr.decode()}")
     subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
     compileall.compile_dir(source, quiet=1)  # once, instead of in each of many processes
     return source
@@ -133,8 +133,8 @@ async def test_a_rolling_upgrade_and_the_way_back_lose_nothing(release, sources,
             assert "Traceback" not in member.log
 
 
-async def test_a_lost_log_is_healed_by_this_release_and_opened_by_the_last(sources, tmp_path: Path):
-    earlier = f"trioetcd:{sources[RELEASES[-1]]}"
+async def test_a_lost_log_is_healed_by_this_release_and_opened_by_0_3(sources, tmp_path: Path):
+    earlier = f"trioetcd:{sources['5515ef75']}"
     async with cluster_of(earlier, tmp_path) as cluster:
         lost, new, old = cluster.members.values()
         async with client_of(old) as client:
@@ -241,14 +241,15 @@ def test_members_join_a_cluster_of_an_earlier_release(release: str, sources, tmp
     join_and_replace(f"trioetcd:{sources[release]}", tmp_path)
 
 
-def test_the_last_release_replays_a_forced_new_cluster(sources, tmp_path: Path):
+@pytest.mark.parametrize("release", RELEASES[2:])
+def test_earlier_releases_replay_a_forced_new_cluster(release: str, sources, tmp_path: Path):
     with running("trioetcd", tmp_path, peer_url=PEER_URL) as server:
         server.etcdctl("put", "before", "1")
         server.etcdctl("member", "add", "lost", f"--peer-urls=http://127.0.0.1:{free_port()}")
         server.flags = ["--force-new-cluster"]
         server.restart()
         server.etcdctl("put", "after", "2")
-        server.kind, server.flags = f"trioetcd:{sources[RELEASES[-1]]}", []
+        server.kind, server.flags = f"trioetcd:{sources[release]}", []
         server.restart()
         assert server.etcdctl("get", "--prefix", "").stdout.split() == ["after", "2", "before", "1"]
         assert len(server.etcdctl("member", "list").stdout.splitlines()) == 1
