@@ -65,15 +65,15 @@ def started(members: Sequence[Server]) -> Iterator[Sequence[Server]]:
             member.kill()
 
 
-def until_one_leads(members: Sequence[Server], *flags: str) -> Server:
+def until_one_leads(members: Sequence[Server], *flags: str, version: str = "3.4") -> Server:
     """The leader, once all of these take it for that, and it is one of them.
 
-    `flags` are etcdctl's: who asks.
+    `flags` and `version` are etcdctl's.
     """
     deadline = time.monotonic() + READY_SECONDS
     while True:
         shown = [
-            member.etcdctl(*flags, "endpoint", "status", "-w", "json", check=False)
+            member.etcdctl(*flags, "endpoint", "status", "-w", "json", version=version, check=False)
             for member in members
         ]
         if all(done.returncode == 0 for done in shown):

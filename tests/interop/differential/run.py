@@ -73,16 +73,22 @@ class Diverged(Exception):
 
 @contextmanager
 def servers(
-    directory: Path, kind: str, flags: Sequence[str] = (), ours: str = OURS
+    directory: Path,
+    kind: str,
+    flags: Sequence[str] = (),
+    ours: str = OURS,
+    *,
+    with_backported: bool = True,
 ) -> Iterator[dict[str, str]]:
     """Run an etcd of this kind, and trioetcd as the kind `ours`; yield their addresses.
 
-    All servers have the same member and cluster ids.
+    All servers have the same member and cluster ids.  Only `People` depends on BACKPORTED.
     """
     release = kind.removeprefix("etcd-")
     kinds = {OURS: ours, REFERENCE: kind}
     if is_below(release, "3.6.0"):
-        kinds[BACKPORTED] = BACKPORTED
+        if with_backported:
+            kinds[BACKPORTED] = BACKPORTED
         release = ETCD_VERSION  # below 3.6 it would act as etcd's followers do, not as its leader
     addresses = {}
     with ExitStack() as stack:
@@ -108,9 +114,10 @@ class Differential:
         self.gateways = {kind: Gateway(address) for kind, address in addresses.items()}
         self.traffic = Traffic(self.rng, self.world)
         self.invalid = Invalid(self.rng, self.world, self.traffic)
-        self.is_old = BACKPORTED in addresses
         status = self.clients[REFERENCE].call("etcdserverpb.Maintenance/Status", b"")
-        self.is_3_7 = not is_below(pb.StatusResponse.FromString(status.body).version, "3.7.0")
+        release = pb.StatusResponse.FromString(status.body).version
+        self.is_old = is_below(release, "3.6.0")
+        self.is_3_7 = not is_below(release, "3.7.0")
         self._judge = Judge(self.history, self.report.follows_newer, self.is_old)
         self._record = self._watch_everything()
         self._recorded = 0
@@ -129,7 +136,7 @@ class Differential:
             client.close()
 
     def new_stream(self) -> WatchStream:
-        return WatchStream(self.clients, self.report, self.world, self.history)
+        return WatchStream(self.clients, self.report, self.world, self.history, self.is_old)
 
     def _watch_everything(self) -> Conversation:
         conversation = self.clients[REFERENCE].converse("etcdserverpb.Watch/Watch")

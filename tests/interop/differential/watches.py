@@ -19,7 +19,6 @@ from tests.interop.differential.clients import ANSWER_SECONDS, Client, Conversat
 from tests.interop.differential.compare import Report
 from tests.interop.differential.history import History, Wanted
 from tests.interop.differential.rules import (
-    BACKPORTED,
     BATCHED,
     COMPACTED_PROGRESS,
     OURS,
@@ -150,9 +149,16 @@ class WatchStream:
     """The same stream to every server."""
 
     def __init__(
-        self, clients: dict[str, Client], report: Report, world: World, history: History
+        self,
+        clients: dict[str, Client],
+        report: Report,
+        world: World,
+        history: History,
+        is_old: bool,
     ) -> None:
+        """`is_old`: the reference is a release before 3.6."""
         self.report = report
+        self._is_old = is_old
         self._world = world
         self._history = history
         self._views = {kind: View(client.converse(METHOD)) for kind, client in clients.items()}
@@ -210,11 +216,10 @@ class WatchStream:
         request = pb.WatchRequest()
         request.progress_request.SetInParent()
         self._send(request)
-        is_old = BACKPORTED in self._views
         silent = set()
         if self.waits_for_future:
-            silent = {OURS} if is_old else {OURS, REFERENCE}
-        elif not is_old and None in self.watches.values():
+            silent = {OURS} if self._is_old else {OURS, REFERENCE}
+        elif not self._is_old and None in self.watches.values():
             silent = {REFERENCE}
         self._await(
             "progress",
@@ -222,7 +227,7 @@ class WatchStream:
             lambda kind, view: kind in silent or view.progressed > before[kind],
         )
         if len(silent) == 1:
-            self.report.follows_newer(SILENT_PROGRESS if is_old else COMPACTED_PROGRESS)
+            self.report.follows_newer(SILENT_PROGRESS if self._is_old else COMPACTED_PROGRESS)
             for kind, view in self._views.items():
                 if kind not in silent and view.progress:
                     view.progress.pop()
