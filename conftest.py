@@ -13,7 +13,7 @@ import pytest
 import trio
 from hypothesis import HealthCheck, settings
 
-pytest_plugins = ["pytester"]
+pytest_plugins = ["pytester", "tests.prerequisites", "tests.selection"]
 
 CPU_SECONDS = 240  # for one test, without the processes that it starts
 
@@ -65,54 +65,7 @@ def _take_interrupts() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-# Their files take up to minutes each.
-LONG = tuple(f"tests/{folder}/" for folder in ("docs", "interop", "promises", "sim", "system"))
-
-# These drive other programs (etcd, `trioetcd serve`, a browser) in real time.  Where only a few
-# tests of a file do, they carry the marker `realtime` themselves.
-REALTIME = (
-    "tests/actors/wal/test_interop.py",
-    "tests/blocking/test_gevent.py",
-    "tests/blocking/test_programs.py",
-    "tests/cli/ctl/ui/test_page.py",
-    "tests/cli/serve/test_main.py",
-    "tests/cli/serve/test_whole_life.py",
-    "tests/cli/util/test_in_place_move.py",
-    "tests/docs/test_manifests.py",
-    "tests/examples/test_programs.py",
-    "tests/interop/",
-    "tests/promises/test_releases.py",
-    "tests/system/",
-    "tests/wire/certificates/test_against_etcd.py",
-    "tests/wire/certificates/test_cluster.py",
-)
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark real-time tests, and run long files first, so that none is left for the end."""
-    items.sort(key=lambda item: not item.nodeid.startswith(LONG))
-    for item in items:
-        if item.nodeid.startswith(REALTIME):
-            item.add_marker(pytest.mark.realtime)
+def pytest_collection_finish() -> None:
     if hasattr(gc, "freeze"):  # or every full collection walks through all the collected tests
         gc.collect()
         gc.freeze()
-
-
-def pytest_terminal_summary(
-    terminalreporter: pytest.TerminalReporter, config: pytest.Config
-) -> None:
-    """List the failures for scripts/test.sh, which reruns only those marked `realtime`."""
-    if not hasattr(config, "cache"):
-        return
-    failures = [
-        report for kind in ("failed", "error") for report in terminalreporter.stats.get(kind, ())
-    ]
-    realtime = {
-        report.nodeid for report in failures if "realtime" in getattr(report, "keywords", ())
-    }
-    final = {report.nodeid for report in failures} - realtime
-    for name, tests in (("realtime", realtime), ("final", final)):
-        lines = "".join(f"{test}\n" for test in sorted(tests))
-        (config.cache.mkdir("reruns") / name).write_text(lines)

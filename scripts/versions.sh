@@ -36,8 +36,8 @@ else
     PYTHON=$(./scripts/cpython.sh "$which")
     resolution=highest
 fi
-TOOLS=(pytest pytest-trio pytest-timeout pytest-asyncio hypothesis anyio packaging grpcio
-    aetcd uvloop pydantic pydantic-settings)
+TOOLS=(pytest pytest-trio pytest-timeout pytest-xdist pytest-asyncio hypothesis anyio packaging grpcio
+    aetcd uvloop pydantic pydantic-settings fastapi uvicorn)
 
 home=$(mktemp -d)
 trap 'rm -rf "$home"' EXIT
@@ -51,4 +51,4 @@ python=$home/venv/bin/python
 "$python" -m uv pip install -q --python "$python" --no-deps --no-build-isolation -e .
 grep -v '^#' "$home/versions" | tr '\n' ' '
 echo
-"$python" -m pytest -q "$@"
+"$python" -m pytest -q -m "" -n 2 "$@"

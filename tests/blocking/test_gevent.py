@@ -9,6 +9,8 @@ import trio
 
 from trioetcd import TLSSettings, open_node
 
+pytestmark = pytest.mark.realtime
+
 PATCH = "from gevent import monkey; monkey.patch_all()\n"
 OPEN = """
 import sys, trioetcd

@@ -9,6 +9,8 @@ import pytest
 
 from trioetcd.testing import serve
 
+pytestmark = pytest.mark.realtime
+
 BEGIN = """
 import atexit, os, signal, sys, threading, time
 from trioetcd import blocking, errors

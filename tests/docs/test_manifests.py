@@ -25,6 +25,8 @@ from tests.interop.processes import clean_environment
 from tests.wire.ca_files import Authority
 from trioetcd.cli.main import main
 
+pytestmark = pytest.mark.realtime
+
 OPERATE = ROOT / "docs" / "operate"
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import subprocess
 from functools import partial
 from pathlib import Path
@@ -14,6 +13,7 @@ import trio
 import yaml
 
 from tests.architecture.source import ROOT
+from tests.prerequisites import require_program
 from tests.server.metrics.test_page import scrape
 from tests.server.peer.cluster import three_members
 from trioetcd.actors.apply.alarms import DISKS, NOSPACE
@@ -201,10 +201,9 @@ def promtool_test(inputs: dict[str, str], minutes: int, firing: dict[str, str]) 
     }
 
 
+@pytest.mark.slow
 def test_the_rules_fire_for_their_faults_only(tmp_path):
-    promtool = shutil.which("promtool")
-    if promtool is None:
-        pytest.skip("needs promtool, of Debian's package prometheus")
+    promtool = require_program("promtool")
     tests = {"rule_files": [str(ALERTS)], "tests": [promtool_test(*case) for case in CASES]}
     (tmp_path / "tests.yaml").write_text(yaml.safe_dump(tests), encoding="utf-8")
     subprocess.run([promtool, "check", "rules", ALERTS], check=True)

@@ -16,6 +16,7 @@ import pytest
 from tests.architecture.source import ROOT, sources
 from tests.docs.machines import OUTER, blocks
 from tests.docs.year import PROCEDURES, year
+from tests.prerequisites import missing, require_program
 from trioetcd.wire import errors
 
 OPERATE = ROOT / "docs" / "operate"
@@ -62,7 +63,7 @@ def test_every_seed_plays_every_procedure():
 @pytest.mark.realtime
 def test_the_commands_do_what_the_pages_say(pages: tuple[str, ...]):
     if not has_machines():
-        pytest.skip("needs root, namespaces and a bridge between them")
+        missing("root, namespaces and a bridge between them")
     done = subprocess.run(
         [sys.executable, "-m", "tests.docs.machines", *(str(OPERATE / page) for page in pages)],
         cwd=ROOT,
@@ -104,7 +105,7 @@ FATAL = (
 
 def test_every_fatal_message_is_explained():
     """Except those of `open_node`'s arguments, and those that only pass on another error."""
-    known, missing = messages(), []
+    known, unexplained = messages(), []
     for path in sources("actors", "trioetcd/server", "trioetcd/cli/serve"):
         text = (ROOT / path).read_text(encoding="utf-8")
         if str(path).endswith("embedded_node.py") or not re.search(f"raise ({FATAL})", text):
@@ -114,8 +115,8 @@ def test_every_fatal_message_is_explained():
                 parts = [one.value for one in ast.walk(node) if isinstance(one, ast.Constant)]
                 words = "".join(part for part in parts if isinstance(part, str))
                 if words.strip() and not any(message in words for message in known):
-                    missing.append(words)
-    assert missing == []
+                    unexplained.append(words)
+    assert unexplained == []
 
 
 def test_there_are_messages():
@@ -132,10 +133,9 @@ def test_the_message_is_one_of_ours(message: str):
     assert message in table or message in texts_of_the_source()
 
 
+@pytest.mark.slow
 def test_units_are_sound():
-    verify = shutil.which("systemd-analyze")
-    if verify is None:
-        pytest.skip("needs systemd-analyze")
+    verify = require_program("systemd-analyze")
     units = [*OPERATE.glob("*.service"), *OPERATE.glob("*.timer")]
     done = subprocess.run([verify, "verify", *units], stderr=subprocess.PIPE, text=True)
     faults = [line for line in done.stderr.splitlines() if "is not executable" not in line]

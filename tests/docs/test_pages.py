@@ -12,6 +12,7 @@ import pytest
 from tests import asyncio_in_trio
 from tests.architecture.source import ROOT
 from tests.docs.blocks import agrees, chapters
+from tests.prerequisites import missing, require_program
 
 
 def pages_in(folder: str) -> tuple[str, ...]:
@@ -32,6 +33,7 @@ NOT_RUN = [("docs/tutorial.md", "package index")]  # blocks that need another ma
 @cache
 def has_networks() -> bool:
     """Whether this machine lets programs have networks of their own."""
+    require_program("unshare")
     return subprocess.run([*OWN_NETWORK, "true"], capture_output=True).returncode == 0
 
 
@@ -39,7 +41,7 @@ def has_networks() -> bool:
 @pytest.mark.realtime
 def test_the_blocks_do_what_the_pages_say(group: str):
     if not has_networks():
-        pytest.skip("this machine allows no network namespaces")
+        missing("network namespaces")
     if any("trio_asyncio" in (ROOT / page).read_text() for page in GROUPS[group]):
         asyncio_in_trio.needed()
     command = [*OWN_NETWORK, sys.executable, "-m", "tests.docs.play", *GROUPS[group]]

@@ -22,6 +22,8 @@ from tests.free_port import free_port
 from tests.interop.etcd_process import etcd_process
 from trioetcd import NoAnswer, NodeSettings, blocking, open_client, open_node
 
+pytestmark = pytest.mark.realtime
+
 EXAMPLES = ROOT / "examples"
 SCREEN = 50  # lines
 SERVERS = ("trioetcd", "3.5")

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from tests.interop.etcd_process import program
 from tests.interop.processes import GO, Server, clean_environment, serve_command
+from tests.prerequisites import require_program
 
 CLIENT_URL, PEER_URL = "https://127.0.0.1:12379", "https://127.0.0.1:12380"
 FLAGS = (
@@ -60,7 +61,9 @@ def make_certificates(directory: Path) -> None:
         "x509 -req -days 2 -in etcd.csr -CA ca.pem -CAkey ca-key.pem -CAcreateserial"
         " -extfile etcd.cnf -out etcd.pem",
     ):
-        done = subprocess.run(["openssl", *command.split()], cwd=directory, capture_output=True)
+        done = subprocess.run(
+            [require_program("openssl"), *command.split()], cwd=directory, capture_output=True
+        )
         assert not done.returncode, done.stderr
 
 

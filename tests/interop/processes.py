@@ -5,7 +5,7 @@
         server.kill()
         server.start()
 
-A server is ready when its log says so: nothing sleeps, nothing polls.  A missing program fails.
+A server is ready when its log says so: nothing sleeps, nothing polls.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ BUSY = "address already in use"
 
 
 def serve_command(kind: str) -> list[str]:
-    """How to start a server of a kind; its flags follow.  Raises EtcdFailed if it is missing.
+    """How to start a server of a kind; its flags follow.
 
     `trioetcd:DIRECTORY` runs the source in that directory; `module:NAME` runs a module that
     wraps trioetcd's command line.

@@ -24,6 +24,7 @@ from tests.interop.etcd_process import program
 from tests.interop.processes import GO, Server, clean_environment, running
 from tests.interop.snapshots import KINDS, restored, restorers
 from tests.interop.snapshots import PEER_URL as SNAPSHOT_PEER_URL
+from tests.prerequisites import require_program
 
 PEER_URL = "http://127.0.0.1:22380"  # advertised alone, so that ids are the same
 ROOT, ALICE, BOB = "--user=root:rootpw", "--user=alice:alicepw", "--user=bob:bobpw"
@@ -290,7 +291,7 @@ def test_a_signed_token_of_either_server_is_good_at_the_other(
         f"req -x509 -newkey {made} -nodes -subj /CN=x -keyout private.pem -out unused.pem",
         "pkey -in private.pem -pubout -out public.pem",
     ):
-        words = ["openssl", *command.split(), *(curve if "req" in command else [])]
+        words = [require_program("openssl"), *command.split(), *(curve if "req" in command else [])]
         subprocess.run(words, cwd=tmp_path, capture_output=True, check=True)
     keys = f"pub-key={tmp_path}/public.pem,priv-key={tmp_path}/private.pem"
     flags = [*CHEAP, f"--auth-token=jwt,{keys},sign-method={method},ttl=10m"]

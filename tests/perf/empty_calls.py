@@ -18,6 +18,7 @@ from pathlib import Path
 
 import trio
 
+from tests.prerequisites import require_program
 from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.grpc.server.service import Registry, UnaryCall
 from trioetcd.wire.port.listener import Port, Protocols
@@ -62,7 +63,15 @@ async def serve_alone() -> None:
 
 def measure(port: int, body: Path, connections: int, streams: int, seconds: int) -> float:
     """Calls/s of one run."""
-    command = ["h2load", "-c", str(connections), "-m", str(streams), "-D", str(seconds)]
+    command = [
+        require_program("h2load"),
+        "-c",
+        str(connections),
+        "-m",
+        str(streams),
+        "-D",
+        str(seconds),
+    ]
     command += ["-d", str(body), "-H", "content-type: application/grpc", "-H", "te: trailers"]
     output = subprocess.run(
         [*command, f"http://127.0.0.1:{port}{PATH}"], capture_output=True, text=True, check=True

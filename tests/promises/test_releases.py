@@ -25,6 +25,8 @@ from trioetcd import open_client
 from trioetcd.client import Client
 from trioetcd.wire.errors import EtcdError
 
+pytestmark = pytest.mark.realtime
+
 RELEASES = ("61845ce", "b1729a42", "5515ef75", "dc8c2036")  # commits with formats 1, 2, 3 and 4
 PATIENCE = 60.0
 OPERATIONS = 60  # that must succeed in each state of a mixed cluster

@@ -1,20 +1,20 @@
 """A directory and a bucket keep the same contract."""
 
 import random
-import shutil
 
 import pytest
 import trio
 
 from tests.actors.backup.minio import minio
 from tests.actors.backup.s3_server import s3_server
+from tests.prerequisites import require_program
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backup.archive import open_archive
 from trioetcd.actors.backup.destination import FileMissing
 from trioetcd.cli.util.archive_points import PointRequest, keys_at
 
 
-@pytest.fixture(params=["directory", "bucket", "minio"])
+@pytest.fixture(params=["directory", "bucket", pytest.param("minio", marks=pytest.mark.realtime)])
 def url(request, tmp_path):
     if request.param == "directory":
         yield str(tmp_path / "new" / "archive")
@@ -24,7 +24,7 @@ def url(request, tmp_path):
         with s3_server() as server:
             yield f"{server.url}/some prefix/a+b/"
     else:
-        with minio(shutil.which("minio") or pytest.skip("needs minio"), tmp_path) as bucket:
+        with minio(require_program("minio"), tmp_path) as bucket:
             yield f"{bucket}/some prefix/a+b/"
 
 

@@ -22,6 +22,8 @@ from trioetcd.actors.wal.segments import SegmentScan
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.wire.pb import etcdserverpb
 
+pytestmark = pytest.mark.realtime
+
 START = SnapshotRecord(0, 0)
 KEYS = [f"key{n}" for n in range(12)]  # with --snapshot-count 5, some snapshots too
 

@@ -20,6 +20,8 @@ from tests.architecture.source import ROOT
 from tests.free_port import free_port
 from trioetcd.cli.main import main
 
+pytestmark = pytest.mark.realtime
+
 DEADLINE = 60  # seconds, for anything a test waits for
 
 

@@ -12,6 +12,8 @@ from tests.cli.serve.test_main import serving
 from tests.free_port import free_port
 from trioetcd.cli.main import main
 
+pytestmark = pytest.mark.realtime
+
 KEYS = 500
 
 

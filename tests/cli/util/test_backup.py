@@ -15,6 +15,7 @@ import pytest
 import trio
 
 from tests.actors.backup.world import World
+from tests.interop.etcd_process import program
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backup import actor, retention
 from trioetcd.actors.backup.layout import SNAPSHOT
@@ -139,7 +140,7 @@ async def test_without_a_bump_a_restored_member_has_the_hash_of_the_original(
 
 
 def test_etcd_restores_the_output_and_the_snapshots_of_an_archive(world, restore, tmp_path):
-    etcdctl = shutil.which("etcdctl") or pytest.skip("needs etcdctl")
+    etcdctl = program("3.4", "etcdctl")
     assert restore("--revision=5") == 5
     for number, path in enumerate([tmp_path / "out.db", *world.directory.glob("*/*.db")]):
         command = [etcdctl, "snapshot", "restore", path, f"--data-dir={tmp_path}/go{number}"]

@@ -10,6 +10,7 @@ import pytest
 
 from tests.free_port import free_port
 from tests.interop.processes import GO, running
+from tests.prerequisites import require_program
 from tests.wire.certificates import forge
 from trioetcd import TLSSettings, open_client
 
@@ -30,7 +31,11 @@ def certs(run, tmp_path):
 
 def openssl(*words: object) -> str:
     done = subprocess.run(
-        ["openssl", *map(str, words)], capture_output=True, text=True, timeout=30, check=True
+        [require_program("openssl"), *map(str, words)],
+        capture_output=True,
+        text=True,
+        timeout=30,
+        check=True,
     )
     return done.stdout
 

@@ -27,6 +27,8 @@ from trioetcd.server.node.storage.recovery import StartError, has_log
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import membershippb
 
+pytestmark = pytest.mark.realtime
+
 # The database stays as it was at the start, so that a killed member has all in its log only.
 ROOT = "--user=root:secret"
 NEVER_COMMITTED = ["--backend-batch-interval=1h", "--backend-batch-limit=1000000"]

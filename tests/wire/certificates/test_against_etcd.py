@@ -13,6 +13,8 @@ from tests.wire.certificates.cases import CASES
 from tests.wire.certificates.generator import generate
 from tests.wire.certificates.verdicts import RELEASES, Verdict, verdicts_of
 
+pytestmark = pytest.mark.realtime
+
 SEEDS = range(100)
 # The output of `scripts/soak/certificates.py --count 100 --record etcd-3.6.14`.
 ETCD_36 = """

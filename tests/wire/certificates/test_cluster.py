@@ -6,7 +6,10 @@ import json
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
+from tests.prerequisites import require_program
 from tests.wire.certificates.forge import (
     BOTH,
     DATA_ENCIPHERMENT,
@@ -18,6 +21,8 @@ from tests.wire.certificates.forge import (
     names,
     write_certificates,
 )
+
+pytestmark = pytest.mark.realtime
 
 
 def test_members_clients_and_the_gateway_accept_them(tmp_path: Path):
@@ -54,7 +59,8 @@ def test_members_clients_and_the_gateway_accept_them(tmp_path: Path):
                 assert member.etcdctl("get", "a", version=version).stdout == f"a\n{version}\n"
         found = subprocess.run(
             [
-                *("curl", "--silent", "--show-error", "--data", '{"key": "YQ=="}'),
+                require_program("curl"),
+                *("--silent", "--show-error", "--data", '{"key": "YQ=="}'),
                 "--insecure",  # OpenSSL does not know the authority again
                 *("--cert", tmp_path / "etcd.pem", "--key", tmp_path / "etcd-key.pem"),
                 f"https://{leader.address}/v3/kv/range",

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import serialization
 
+from tests.prerequisites import require_program
 from tests.wire.ca_files import Authority
 from tests.wire.certificates.forge import authority, key_pem
 from trioetcd.actors.auth.jwt_tokens import JWTTokens
@@ -106,7 +107,15 @@ def test_one_file_may_hold_all(settings: TLSSettings, tmp_path: Path, key_first:
 
 def test_what_openssl_adds_to_a_certificate_does_not_matter(settings: TLSSettings):
     path = Path(settings.trusted_ca_file)
-    words = ["openssl", "x509", "-in", str(path), "-trustout", "-addtrust", "clientAuth"]
+    words = [
+        require_program("openssl"),
+        "x509",
+        "-in",
+        str(path),
+        "-trustout",
+        "-addtrust",
+        "clientAuth",
+    ]
     done = subprocess.run(words, check=True, capture_output=True, timeout=30)
     assert b"BEGIN TRUSTED CERTIFICATE" in done.stdout
     before = certificates_in(path.read_bytes())

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -11,13 +10,14 @@ from pathlib import Path
 import pytest
 import trio
 
+from tests.prerequisites import require_program
 from tests.wire.ca_files import Authority
 from trioetcd.wire.net.streams import end_and_drain
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ServerTLS, TLSSettings
 from trioetcd.wire.tls.stream import TLSStream
 
-pytestmark = pytest.mark.skipif(shutil.which("openssl") is None, reason="needs openssl")
+pytestmark = pytest.mark.slow
 
 SECONDS = 20  # for all that is said
 
@@ -51,7 +51,7 @@ async def conversation(directory: Path, *flags: str) -> AsyncIterator[tuple[Clie
     tls = ServerTLS(TLSSettings(cert_file=pair.cert_file, key_file=pair.key_file), NullLog())
     [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
     port = listener.socket.getsockname()[1]
-    command = ["openssl", "s_client", "-connect", f"127.0.0.1:{port}", *flags]
+    command = [require_program("openssl"), "s_client", "-connect", f"127.0.0.1:{port}", *flags]
     with trio.fail_after(SECONDS):
         async with trio.open_nursery() as nursery, listener:
             process = await trio.lowlevel.open_process(

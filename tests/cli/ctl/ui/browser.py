@@ -26,6 +26,8 @@ from typing import Any
 
 import trio
 
+from tests.prerequisites import missing
+
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome")
 WAIT_SECONDS = 30.0  # for what a page is to show
 FLAGS = (
@@ -204,8 +206,7 @@ class BrowserProcess:
 
     def __init__(self, home: Path) -> None:
         """Its profile is in `home`."""
-        name = program()
-        assert name is not None, "there is no Chromium; scripts/test.sh installs it"
+        name = program() or missing("Chromium")
         # The browser has them at 3 and 4, where ours must not be.
         to_browser, from_browser = _pipe_above(10), _pipe_above(10)
         self.numbers = count(1)  # of commands

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -11,7 +10,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.cli.ctl.ui.browser import BrowserProcess, Page, connected, program
+from tests.cli.ctl.ui.browser import BrowserProcess, Page, connected
 from tests.interop.processes import Server, clean_environment
 from tests.interop.trio_of_servers import NAMES, Trio, started, until_one_leads
 from trioetcd import Client, open_client
@@ -21,7 +20,7 @@ LARGEST = "--max-request-bytes=20000000"
 LARGE = b"0123456789 and so on\n" * 500_000  # 10 MB
 MARKUP = "<img src=x onerror=alert(1)>"
 pytestmark = [
-    pytest.mark.skipif(program() is None and "CI" not in os.environ, reason="there is no Chromium"),
+    pytest.mark.realtime,
     pytest.mark.timeout(600),
 ]
 

@@ -14,6 +14,7 @@ import grpc
 import pytest
 import trio
 
+from tests.prerequisites import require_program
 from tests.wire.single_connection import new_lifecycle, serve_alone
 from trioetcd.wire.errors import FutureRevision
 from trioetcd.wire.grpc.server.service import Registry, ServerStream, UnaryCall
@@ -311,7 +312,17 @@ async def test_h2load_loses_no_call(registry, tmp_path: Path):
     body.write_bytes(b"\0\0\0\0\x03abc")
     async with serving(registry) as address:
         with trio.fail_after(60):
-            command = ["h2load", "-n", "20000", "-c", "10", "-m", "50", "-d", str(body)]
+            command = [
+                require_program("h2load"),
+                "-n",
+                "20000",
+                "-c",
+                "10",
+                "-m",
+                "50",
+                "-d",
+                str(body),
+            ]
             command += ["-H", "content-type: application/grpc", "-H", "te: trailers"]
             command.append(f"http://{address}/test.Echo/Batch")
             done = await trio.run_process(command, capture_stdout=True)

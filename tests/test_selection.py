@@ -1,0 +1,61 @@
+"""Each test is in exactly one of the two sets, and none drops out of CI."""
+
+import pytest
+
+from tests import prerequisites, selection
+
+SUITE = """
+import pytest
+
+def test_quick(): assert "quick" not in FAILING
+@pytest.mark.slow
+def test_slow(): assert "slow" not in FAILING
+@pytest.mark.realtime
+def test_realtime(): assert "realtime" not in FAILING
+"""
+
+
+@pytest.fixture
+def run(pytester, monkeypatch):
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    pytester.makeini("[pytest]\nmarkers =\n slow\n realtime")
+
+    def run(source, *arguments):
+        pytester.makepyfile(source)
+        return pytester.runpytest_inprocess(*arguments, plugins=[selection, prerequisites])
+
+    return run
+
+
+@pytest.mark.parametrize(("markers", "passed"), [("not slow", 1), ("slow", 2), ("", 3)])
+def test_markers_select_the_sets_and_the_summary_counts_the_rest(run, markers, passed):
+    result = run(f"{SUITE}FAILING = ''", "-m", markers)
+    result.assert_outcomes(passed=passed)
+    assert ("left out: 2 slow tests" in result.stdout.str()) == (markers == "not slow")
+
+
+@pytest.mark.parametrize(
+    ("failing", "status"),
+    [("", 0), ("realtime", selection.ONLY_REALTIME_FAILED), ("slow", 1), ("quick realtime", 1)],
+)
+def test_only_failures_of_realtime_tests_allow_a_rerun(run, failing, status):
+    assert run(f"{SUITE}FAILING = {failing!r}", "--report-realtime-failures").ret == status
+
+
+@pytest.mark.parametrize(("ci", "outcome"), [("", "skipped"), ("true", "failed")])
+def test_a_missing_program_skips_a_test_except_in_ci(run, monkeypatch, ci, outcome):
+    monkeypatch.setenv("CI", ci)
+    source = """
+        import trio
+        from tests.prerequisites import require_program
+
+        async def in_nursery():
+            async with trio.open_nursery():
+                require_program("no-such-program")
+
+        def test_directly(): require_program("no-such-program")
+        def test_in_nursery(): trio.run(in_nursery)
+    """
+    result = run(source, "-ra")
+    result.assert_outcomes(**{outcome: 2})
+    assert "needs the program no-such-program" in result.stdout.str()
