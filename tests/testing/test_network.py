@@ -240,3 +240,36 @@ async def test_calming_makes_every_way_usual_again(autojump_clock):
         network.calm()
         assert network.is_open("a", "c")
         assert network.route("a", "b").loss == 0.0
+
+
+async def test_a_link_can_be_dialed_in_one_direction_only(autojump_clock):
+    async with running() as network:
+        await network.host("client").listen(Address("client", 1))
+        network.block_dialing("server", "client")
+        near, far = await connected(network)
+        await far.send_all(b"x")
+        assert await near.receive_some() == b"x"
+        with pytest.raises(NetworkError, match="i/o timeout"):
+            await network.host("server").connect(Address("client", 1))
+        network.allow_dialing("server", "client")
+        await network.host("server").connect(Address("client", 1))
+        assert network.counters.connections == 2
+
+
+async def test_slow_dns_delays_a_connection(autojump_clock):
+    async with running() as network:
+        network.dns.delays["client"] = 5.0
+        await connected(network)
+        assert 5 < trio.current_time() < 5.1
+
+
+async def test_stale_dns_leads_to_an_address_that_does_not_respond(autojump_clock):
+    async with running() as network:
+        await network.host("server").listen(PORT)
+        network.dns.move("server", stale_for=["client"])
+        await network.host("other").connect(PORT)
+        with pytest.raises(NetworkError, match="i/o timeout"):
+            await network.host("client").connect(PORT)
+        network.dns.refresh("client", "server")
+        await network.host("client").connect(PORT)
+        assert (network.counters.connections, network.dns.stale_answers) == (2, 1)

@@ -13,13 +13,14 @@ from __future__ import annotations
 import errno
 import heapq
 import random
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from itertools import count
 
 import trio
 
+from trioetcd.testing.dns import SimulatedDNS
 from trioetcd.testing.stream import Pipe, Segment, SimulatedStream
 from trioetcd.wire.net.network import Address, NetworkError
 
@@ -51,6 +52,7 @@ class Counters:
     bytes: int = 0
     lost: int = 0
     held: int = 0  # segments that met a cut
+    blocked_dials: int = 0
 
 
 class SimulatedNetwork:
@@ -60,9 +62,12 @@ class SimulatedNetwork:
         """`split` is the chance that what is sent at once arrives in two pieces."""
         self.rng = rng
         self.counters = Counters()
+        self.packets: Counter[tuple[str, str]] = Counter()  # sent, by source and target
+        self.dns = SimulatedDNS()
         self.usual = Route()  # the conditions of a route that was never changed
         self._split = split
         self._routes: dict[tuple[str, str], Route] = {}
+        self._undialable: set[tuple[str, str]] = set()  # sources and targets
         self._down: set[str] = set()
         self._listeners: dict[tuple[str, int], SimulatedListener] = {}
         self._pipes: dict[Pipe, None] = {}  # of living connections, oldest first
@@ -98,15 +103,38 @@ class SimulatedNetwork:
                     if not one_way:
                         self.route(target, source).is_cut = True
 
-    def heal(self) -> None:
-        """Undo all cuts; what they kept back is sent again."""
-        for route in self._routes.values():
-            route.is_cut = False
+    def block_dialing(self, source: str, target: str) -> None:
+        """Drop new connections from source to target, as a firewall does; open ones continue."""
+        self._undialable.add((source, target))
+
+    def allow_dialing(self, source: str, target: str) -> None:
+        self._undialable.discard((source, target))
+        self._reopen()
+
+    def can_dial(self, source: str, target: str) -> bool:
+        return (source, target) not in self._undialable
+
+    def disconnect(self, one: str, other: str) -> None:
+        """Break all connections between two hosts, at both ends."""
+        for pipe in list(self._pipes):
+            if (pipe.source, pipe.target) == (one, other):
+                pipe.give_up()
+
+    def heal(self, routes: Iterable[tuple[str, str]] | None = None) -> None:
+        """Undo the cuts of these routes, or of all; what they kept back is sent again."""
+        for source, target in self._routes if routes is None else routes:
+            self.route(source, target).is_cut = False
         self._reopen()
 
     def calm(self) -> None:
-        """Undo all cuts and slow routes; what is in flight arrives within `RETRY_SECONDS`."""
+        """Undo all faults of the network and of DNS."""
         self._routes.clear()
+        self._undialable.clear()
+        self.dns.calm()
+        self.flush()
+
+    def flush(self) -> None:
+        """Let everything that is in flight arrive within `RETRY_SECONDS`."""
         soon = trio.current_time() + RETRY_SECONDS
         self._arrivals = [(min(time, soon), number, pipe) for time, number, pipe in self._arrivals]
         heapq.heapify(self._arrivals)
@@ -166,6 +194,7 @@ class SimulatedNetwork:
 
     def _send(self, pipe: Pipe, segment: Segment) -> None:
         self.counters.segments += 1
+        self.packets[pipe.source, pipe.target] += 1
         pipe.under_way.append(segment)
         self._schedule(pipe, len(segment.data))
 
@@ -191,13 +220,21 @@ class SimulatedNetwork:
         task_status.started()
         while True:
             self._departed = trio.Event()
-            deadline = self._arrivals[0][0] if self._arrivals else float("inf")
-            with trio.move_on_at(deadline):
+            with trio.move_on_at(self.next_arrival):
                 await self._departed.wait()
-            now = trio.current_time()
-            while self._arrivals and self._arrivals[0][0] <= now:
-                _, _, pipe = heapq.heappop(self._arrivals)
-                self._arrive(pipe)
+            self.deliver()
+
+    @property
+    def next_arrival(self) -> float:
+        """The time at which `deliver` has something to do."""
+        return self._arrivals[0][0] if self._arrivals else float("inf")
+
+    def deliver(self) -> None:
+        """Deliver the segments that are due."""
+        now = trio.current_time()
+        while self._arrivals and self._arrivals[0][0] <= now:
+            _, _, pipe = heapq.heappop(self._arrivals)
+            self._arrive(pipe)
 
     def _arrive(self, pipe: Pipe) -> None:
         """Deliver the next segment of a pipe, or keep it back at a cut."""
@@ -217,6 +254,16 @@ class SimulatedNetwork:
         self._pipes.pop(pipe, None)
 
     # -- Connections
+
+    async def dial(self, source: str, address: str) -> str:
+        """Wait until a SYN reaches the host with this address, and return the name of the host."""
+        target = self.dns.host_at(address)
+        while target is None or not self.can_dial(source, target):
+            self.counters.blocked_dials += target is not None
+            await self._opened.wait()
+        self.packets[source, target] += 1
+        await self.travel(source, target)
+        return target
 
     async def travel(self, source: str, target: str) -> None:
         """Wait as long as one packet takes that is repeated until it arrives."""
@@ -268,9 +315,10 @@ class Host:
 
     async def connect(self, address: Address) -> trio.abc.Stream:
         network = self._network
-        target = self.name if address.host in OWN_NAMES else address.host
+        name = self.name if address.host in OWN_NAMES else address.host
+        found = await network.dns.look_up(self.name, name)
         with trio.move_on_after(CONNECT_SECONDS):
-            await network.travel(self.name, target)
+            target = await network.dial(self.name, found)
             listener = network.listener(target, address.port)
             if listener is None or listener.is_full:
                 await network.travel(target, self.name)
