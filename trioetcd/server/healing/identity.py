@@ -6,7 +6,10 @@ The log and the other members can replace all of it, so a damaged file counts as
 from __future__ import annotations
 
 import json
-from contextlib import suppress
+import os.path
+from collections.abc import Callable
+from contextlib import closing, suppress
+from copy import deepcopy
 from dataclasses import dataclass, field
 
 import google_crc32c
@@ -15,8 +18,12 @@ import trio
 from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.kernel import Worker
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.actors.wal.disk import Disk, read_file, write_file
+from trioetcd.actors.wal.disk import Disk, DiskFull, read_file, write_file
+from trioetcd.actors.wal.segments import SECTOR_BYTES
+from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.support.log import Log
+
+_JSON_BYTES = SECTOR_BYTES - len("\n01234567\n")
 
 
 @dataclass
@@ -30,7 +37,7 @@ class Identity:
     formats: dict[NodeID, int] = field(default_factory=dict)  # see `Formats.last_known`
 
     def encode(self) -> bytes:
-        """A line of JSON, and a line with its CRC-32C."""
+        """A line of JSON and a line with its CRC-32C, padded to fill at least one sector."""
         fields = {
             "member": self.member_id,
             "cluster": self.cluster_id,
@@ -39,7 +46,7 @@ class Identity:
             "snapshot_request": self.snapshot_request,
             "formats": sorted(self.formats.items()),
         }
-        text = json.dumps(fields).encode()
+        text = json.dumps(fields, separators=(",", ":")).encode().ljust(_JSON_BYTES)
         return b"%b\n%08x\n" % (text, google_crc32c.value(text))
 
 
@@ -61,6 +68,23 @@ def write_identity(disk: Disk, path: str, encoded: bytes) -> None:
     write_file(disk, path, f"{path}.tmp", [encoded])
 
 
+def store_identity(disk: Disk, path: str, encoded: bytes) -> None:
+    """Like `write_identity`, but also on a disk that has no space for a new file.
+
+    Overwriting a single sector is atomic, too, and needs no space on most file systems.
+    """
+    try:
+        write_identity(disk, path, encoded)
+    except DiskFull:
+        is_intact = read_identity(disk, path) is not None
+        if not (is_intact and len(read_file(disk, path)) == len(encoded) == SECTOR_BYTES):
+            raise
+        with closing(disk.append(path, 0)) as file:
+            file.write(encoded)
+            file.datasync()
+        disk.sync_directory(os.path.dirname(path))  # the failed attempt may have got to its rename
+
+
 class IdentityFile:
     """The identity of a running member."""
 
@@ -71,19 +95,40 @@ class IdentityFile:
         self._path = path
         self._worker = worker
         self._log = log
-        self._saved = identity.encode()
+        # A member may have started on a full disk, without writing the file.
+        self._saved = read_identity(disk, path) or Identity(0, 0)
+        self._error = ""  # of the last attempt to save
+
+    @property
+    def is_saved(self) -> bool:
+        return self.identity == self._saved
 
     async def save(self) -> None:
-        """Make changes of `identity` durable.
+        """Try to make `identity` durable.  A failure is logged, and the monitor tries again.
 
-        A member with a full disk has to keep voting, so a failure is only logged.  The next call
-        tries again.
+        That suffices for the origin and the formats, which a member can learn again.  Callers that
+        depend on a field being durable use `require_saved`.
         """
-        encoded = self.identity.encode()
-        if encoded != self._saved:
-            try:
-                with trio.CancelScope(shield=True):
-                    await self._worker.run(write_identity, self._disk, self._path, encoded)
-                self._saved = encoded
-            except OSError as error:
+        if self.is_saved:
+            return
+        identity = deepcopy(self.identity)
+        try:
+            with trio.CancelScope(shield=True):
+                await self._worker.run(store_identity, self._disk, self._path, identity.encode())
+        except OSError as error:
+            if str(error) != self._error:
                 self._log.warning("failed to save a file", path=self._path, error=str(error))
+            self._error = str(error)
+        else:
+            self._saved, self._error = identity, ""
+
+    async def require_saved(self, part: Callable[[Identity], object]) -> None:
+        """Return when a part of `identity` is durable.
+
+        Raises:
+            Refused: the file cannot be written.
+        """
+        while part(self._saved) != part(self.identity):
+            await self.save()
+            if self._error:
+                raise Refused(Status.UNAVAILABLE, f"cannot save {self._path}: {self._error}")

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from trioetcd.actors.cluster.membership import Membership
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.raft import Raft
-    from trioetcd.server.healing.identity import IdentityFile
+    from trioetcd.server.healing.identity import Identity, IdentityFile
     from trioetcd.server.healing.origins import Origins
     from trioetcd.server.healing.request_digests import RequestDigests
     from trioetcd.server.peer.links import Links
@@ -136,6 +136,7 @@ class PeerFilter:
     async def note_snapshot(self, sender: Introduction) -> None:
         if sender.standing:
             await self._digests.note_snapshot(Standing.decode(sender.standing).last_request)
+            await self._file.require_saved(lambda identity: identity.snapshot_request)
 
     def _require_checked_by(self, voter: Introduction) -> None:
         """A replica with entries listens only to a voter that has accepted its stream."""
@@ -160,7 +161,12 @@ class PeerFilter:
         raise Refused(Status.UNAVAILABLE, _UNPROVEN)
 
     async def note_healed(self, healed_at: Mapping[NodeID, int]) -> None:
-        """Shut out the earlier processes of these members; durable when this returns."""
+        """Shut out the earlier processes of these members; durable when this returns.
+
+        Raises:
+            Refused: the record cannot be saved.  This member must then receive no entries from
+                after the healing, because a restart would make it accept an earlier process.
+        """
         for member, index in healed_at.items():
             if index > self._healed_at.get(member, 0):
                 self._healed_at[member] = index
@@ -174,4 +180,8 @@ class PeerFilter:
                 "its disk is older than its last healing: it is an earlier copy, or another "
                 "process runs under its name"
             )
-        await self._file.save()
+        await self._file.require_saved(self._healings_of_members)
+
+    def _healings_of_members(self, identity: Identity) -> dict[NodeID, int]:
+        is_removed = self._membership.is_removed
+        return {member: at for member, at in identity.healed_at.items() if not is_removed(member)}

@@ -1,6 +1,6 @@
 """The monitor: carries out the disk policy, and raises NOSPACE for the quota.
 
-At each check it also reads the wall clock, and saves the other members' formats if they are new.
+At each check it also reads the wall clock, and saves the identity file if that is outdated.
 
 Inbox     65,536 calls (a request did not fit the quota), more are answered at once; one notice
           (the disk policy has decided something else).
@@ -159,7 +159,7 @@ class _Monitor:
             self._told = None
             parts.revision_times.read_clock()
             parts.backend.check_size()
-            self._save_formats()
+            self._save_identity()
         self._set_aside(decision)
         if decision.alarm is not None and not parts.is_replica:
             self._start(self._update_disk_alarm)
@@ -172,12 +172,11 @@ class _Monitor:
         refused = [one for one in messages if isinstance(one, SpaceExceeded)]
         return partial(self._raise_quota_alarm, refused) if refused else None
 
-    def _save_formats(self) -> None:
-        """Leave out replicas: they come and go, and each save delays the log."""
+    def _save_identity(self) -> None:
+        """The formats of replicas are left out, because replicas come and go."""
         file, members = self._parts.identity_file, self._parts.membership.without_replicas
-        known = self._parts.formats.last_known(members)
-        if known and known != file.identity.formats and file.save not in self._running:
-            file.identity.formats = known
+        file.identity.formats = self._parts.formats.last_known(members) or file.identity.formats
+        if not file.is_saved:
             self._start(file.save)
 
     async def _raise_quota_alarm(self, calls: list[SpaceExceeded]) -> None:

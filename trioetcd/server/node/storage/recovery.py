@@ -51,7 +51,7 @@ from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.beginning import seed_in
 from trioetcd.server.healing.healer import LAST_RESORT, without_healing
-from trioetcd.server.healing.identity import Identity, read_identity, write_identity
+from trioetcd.server.healing.identity import Identity, read_identity, store_identity
 from trioetcd.server.node.storage.log_damage import (
     Paths,
     applied_position,
@@ -147,8 +147,8 @@ class Storage:
         if not self.lost:  # else it counts again if it comes back, as when its disk is mounted
             self.record_end(self.log.end)
         if read_identity(self.disk, self.paths.identity) != self.identity:
-            with suppress(DiskFull):
-                write_identity(self.disk, self.paths.identity, self.identity.encode())
+            with suppress(DiskFull):  # the running member tries again
+                store_identity(self.disk, self.paths.identity, self.identity.encode())
 
     def rejoin(self, joining: Joining) -> None:
         """Give a blank storage the ids of another attempt to join.  Blocks; raises StartError."""
