@@ -48,6 +48,13 @@ class Terminal:
         return Printed(status, *map(_text, (self.out, self.err)))
 
 
+async def say(terminal: Terminal, *words: str, **how) -> str:
+    """Run a command that must succeed, and return its output."""
+    done = await terminal.run(*words, **how)
+    assert done.status == 0, done
+    return done.out
+
+
 def _text(stream: BytesIO) -> str:
     return stream.getvalue().decode(errors="surrogateescape")
 
