@@ -81,6 +81,31 @@ def test_a_read_waits_for_an_entry_that_only_one_follower_has():
     assert max(cluster.members[REPLICA].answered.values()) == index
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_late_responses_to_an_earlier_request_do_not_answer_a_read(restarts: bool):
+    cluster = warmed_up()
+    cluster.read(REPLICA)
+    cluster.deliver_all()
+    late, cluster.network = cluster.network, []
+    assert [(message.sender, message.to) for message in late] == [(2, REPLICA), (3, REPLICA)]
+    if restarts:
+        cluster.crash(REPLICA)
+        cluster.restart(REPLICA)
+        cluster.run(0.5)
+        assert is_answered(cluster)  # the next request is the second of its process, too
+    cluster.cut = {(1, REPLICA)}
+    index = cluster.propose(1, b"a")
+    cluster.settle()
+
+    cluster.network += late
+    token = cluster.read(REPLICA)
+    cluster.settle()
+    assert token not in cluster.members[REPLICA].answered
+    cluster.heal()
+    cluster.run(0.5)
+    assert cluster.members[REPLICA].answered[token] == index
+
+
 def test_former_voters_give_no_read_index():
     cluster = warmed_up()
     cluster.cut = {(1, REPLICA)}
