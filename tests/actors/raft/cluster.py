@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import random
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
+from itertools import takewhile
 
 from tests.actors.raft.safety import Safety
 from tests.actors.raft.transcript import show_message, show_write
@@ -34,7 +35,19 @@ from trioetcd.actors.raft.types import (
     conf_change_of,
 )
 
-SETTLE_ROUNDS = 1000  # more and the members are talking in circles
+MAX_ROUNDS = 1000  # of a loop in which no time passes
+MAX_IN_FLIGHT = 2000  # messages in the network
+
+
+def rounds(limit: int = MAX_ROUNDS) -> Iterator[int]:
+    """Count the rounds of a loop, and fail if it does not end, so that a bug cannot hang a test."""
+    yield from range(limit)
+    raise AssertionError(f"the loop has not ended after {limit} rounds")
+
+
+def as_long_as(condition: Callable[[], object], limit: int = MAX_ROUNDS) -> Iterator[int]:
+    """Like `rounds`, but end when the condition is false."""
+    return takewhile(lambda _: condition(), rounds(limit))
 
 
 @dataclass
@@ -233,7 +246,7 @@ class Cluster:
 
     def pump(self, member: Member) -> None:
         """Do what is asked for; a lagging disk and applier only queue it."""
-        while True:
+        for _ in rounds():
             self.safety.check(member, self.now)
             ready = member.raft.ready()
             if ready is None:
@@ -353,11 +366,9 @@ class Cluster:
         """Deliver messages until there are none; time stands still."""
         for member in self.up:
             self.pump(member)
-        for _ in range(SETTLE_ROUNDS):
-            if not self.network:
-                return
+        for _ in as_long_as(lambda: self.network):
+            assert len(self.network) <= MAX_IN_FLIGHT, "the messages multiply"
             self.deliver_all()
-        raise AssertionError("the members never fall silent")
 
     def partition(self, *groups: Iterable[NodeID]) -> None:
         """Only members of the same group reach each other; a member in no group is alone."""
@@ -383,7 +394,7 @@ class Cluster:
         """Let time pass, deadline by deadline, everything settling in between."""
         end = self.now + seconds
         self.settle()
-        while self.next_deadline <= end:
+        for _ in as_long_as(lambda: self.next_deadline <= end, _max_deadlines(seconds)):
             self.now = max(self.now, self.next_deadline)
             for member in self.up:
                 if member.raft.deadline <= self.now:
@@ -395,9 +406,9 @@ class Cluster:
         """Let time pass until `condition()`; fails if that takes longer than `seconds`."""
         end = self.now + seconds
         self.settle()
-        while not condition():
+        for _ in as_long_as(lambda: not condition(), _max_deadlines(seconds)):
             assert self.now < end, f"{condition} did not come about in {seconds} s"
-            self.run(max(self.next_deadline - self.now, 0.0) if self.up else end - self.now)
+            self.run(max(min(self.next_deadline, end) - self.now, 0.0))
 
     # Requests
 
@@ -457,6 +468,11 @@ class Cluster:
         except RaftRefusal:
             return True
         return False
+
+
+def _max_deadlines(seconds: float) -> int:
+    """Return far more than the number of deadlines that a cluster has within `seconds`."""
+    return MAX_ROUNDS + int(100 * seconds)
 
 
 def show_conf_state(state: ConfState) -> str:

@@ -11,6 +11,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
+from tests.actors.raft.cluster import as_long_as
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.actor import Propose, RaftActor, run_raft
 from trioetcd.actors.raft.core.config import Config
@@ -90,7 +91,7 @@ class Surroundings:
     async def leading(self) -> AsyncIterator[RaftActor]:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.run)
-            while not self.committed_index:  # noqa: ASYNC110
+            for _ in as_long_as(lambda: not self.committed_index):
                 await trio.sleep(0.1)
             await self.applied(self.committed_index)
             yield self.raft

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.actors.raft.cluster import Cluster
+from tests.actors.raft.cluster import Cluster, as_long_as
 from trioetcd.actors.raft.types import Message, MessageType
 
 
@@ -17,7 +17,7 @@ def cluster() -> Cluster:
 
 def test_no_follower_commits_before_its_leader(cluster):
     cluster.propose(2, b"a")
-    while cluster.network:
+    for _ in as_long_as(lambda: cluster.network):
         cluster.deliver(cluster.network[0])
         assert max(cluster[2].log.committed, cluster[3].log.committed) <= cluster[1].log.committed
     assert [cluster.applied_data(node) for node in (1, 2, 3)] == [[b"a"]] * 3

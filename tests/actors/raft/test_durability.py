@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from tests.actors.raft.cluster import as_long_as
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.actor import Propose
 from trioetcd.actors.raft.core.config import Config
@@ -86,7 +87,7 @@ def test_a_lone_leader_commits_what_is_durable(seed: int):
             member.driver.process_ready(0.0)
         else:
             member.persist(rng.randrange(3))
-    while member.under_way:
+    for _ in as_long_as(lambda: member.under_way):
         member.persist(1)
     assert member.committed_index == proposed
 
@@ -118,7 +119,7 @@ def test_a_follower_acknowledges_what_is_durable(seed: int):
             member.driver.process_ready(0.0)
         else:
             member.persist(rng.randrange(3))
-    while member.under_way:
+    for _ in as_long_as(lambda: member.under_way):
         member.persist(1)
     assert member.durable == last
 

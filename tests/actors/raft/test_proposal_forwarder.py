@@ -10,7 +10,7 @@ import random
 
 import pytest
 
-from tests.actors.raft.cluster import Cluster
+from tests.actors.raft.cluster import Cluster, as_long_as
 from trioetcd.actors.apply.operation import header_field, request_id, tag_of, wrap
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.actor import Applied, Persisted, Propose, handle
@@ -125,7 +125,7 @@ class Network:
     def settle(self, seconds: float) -> None:
         end = self.now + seconds
         while self.now < end:
-            while self.sent:
+            for _ in as_long_as(lambda: self.sent):
                 self.deliver()
             self.pass_time(0.05)
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.actors.raft.cluster import Cluster
+from tests.actors.raft.cluster import Cluster, rounds
 from trioetcd.actors.raft.core.config import Config
 from trioetcd.actors.raft.core.errors import (
     ConfChangeRefused,
@@ -48,7 +48,9 @@ def single(**settings: object) -> Raft:
 def do(raft: Raft, now: float = 100.0) -> list[Ready]:
     """Take and do everything that is ready, at once."""
     done = []
-    while (ready := raft.ready()) is not None:
+    for _ in rounds():
+        if (ready := raft.ready()) is None:
+            break
         done.append(ready)
         if ready.write is not None:
             raft.persisted(ready.write.receipt, now)
@@ -155,7 +157,9 @@ def test_what_is_handed_out_to_be_applied_is_limited():
     assert ready.write is not None
     raft.persisted(ready.write.receipt, 100.0)
     handed_out = []
-    while (ready := raft.ready()) is not None:
+    for _ in rounds():
+        if (ready := raft.ready()) is None:
+            break
         handed_out.append(len(ready.committed))
         if not ready.committed:
             break

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.actors.raft.cluster import Cluster
+from tests.actors.raft.cluster import Cluster, as_long_as
 from tests.actors.raft.messages import T, add, vote
 from trioetcd.actors.raft.core.errors import ConfChangeRefused
 from trioetcd.actors.raft.types import (
@@ -222,7 +222,7 @@ def test_a_new_leader_leaves_the_joint_configuration_its_predecessor_entered():
     )
     index = cluster.propose_conf_change(1, ConfChangeV2(changes))
     # The entry is committed everywhere; the leader dies before the next.
-    while cluster[2].log.applied < index:
+    for _ in as_long_as(lambda: cluster[2].log.applied < index):
         cluster.deliver(cluster.network[0])
     cluster.crash(1)
     assert cluster[2].configuration.joint

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.actors.raft.cluster import Cluster
+from tests.actors.raft.cluster import Cluster, as_long_as
 from tests.actors.raft.messages import T, give_log, sent, vote
 from trioetcd.actors.raft.core.errors import ProposalDropped
 from trioetcd.actors.raft.types import (
@@ -39,7 +39,7 @@ def test_entries_of_earlier_terms_are_not_committed_by_counting():
         give_log(cluster, node, "1 1")
     cluster.now = 2 * T
     cluster.act(1, lambda raft: raft.campaign(cluster.now))
-    while cluster.leader != 1:
+    for _ in as_long_as(lambda: cluster.leader != 1):
         for node in (1, 2, 3):
             cluster.write(node)
         cluster.deliver_all()
@@ -86,7 +86,7 @@ def test_a_vote_is_on_disk_before_it_is_given():
 
 
 def catch_up_disk(cluster: Cluster, node: int) -> None:
-    while cluster.members[node].disk.writing:
+    for _ in as_long_as(lambda: cluster.members[node].disk.writing):
         cluster.write(node)
 
 
