@@ -16,12 +16,14 @@ import random
 from collections import Counter, deque
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from functools import partial
 from itertools import count
 
 import trio
 
 from trioetcd.testing.dns import SimulatedDNS
 from trioetcd.testing.stream import Pipe, Segment, SimulatedStream
+from trioetcd.wire.net.lookups import SharedLookups
 from trioetcd.wire.net.network import Address, NetworkError
 
 BACKLOG = 128  # connections that wait to be accepted; more are refused
@@ -308,15 +310,18 @@ class Host:
     def __init__(self, network: SimulatedNetwork, name: str) -> None:
         self._network = network
         self.name = name
+        self._lookups = SharedLookups(partial(network.dns.look_up, name))
 
     async def listen(self, address: Address) -> list[trio.abc.Listener[trio.abc.Stream]]:
         await trio.lowlevel.checkpoint()
         return [self._network.open_port(self.name, address)]
 
+    async def look_up(self, address: Address) -> str:
+        return await self._lookups.get(self.name if address.host in OWN_NAMES else address.host)
+
     async def connect(self, address: Address) -> trio.abc.Stream:
         network = self._network
-        name = self.name if address.host in OWN_NAMES else address.host
-        found = await network.dns.look_up(self.name, name)
+        found = await self.look_up(address)
         with trio.move_on_after(CONNECT_SECONDS):
             target = await network.dial(self.name, found)
             listener = network.listener(target, address.port)

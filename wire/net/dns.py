@@ -13,7 +13,9 @@ from typing import Any, Protocol
 
 import trio
 
-LOOKUP_SECONDS = 10.0  # for one query, with all servers and retries
+from trioetcd.wire.net.network import LOOKUP_SECONDS
+
+SRV_SECONDS = 10.0  # for one query, with all servers and retries
 
 
 class NameNotFound(OSError):
@@ -78,7 +80,7 @@ class SystemNameService:
             resolver.nameservers = list(self._servers)
             resolver.port = self._port
         try:
-            answer = await resolver.resolve(name, "SRV", lifetime=LOOKUP_SECONDS)
+            answer = await resolver.resolve(name, "SRV", lifetime=SRV_SECONDS)
         except (dns.resolver.NXDOMAIN, dns.resolver.NoAnswer) as error:
             raise NameNotFound(None, f"lookup {name}: no such host") from error
         except dns.exception.DNSException as error:

@@ -8,22 +8,28 @@ Source: Go's net package (Listen, Dial); etcd client/pkg/transport/listener.go.
 
 from __future__ import annotations
 
+import ipaddress
 import os
 import socket
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import NamedTuple, Protocol
+from enum import StrEnum
+from typing import NamedTuple, Protocol, runtime_checkable
 from urllib.parse import urlsplit
 
 import trio
 
+from trioetcd.wire.net.lookups import shared_in_run
 from trioetcd.wire.support import portability
 
 # Connections that the kernel queues until they are accepted; as in Go, its own limit decides
 BACKLOG = 65535
 KEEPALIVE_SECONDS = 30  # before and between TCP's keepalive probes; etcd's value
+# How long `look_up` waits.  A silent DNS server costs 5 s for each domain of the search list.
+LOOKUP_SECONDS = 30.0
+NEXT_ADDRESS_SECONDS = 0.25  # before a host's next address is tried as well; RFC 8305 §5
 WILDCARDS = ("", "0.0.0.0", "::")
 _TCP_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 
@@ -33,6 +39,20 @@ class NetworkError(OSError):
 
     def __str__(self) -> str:
         return self.strerror or ""
+
+
+class LookupFailed(NetworkError):
+    """DNS has given no address for the host."""
+
+
+class DialStep(StrEnum):
+    """The step at which an attempt to reach a server can fail, as logs and metrics name it."""
+
+    LOOKUP = "lookup"
+    CONNECTION = "connection"
+    TLS = "TLS"
+    RESPONSE = "no response"
+    ADMISSION = "rejected"  # the server has responded with an error
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +135,28 @@ class Network(Protocol):
         ...
 
 
+@runtime_checkable
+class NetworkWithDNS(Protocol):
+    """A `Network` whose `connect` begins with a DNS lookup."""
+
+    async def look_up(self, address: Address) -> object:
+        """Make that lookup, so that `connect` need not wait for it.  Raises LookupFailed."""
+        ...
+
+
+async def look_up(network: Network, address: Address, seconds: float = LOOKUP_SECONDS) -> None:
+    """Wait for DNS before the time limit of a connection attempt begins.
+
+    Raises:
+        LookupFailed: also after `seconds`.  The lookup then continues, for the next attempt.
+    """
+    if isinstance(network, NetworkWithDNS):
+        with trio.move_on_after(seconds) as scope:
+            await network.look_up(address)
+        if scope.cancelled_caught:
+            raise LookupFailed(None, f"dial tcp: lookup {address.host}: i/o timeout")
+
+
 @dataclass(frozen=True)
 class RealNetwork:
     """The operating system's sockets."""
@@ -151,18 +193,63 @@ class RealNetwork:
             raise
         return trio.SocketListener(listening)
 
+    async def look_up(self, address: Address) -> Sequence[str]:
+        """Return the host's IP addresses; none for a Unix socket.  Raises LookupFailed."""
+        if address.path:
+            return []
+        with suppress(ValueError):
+            ipaddress.ip_address(address.host)
+            return [address.host]
+        try:
+            return await _addresses_of(address.host or "localhost")
+        except (OSError, UnicodeError) as error:
+            raise LookupFailed(None, f"dial tcp: {_lookup_message(address, error)}") from error
+
     async def connect(self, address: Address) -> trio.abc.Stream:
+        hosts = await self.look_up(address)
         try:
             if address.path:
                 portability.unix_family()  # raises OSError where there is none
                 return await trio.open_unix_socket(address.path)
-            stream = await trio.open_tcp_stream(address.host or "localhost", address.port)
+            stream = await _connect_to_any(hosts, address.port)
         except UnicodeError as error:
             raise NetworkError(None, f"dial tcp: {_lookup_message(address, error)}") from error
         except OSError as error:
             raise _dial_error(address, error) from error
         keep_alive(stream)
         return stream
+
+
+async def _connect_to_any(hosts: Sequence[str], port: int) -> trio.SocketStream:
+    """Connect to the first of these IP addresses that accepts.  Raises the first OSError.
+
+    `trio.open_tcp_stream` does the same for a name, but only with a lookup of its own.
+    """
+    if len(hosts) == 1:
+        return await trio.open_tcp_stream(hosts[0], port)
+    streams: list[trio.SocketStream] = []
+    errors: list[OSError] = []
+
+    async def attempt(host: str, failed: trio.Event) -> None:
+        try:
+            streams.append(await trio.open_tcp_stream(host, port))
+            nursery.cancel_scope.cancel()
+        except OSError as error:
+            errors.append(error)
+            failed.set()
+
+    try:
+        async with trio.open_nursery() as nursery:
+            for host in hosts:
+                nursery.start_soon(attempt, host, failed := trio.Event())
+                with trio.move_on_after(NEXT_ADDRESS_SECONDS):
+                    await failed.wait()
+        if not streams:
+            raise errors[0]
+        return streams.pop(0)
+    finally:
+        for stream in streams:
+            stream.socket.close()
 
 
 async def _resolve(address: Address) -> tuple[socket.AddressFamily, str]:
@@ -253,7 +340,7 @@ def _dial_error(address: Address, error: OSError) -> NetworkError:
     return NetworkError(getattr(cause, "errno", None), message)
 
 
-def _lookup_message(address: Address, error: socket.gaierror | UnicodeError) -> str:
+def _lookup_message(address: Address, error: OSError | UnicodeError) -> str:
     """Describe a failed lookup; a UnicodeError means an impossible name, such as `a..b`."""
     unknown = (socket.EAI_NONAME, socket.EAI_NODATA)
     if isinstance(error, UnicodeError) or error.errno in unknown:
@@ -270,9 +357,20 @@ def reason(error: BaseException) -> str:
     return message[:1].lower() + message[1:]
 
 
-# -- Sockets
+# -- Lookups
 
 
+@shared_in_run
+async def _addresses_of(name: str) -> Sequence[str]:
+    """Return a host's IP addresses, the preferred one first.  Raises OSError or UnicodeError."""
+    found = await trio.socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    if not found:
+        raise socket.gaierror(socket.EAI_NONAME, "no address")
+    # A link-local IPv6 address needs the number of its interface.
+    return [f"{at[0]}%{at[3]}" if len(at) == 4 and at[3] else str(at[0]) for *_, at in found]
+
+
+@shared_in_run
 async def reverse_lookup(address: str) -> str:
     """Return the name of an IP address; empty if DNS has none."""
     with suppress(OSError):
@@ -284,8 +382,11 @@ async def reverse_lookup(address: str) -> str:
 async def lookup_addresses(name: str) -> list[str]:
     """Return the IP addresses of a host; none if DNS does not know it."""
     with suppress(OSError):
-        return [str(place[0]) for *_, place in await trio.socket.getaddrinfo(name, None)]
+        return [address.partition("%")[0] for address in await _addresses_of(name)]
     return []
+
+
+# -- Sockets
 
 
 def peer_address(stream: trio.abc.Stream) -> str:

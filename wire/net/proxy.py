@@ -17,7 +17,7 @@ from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 import trio
 
-from trioetcd.wire.net.network import Address, BadURL, Network, NetworkError
+from trioetcd.wire.net.network import Address, BadURL, LookupFailed, Network, NetworkError, look_up
 
 PROXY_VARIABLES = ("grpc_proxy", "HTTPS_PROXY", "https_proxy")  # the first that is not empty counts
 NO_PROXY_VARIABLES = ("no_grpc_proxy", "NO_PROXY", "no_proxy")
@@ -93,6 +93,13 @@ class ProxiedNetwork:
 
     async def listen(self, address: Address) -> list[trio.abc.Listener[trio.abc.Stream]]:
         return await self.network.listen(address)
+
+    async def look_up(self, address: Address) -> None:
+        if self.is_direct(address):
+            await look_up(self.network, address)
+            return
+        with suppress(BadURL, LookupFailed):  # `connect` reports these, and names the proxy
+            await look_up(self.network, self.proxy()[0])
 
     async def connect(self, address: Address) -> trio.abc.Stream:
         if self.is_direct(address):

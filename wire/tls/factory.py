@@ -8,9 +8,11 @@ Source: etcd client/pkg/transport listener.go (TLSInfo) and listener_tls.go (che
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
-from functools import cached_property
+from collections.abc import Awaitable, Callable, Sequence
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
+
+import trio
 
 from trioetcd.wire.certificates.names import Identity, is_host_name, printable
 from trioetcd.wire.net.network import lookup_addresses, reverse_lookup
@@ -132,17 +134,33 @@ async def _check_address(identity: Identity, address: str) -> None:
 async def _is_in_dns(address: str, names: Sequence[str]) -> bool:
     """Whether DNS connects the address with one of the names, in either direction.
 
-    As in etcd, a wildcard stands for any number of labels here.
+    As in etcd, a wildcard stands for any number of labels here.  The lookups run concurrently,
+    because each of them may take seconds.
     """
-    found = await reverse_lookup(address)
-    if found and any(
-        found.endswith(name[1:]) if name.startswith("*.") else found == name for name in names
-    ):
+    if address in names:
         return True
-    for name in names:
-        if name == address or (_is_resolvable(name) and address in await lookup_addresses(name)):
-            return True
-    return False
+    is_found = False
+
+    async def has_name() -> bool:
+        found = await reverse_lookup(address)
+        return bool(found) and any(
+            found.endswith(name[1:]) if name.startswith("*.") else found == name for name in names
+        )
+
+    async def has_address(name: str) -> bool:
+        return address in await lookup_addresses(name)
+
+    async def run(check: Callable[[], Awaitable[bool]]) -> None:
+        nonlocal is_found
+        if await check():
+            is_found = True
+            nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run, has_name)
+        for name in filter(_is_resolvable, names):
+            nursery.start_soon(run, partial(has_address, name))
+    return is_found
 
 
 def _is_resolvable(name: str) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 
@@ -11,8 +10,8 @@ import trio
 
 from trioetcd.cli.ctl.session import TIMED_OUT, Access, Session
 from trioetcd.cli.errors import CommandFailed
-from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
-from trioetcd.wire.net.proxy import with_proxy, with_proxy_note
+from trioetcd.wire.net.network import BadURL, Network, look_up, parse_url, reason
+from trioetcd.wire.net.proxy import with_proxy_note
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.errors import handshake_words
@@ -52,9 +51,10 @@ async def fetch_page(
     Raises:
         CommandFailed: the endpoint does not answer, or not in HTTP.
     """
+    network = session.dialing_network
     try:
+        await session.wait_for_dns(access or session.access, [endpoint])
         with session.limit(seconds, endpoint):
-            network = _network(session)
             headers = [("Accept", accept), *([("Authorization", token)] if token else [])]
             return await _get(network, access or session.access, endpoint, target, headers)
     except (BadURL, TLSError) as error:
@@ -86,11 +86,12 @@ async def fetch_as_root(session: Session, endpoint: str, target: str, seconds: f
 async def unreachable_reason(session: Session, endpoint: str, access: Access | None = None) -> str:
     """Why calls cannot reach an endpoint; empty if they can.
 
-    Returns within --dial-timeout, whereas a call keeps retrying.
+    Returns within --dial-timeout after the DNS lookup, whereas a call keeps retrying.
     """
     limit = max(session.parsed.seconds("dial-timeout"), 0)
-    network, access = _network(session), access or session.access
+    network, access = session.dialing_network, access or session.access
     try:
+        await look_up(network, parse_url(access.url(endpoint)), session.lookup_seconds)
         with trio.fail_after(limit):
             await _get(network, access, endpoint, "/version", [("Accept", "*/*")])
     except trio.TooSlowError:
@@ -126,10 +127,6 @@ async def explain_unreachable(session: Session, said: str) -> None:
     for endpoint, why in reasons.items():
         if why and why not in said:
             session.console.complain(f"{endpoint}: {why}")
-
-
-def _network(session: Session) -> Network:
-    return session.network or with_proxy(RealNetwork(), os.environ)
 
 
 async def _get(

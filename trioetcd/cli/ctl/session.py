@@ -5,13 +5,14 @@ Source: etcd etcdctl/ctlv3/command/global.go.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import (
-    AbstractAsyncContextManager,
     AsyncExitStack,
     asynccontextmanager,
     contextmanager,
+    suppress,
 )
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -21,7 +22,7 @@ from typing import TYPE_CHECKING, TypeVar
 import trio
 
 from trioetcd.cli.console import Console
-from trioetcd.cli.ctl.flags import LAYOUTS
+from trioetcd.cli.ctl.flags import GLOBAL, LAYOUTS
 from trioetcd.cli.ctl.output.answer import Answer, Style
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import FORMATS
@@ -34,7 +35,16 @@ from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.grpc.client.channel import ChannelOptions
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.grpc.metadata import MONITOR_AGENT
-from trioetcd.wire.net.network import BadURL, Network
+from trioetcd.wire.net.network import (
+    LOOKUP_SECONDS,
+    BadURL,
+    LookupFailed,
+    Network,
+    RealNetwork,
+    look_up,
+    parse_url,
+)
+from trioetcd.wire.net.proxy import with_proxy
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, TLSError, TLSSettings
 
@@ -149,13 +159,49 @@ class Session:
         self._typed[shown] = endpoint
         return shown
 
-    def _connect(
-        self, access: Access, endpoints: Sequence[str]
-    ) -> AbstractAsyncContextManager[Client]:
+    @property
+    def dialing_network(self) -> Network:
+        """The network that the session's clients use."""
+        return self.network or with_proxy(RealNetwork(), os.environ)
+
+    @property
+    def _has_own_limit(self) -> bool:
+        """Whether a flag, a variable or a profile has set --command-timeout."""
+        name = "command-timeout"
+        return name in self.parsed.given or self.parsed.seconds(name) != GLOBAL[name].default
+
+    @property
+    def lookup_seconds(self) -> float:
+        """How long the command waits for a DNS lookup."""
+        if not self._has_own_limit:
+            return LOOKUP_SECONDS
+        return max(self.parsed.seconds("command-timeout"), self.parsed.seconds("dial-timeout"), 0)
+
+    async def wait_for_dns(self, access: Access, endpoints: Sequence[str]) -> None:
+        """Wait for the address of one endpoint, since a slow lookup would use up the time limit.
+
+        If the user has set --command-timeout, that limit includes the lookup instead.
+        """
+
+        async def wait(endpoint: str) -> None:
+            with suppress(BadURL, LookupFailed, CommandFailed):  # connecting reports these
+                await look_up(self.dialing_network, parse_url(access.url(endpoint)))
+                nursery.cancel_scope.cancel()
+
+        if not self._has_own_limit:
+            async with trio.open_nursery() as nursery:
+                for endpoint in endpoints:
+                    nursery.start_soon(wait, endpoint)
+
+    @asynccontextmanager
+    async def _connect(self, access: Access, endpoints: Sequence[str]) -> AsyncIterator[Client]:
         if self.is_monitor:
             options = replace(access.options or ChannelOptions(), user_agent=MONITOR_AGENT)
             access = replace(access, options=options)
-        return connect(access, [self._typed.get(one, one) for one in endpoints], self.network)
+        typed = [self._typed.get(one, one) for one in endpoints]
+        async with connect(access, typed, self.network) as client:
+            await self.wait_for_dns(access, endpoints)
+            yield client
 
     @cached_property
     def access(self) -> Access:
@@ -271,6 +317,7 @@ class Session:
         self, endpoint: str, path: str, request: Message, kind: Kind[A], seconds: float = 0
     ) -> A:
         """Like `call`, at one endpoint; `seconds` replaces the time limit."""
+        await self.wait_for_dns(self.access, [endpoint])
         with self.limit(seconds, endpoint):
             async with self._connect(self.access, [endpoint]) as client:
                 return await client.call(path, request, kind)

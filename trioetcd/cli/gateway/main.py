@@ -26,6 +26,7 @@ from trioetcd.wire.net.network import (
     Network,
     NetworkError,
     RealNetwork,
+    look_up,
     lookup_addresses,
     parse_url,
 )
@@ -112,6 +113,7 @@ async def _validation_error(address: Address, tls: ClientTLS, domain: str, netwo
     if not address.secure:
         return "it is insecure"
     try:
+        await look_up(network, address)
         with trio.fail_after(CONNECT_SECONDS):
             async with TLSStream(await network.connect(address), tls.engine(domain)) as stream:
                 await stream.do_handshake()

@@ -13,7 +13,7 @@ from math import inf
 import trio
 
 from trioetcd.wire.go import show_duration
-from trioetcd.wire.net.network import Address, Network, NetworkError, keep_alive
+from trioetcd.wire.net.network import Address, Network, NetworkError, keep_alive, look_up
 from trioetcd.wire.support.log import Log
 
 CONNECT_SECONDS = 5.0  # before the next member is tried
@@ -76,6 +76,7 @@ class Proxy:
     async def _connect(self, remote: Remote) -> trio.abc.Stream | None:
         address = str(remote.address)
         try:
+            await look_up(self._network, remote.address)
             with trio.fail_after(CONNECT_SECONDS):
                 stream = await self._network.connect(remote.address)
         except (NetworkError, trio.TooSlowError) as error:

@@ -22,7 +22,7 @@ from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.errors import CallReset, NotGRPC, TimedOut, Unavailable, Unreachable
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import BadURL, Network, parse_url
+from trioetcd.wire.net.network import BadURL, LookupFailed, Network, look_up, parse_url
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.tls.factory import ClientTLS
 
@@ -98,7 +98,7 @@ async def ask_members(
     """Ask the member at a peer URL for its cluster; None if it does not respond in time."""
     try:
         return await _call_for_members(network, tls, rng, url, MEMBERS, timeout)
-    except (BadURL, TimedOut):
+    except (BadURL, LookupFailed, TimedOut):
         return None  # an etcd member would have refused the call at once
     except _FAILURES:
         pass
@@ -135,15 +135,21 @@ async def ask_reports(
         return report if is_ours else PeerReport("cluster ID mismatch")
 
     async def note(member: Member, url: str) -> None:
-        report = await ask(url)
+        report = PeerReport("i/o timeout")
+        try:
+            await look_up(network, parse_url(url))  # slow DNS must not make a member seem down
+        except (BadURL, LookupFailed) as error:
+            report = PeerReport(str(error))
+        else:
+            with trio.move_on_after(timeout):
+                report = await ask(url)
         if reports[member].error:
             reports[member] = report
 
-    with trio.move_on_after(timeout):
-        async with trio.open_nursery() as nursery:
-            for member in reports:
-                for url in member.peer_urls:
-                    nursery.start_soon(note, member, url)
+    async with trio.open_nursery() as nursery:
+        for member in reports:
+            for url in member.peer_urls:
+                nursery.start_soon(note, member, url)
     return reports
 
 
@@ -225,10 +231,11 @@ async def _call(
     timeout: float,  # noqa: ASYNC109
     headers: Headers = (),
 ) -> bytes:
-    """Call a trioetcd member.  Raises BadURL, or one of _FAILURES."""
+    """Call a trioetcd member; `timeout` excludes the lookup.  Raises BadURL or _FAILURES."""
     from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
 
     address = parse_url(url)
+    await look_up(network, address)
     options = ChannelOptions(connect_seconds=timeout)
     used = tls if address.secure else None
     async with open_channel(network, address, rng, tls=used, options=options) as channel:

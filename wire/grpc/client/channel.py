@@ -34,7 +34,7 @@ from trioetcd.wire.grpc.client.errors import (
 )
 from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import Address, Network
+from trioetcd.wire.net.network import Address, DialStep, Network, look_up, peer_address
 from trioetcd.wire.net.proxy import proxy_note, with_proxy_note
 from trioetcd.wire.support.tasks import checkpoint_if_late
 from trioetcd.wire.tls.errors import handshake_words
@@ -112,6 +112,8 @@ class Channel:
         options: ChannelOptions,
     ) -> None:
         self.address = address
+        self.step = DialStep.LOOKUP  # how far the latest attempt to connect has come
+        self.remote_address = ""  # IP address and port of the latest connection
         self._network = network
         self._rng = rng
         self._tls = tls
@@ -318,8 +320,11 @@ class Channel:
         why = with_proxy_note("context deadline exceeded", self._network, self.address)
         kind: type[Unavailable] = Unreachable
         connection: ChannelConnection | None = None
-        with trio.move_on_after(self._options.connect_seconds):
+        with trio.CancelScope() as attempt:
             try:
+                self.step = DialStep.LOOKUP
+                await look_up(self._network, self.address)
+                attempt.deadline = trio.current_time() + self._options.connect_seconds
                 stream = await self._dial()
                 connection = ChannelConnection(
                     stream, self._headers, self._options.receive_bytes, self._keep_alive
@@ -328,11 +333,13 @@ class Channel:
                 why = f"Error while dialing: {error}"
             except trio.BrokenResourceError as error:
                 why = f"authentication handshake failed: {handshake_words(error)}"
-                kind = Unavailable
+                kind, self.step = Unavailable, DialStep.TLS
             else:
                 connections.start_soon(self._run_connection, connection)
                 await connection.settled.wait()
                 why, kind = connection.ended, Unavailable
+                if why and self._tls is not None:
+                    self.step = DialStep.TLS  # servers reject a certificate after the handshake
         if connection is not None and not why:
             self._connection, self._failures, self._failure = connection, 0, ""
             return
@@ -352,7 +359,9 @@ class Channel:
         self._changed.unpark_all()
 
     async def _dial(self) -> trio.abc.Stream:
+        self.step = DialStep.CONNECTION
         stream = await self._network.connect(self.address)
+        self.step, self.remote_address = DialStep.RESPONSE, peer_address(stream)
         if self._tls is None:
             return stream
         given = self._options.server_name or self._tls.settings.server_name

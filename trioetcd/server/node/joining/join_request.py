@@ -8,7 +8,7 @@ The only change of the voters is the removal of one that is down.  `join.py` has
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 
 import trio
@@ -25,6 +25,7 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.client.client import Client, open_client
 from trioetcd.client.transport.endpoints import Retry
+from trioetcd.client.transport.urls import address_of
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.storage.disk_policy import lack_of_room_to_join
@@ -41,7 +42,7 @@ from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.wire import errors
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.go import show_size
-from trioetcd.wire.net.network import parse_url
+from trioetcd.wire.net.network import LookupFailed, look_up, parse_url
 from trioetcd.wire.pb import etcdserverpb, learnerpb
 from trioetcd.wire.replica_ids import has_replica_mark
 from trioetcd.wire.support.log import Log
@@ -139,6 +140,8 @@ async def running_at_join(
         # A login would wait for a quorum, which a running voter may lack.
         anonymous = replace(settings, join=(url,), join_user="", join_password="")
         async with open_join_client(anonymous, seams) as client:
+            with suppress(LookupFailed):  # slow DNS must not make a voter seem down
+                await look_up(seams.network, address_of(url, secure=False))
             if await _may_run(client.with_timeout(seconds), cluster_id):
                 running.add(url)
     return running
