@@ -5,7 +5,8 @@ Source: etcd client/pkg/transport (TLSInfo); Go crypto/tls (CipherSuites); OpenS
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import os
+from dataclasses import dataclass, fields
 
 from trioetcd.wire.certificates.names import Identity
 from trioetcd.wire.tls.errors import PeerRefused, TLSError
@@ -17,7 +18,10 @@ RECORD_BYTES = 16384  # most plaintext in one TLS record
 
 @dataclass(frozen=True, kw_only=True)
 class TLSSettings:
-    """The TLS settings of one port or client.  Files are given by name; empty means none."""
+    """The TLS settings of one port or client.  Files are given by name; empty means none.
+
+    A name that begins with `~` is in the home directory.
+    """
 
     cert_file: str = ""  # the own certificate, with its intermediates, in PEM
     key_file: str = ""  # its private key
@@ -34,6 +38,11 @@ class TLSSettings:
     cipher_suites: tuple[str, ...] = ()  # of TLS 1.2, by Go's names; empty: etcd's defaults
     skip_verify: bool = False  # when connecting: accept any certificate
     server_name: str = ""  # when connecting: in the certificate; if empty, the address's host
+
+    def __post_init__(self) -> None:
+        for field in fields(self):
+            if field.name.endswith("_file") and (path := getattr(self, field.name)):
+                object.__setattr__(self, field.name, os.path.expanduser(path))
 
     @property
     def requires_client_certificate(self) -> bool:
