@@ -1,4 +1,4 @@
-"""The client for asyncio programs.
+"""The client and the embedded member for asyncio programs.
 
     import asyncio
 
@@ -25,11 +25,11 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from functools import cache, partial, update_wrapper, wraps
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, ParamSpec, TypeVar, TypeVarTuple
 
 import trio
 
@@ -48,16 +48,22 @@ from trioetcd.client.bridge.proxies import (
 )
 from trioetcd.client.recipes.lock import asking_task
 from trioetcd.client.recipes.stm import call_async
+from trioetcd.embedding.asyncio_in_trio import run_asyncio
+from trioetcd.embedding.threaded_node import ThreadedNode, open_threaded_node
 from trioetcd.wire.support.tasks import is_in_trio
 
 if TYPE_CHECKING:
     # Type checkers see the same types as for Trio.
     from trioetcd.client.client import Client as Client
+    from trioetcd.server.config.node_settings import NodeSettings
+    from trioetcd.server.node.node import Node as TrioNode
+    from trioetcd.wire.tls.settings import TLSSettings
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Ts = TypeVarTuple("Ts")
 
-__all__ = ["Client", "open_client"]
+__all__ = ["Client", "Node", "open_client", "open_node", "run_in_trio"]
 __all__ += [  # kept for programs that use `import *`
     "AbstractAsyncContextManager",
     "Answer",
@@ -95,6 +101,80 @@ __all__ += [  # kept for programs that use `import *`
     "trio_client",
     "update_wrapper",
 ]
+
+
+@asynccontextmanager
+async def open_node(
+    settings: NodeSettings | None = None,
+    *,
+    listen: Sequence[str] = (),
+    tls: TLSSettings | None = None,
+) -> AsyncIterator[Node]:
+    """Start a member on a thread of its own, wait until it has joined, and stop it on the way out.
+
+        import asyncio
+
+        import trioetcd
+
+        async def main():
+            async with trioetcd.aio.open_node() as node, node.client() as client:
+                await client.put("greeting", "hello")
+
+        asyncio.run(main())
+
+    The arguments are those of `trioetcd.open_node`.  The member keeps working while the program's
+    event loop is blocked.
+
+    Raises:
+        StartError: a port is taken, the storage cannot be used, or the cluster not be joined.
+        NodeStopped: the member was removed, or has another history; the block was cancelled.
+        ExceptionGroup: a part failed that the member cannot go on without; it is named.
+    """
+    if is_in_trio():
+        raise RuntimeError("this node is asyncio's; for Trio there is trioetcd.open_node")
+    async with Block(open_threaded_node(settings, listen, tls), is_client=True) as member:
+        yield Node(member)
+
+
+class Node:
+    """A member that runs on a thread of its own.  The event loop of any thread may use it."""
+
+    def __init__(self, member: ThreadedNode) -> None:
+        self.member_id: int = member.node.member_id  # as in `client.cluster.members()`
+        self.cluster_id: int = member.node.cluster_id  # the same on all members
+        self.client_urls: tuple[str, ...] = member.node.client_urls  # at which it listens
+        self._member = member
+
+    def client(self, *, user: str = "", password: str = "") -> AbstractAsyncContextManager[Client]:
+        """`async with`: an asyncio client of this member.  It needs no port."""
+        return Block(self._member.client(user, password), is_client=True)
+
+    async def leave(self) -> None:
+        """Take this member out of its cluster for good.  See `trioetcd.Node.leave`."""
+        await run(partial(self._member.thread.call, self._member.leave), is_first=True)
+
+
+async def run_in_trio(
+    node: TrioNode,
+    function: Callable[[Client, *Ts], Awaitable[T]],
+    *arguments: *Ts,
+    user: str = "",
+    password: str = "",
+) -> T:
+    """From Trio, run the asyncio code `function(client, *arguments)` on the same thread.
+
+    `node` comes from `trioetcd.open_node`, and `client` is an asyncio client of it.  The call
+    returns or raises what the function does, and cancelling the call cancels the function.  As with
+    `asyncio.run`, each call has an event loop of its own, unless the caller is inside
+    `trio_asyncio.open_loop()`.
+
+    Raises:
+        ImportError: trio-asyncio cannot be imported, as on Python 3.14; the message has the reason.
+    """
+    if not is_in_trio():
+        raise RuntimeError("this call is for Trio; an asyncio program uses trioetcd.aio.open_node")
+    async with node.client(user=user, password=password) as client:
+        return await run_asyncio(partial(function, in_asyncio(client), *arguments))
 
 
 def _asyncio_opener(

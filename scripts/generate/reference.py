@@ -85,7 +85,7 @@ SEAMS = {  # parameters for the project's own tests and commands, whose types ar
 def public_names(module: ModuleType) -> list[str]:
     """Without those that are there only because a star import has always given them."""
     if module.__name__ == "trioetcd.aio":
-        return ["Client", "open_client"]
+        return ["Client", "Node", "open_client", "open_node", "run_in_trio"]
     names = module.__all__
     if module.__name__ == "trioetcd.errors":
         names = [name for name in names if _is_error(getattr(module, name))]

@@ -19,6 +19,8 @@ way.  Code that makes no calls can look at `lock.is_lost`.  `timeout` limits the
 Only this client has `lock.acquire()` and `release()` (see `Lock`), `client.watch_callback` (see
 `CallbackWatch`), and `watch.close()`, with which any thread stops the loop over a watch.  Under
 gevent, greenlets take the place of threads.
+
+`open_node` embeds a member in the program, so that it needs no separate server.
 """
 
 from __future__ import annotations
@@ -54,6 +56,7 @@ if TYPE_CHECKING:
         Watch,
         open_client,
     )
+    from trioetcd.blocking.node import Node, open_node
 
 __all__ = [
     "STM",
@@ -70,6 +73,7 @@ __all__ = [
     "Lease",
     "Lock",
     "Maintenance",
+    "Node",
     "Pages",
     "Presence",
     "PriorityQueue",
@@ -81,6 +85,7 @@ __all__ = [
     "Terms",
     "Watch",
     "open_client",
+    "open_node",
     "timeout",
 ]
 
@@ -88,6 +93,10 @@ __all__ = [
 def __getattr__(name: str) -> object:
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    if name in ("Node", "open_node"):
+        from trioetcd.blocking import node
+
+        return getattr(node, name)
     from trioetcd.blocking import client
 
     is_own = name in ("CallbackWatch", "Client", "Lock", "open_client")

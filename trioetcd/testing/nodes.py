@@ -14,7 +14,7 @@ from __future__ import annotations
 import errno
 import logging
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
 from weakref import WeakKeyDictionary
 
@@ -24,6 +24,7 @@ from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.client.client import Client, open_client
+from trioetcd.embedding.member_thread import log_stop
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.embedded_node import NodeStopped, StandardLog, serve_clients
 from trioetcd.server.node.node import Node, open_node
@@ -197,11 +198,13 @@ class Cluster:
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         try:
-            with scope, suppress(NodeStopped):  # a test has removed it
+            with scope:
                 async with self._open(member) as node:
                     member.node, member.listen = node, node.client_urls
                     task_status.started()
                     await trio.sleep_forever()
+        except NodeStopped as reason:  # a test may have removed it on purpose
+            log_stop(member.settings.name, reason)
         finally:
             member.node = member.scope = None
 

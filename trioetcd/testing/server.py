@@ -1,4 +1,4 @@
-"""A node or a cluster on a thread of its own, for tests and programs that do not use Trio.
+"""A node or a cluster on a thread of its own, for tests that do not use Trio.
 
 with trioetcd.testing.serve() as server:
     server.client.put("a", "1")            # blocks
@@ -16,8 +16,9 @@ import trio
 
 from trioetcd import blocking
 from trioetcd.blocking.client import Client as BlockingClient
-from trioetcd.client.bridge.thread import Loop, Portal
+from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.client import Client, open_client
+from trioetcd.embedding.member_thread import MemberThread
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.node import Node
 from trioetcd.testing.nodes import (
@@ -139,6 +140,10 @@ def serve(
     `listen` is a URL or a list of them (port 0: any free one).  With as many URLs as members, each
     member gets one; otherwise each listens at all of them.
 
+    A test may remove members, so the block continues when a member stops; the logger
+    `trioetcd.node` reports it.  Applications use `open_node` of `trioetcd.blocking` or
+    `trioetcd.aio` instead.
+
     Raises:
         StartError: a port is in use, or the storage cannot be used.
         ExceptionGroup: on exit, if a member has crashed.
@@ -147,13 +152,14 @@ def serve(
     if not urls:
         raise ValueError("a server needs a URL to listen at")
     urls_of_members = [[url] for url in urls] if len(urls) == members else [urls] * members
-    loop = Loop(_open(members, settings, urls_of_members), ended=ENDED)
-    loop.start()
+    opened, thread = _open(members, settings, urls_of_members), MemberThread(ENDED)
     try:
-        cluster, client, all_urls = loop.value
-        yield Server(Portal(loop), all_urls, client, cluster)
+        cluster, client, all_urls = thread.run(partial(thread.enter, opened))
+        yield Server(thread.portal, all_urls, client, cluster)
     finally:
-        loop.stop()
+        thread.stop()
+        if thread.failure is not None:
+            raise thread.failure
 
 
 @asynccontextmanager

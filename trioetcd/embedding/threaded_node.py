@@ -1,0 +1,140 @@
+"""A member on a thread of its own, and Trio clients that reach it from other threads.
+
+The clients stay off the member's thread, so that the program's code never runs there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.client.client import OPTIONS, Client, open_client, with_process
+from trioetcd.client.errors import LeaseLost
+from trioetcd.embedding.member_thread import MemberThread, log_stop
+from trioetcd.embedding.socket_pairs import SocketPairs
+from trioetcd.wire.errors import NoAnswer
+from trioetcd.wire.support.tasks import background_tasks, split
+
+if TYPE_CHECKING:
+    from trioetcd.server.config.node_settings import NodeSettings
+    from trioetcd.server.node.node import Node
+    from trioetcd.wire.tls.settings import TLSSettings
+
+URL = "http://node:2379"  # it only appears in messages
+# What the clients of a member raise while it stops, and afterwards.
+SYMPTOMS = (NoAnswer, LeaseLost, trio.ClosedResourceError)
+
+
+class ThreadedNode:
+    """What the nodes of `trioetcd.aio` and `trioetcd.blocking` have in common."""
+
+    def __init__(self) -> None:
+        self.thread = MemberThread()
+        self.node: Node  # once `start` has returned
+        self.has_left = False
+        self._why_removed = ""
+        self._network: SocketPairs
+
+    @asynccontextmanager
+    async def client(self, user: str, password: str) -> AsyncIterator[Client]:
+        """Open a client in the calling thread's Trio.  It closes when the member stops."""
+
+        async def close_with_member() -> None:
+            await self.wait_stopped()
+            client._endpoints.close()
+
+        self.thread.require_running()
+        options = with_process(OPTIONS)
+        async with (
+            open_client(
+                URL, user=user, password=password, network=self._network, options=options
+            ) as client,
+            background_tasks(close_with_member),
+        ):
+            yield client
+
+    async def wait_stopped(self) -> None:
+        """Wait in another thread's Trio until the member has stopped, for whatever reason."""
+        with suppress(RuntimeError):  # the thread has stopped, too
+            await self.thread.call(self.thread.exited.wait)
+
+    def raise_cause_of(self, error: BaseException) -> None:
+        """If a client raised `error` because the member has stopped, raise the reason instead."""
+        from trioetcd.server.node.embedded_node import NodeStopped
+
+        if split(error, SYMPTOMS)[1] is not None:
+            return
+        if self.thread.failure is not None:
+            raise NodeStopped(str(self.thread.failure)) from error
+        if self._why_removed:
+            raise NodeStopped(self._why_removed) from error
+
+    # -- On the member's thread
+
+    async def start(
+        self, settings: NodeSettings | None, listen: Sequence[str], tls: TLSSettings | None
+    ) -> None:
+        """Wait until the member has joined its cluster.  Raises what `open_node` raises."""
+        self.node = await self.thread.enter(self._open(settings, listen, tls))
+
+    async def leave(self) -> None:
+        if self.thread.failure is not None and not self._why_removed:
+            raise self.thread.failure
+        await self.node.leave()
+        self.has_left = True
+
+    @asynccontextmanager
+    async def _open(
+        self, settings: NodeSettings | None, listen: Sequence[str], tls: TLSSettings | None
+    ) -> AsyncIterator[Node]:
+        # Imported on this thread, because loading the server would block the program's loop.
+        from trioetcd.server.node.embedded_node import serve_clients
+        from trioetcd.server.node.node import open_node
+
+        self._network, node = SocketPairs(), None
+        try:
+            async with (
+                open_node(settings, listen=listen, tls=tls) as node,
+                serve_clients(node, URL, network=self._network),
+                background_tasks(partial(self._note_removal, node)),
+            ):
+                yield node
+        except Exception as error:
+            if node is not None and not self.has_left:
+                log_stop(node.parts.settings.name, error)
+            raise
+
+    async def _note_removal(self, node: Node) -> None:
+        """A removed member fails calls for a moment before it stops."""
+        await node.parts.removed.wait()
+        self._why_removed = node.why_removed
+
+
+@asynccontextmanager
+async def open_threaded_node(
+    settings: NodeSettings | None, listen: Sequence[str], tls: TLSSettings | None
+) -> AsyncIterator[ThreadedNode]:
+    """Like `trioetcd.open_node`, with the member on another thread than the block."""
+
+    async def cancel_with_member() -> None:
+        await member.wait_stopped()
+        block.cancel()
+
+    member, block = ThreadedNode(), trio.CancelScope()
+    try:
+        await member.thread.call(partial(member.start, settings, listen, tls))
+        async with background_tasks(cancel_with_member):
+            with block:
+                yield member
+    except Exception as error:
+        member.raise_cause_of(error)
+        raise
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(member.thread.stop)
+    if member.thread.failure is not None and (block.cancelled_caught or not member.has_left):
+        raise member.thread.failure
