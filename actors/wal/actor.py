@@ -8,14 +8,14 @@ Restarts  no: after a failed write or fsync the disk is not trusted again.  Only
 
 All writes that wait become one write and one fdatasync, while the next group gathers in the inbox.
 A step **blocks the event loop** for the fdatasync of a fast disk; a slow or busy disk is synced on
-the worker thread. `sync_policy` decides.  Soon after a sync, the actor records how far the log has
-come (`log_end.py`).
+the worker thread. `sync_policy` decides.  Soon after a sync, `EndRecorder` records how far the log
+has come (`log_end.py`).  It uses another thread, so that no write waits for it.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -118,18 +118,18 @@ async def run_wal(
     persisted: Callable[[int], None],
     save_snapshot: Callable[[Snapshot], None],
     log: Log,
-    record_end: Callable[[LogEnd], None] | None = None,
+    ends: EndRecorder,
     *,
     task_status: trio.TaskStatus[WalActor] = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Write the log until cancelled. The caller closes `writer` afterwards.
 
-    `persisted(receipt)` must not block. `save_snapshot` saves the file of a leader's snapshot, and
-    `record_end` how far the log is synced; both run on the worker.
+    `persisted(receipt)` must not block. `save_snapshot` saves the file of a leader's snapshot, on
+    the worker.
     """
     with wal.inbox:
         task_status.started(wal)
-        await wal.inbox.serve(_Wal(wal, writer, worker, persisted, save_snapshot, log, record_end))
+        await wal.inbox.serve(_Wal(wal, writer, worker, persisted, save_snapshot, log, ends))
 
 
 # Steps
@@ -146,10 +146,10 @@ class _Wal:
         persisted: Callable[[int], None],
         save_snapshot: Callable[[Snapshot], None],
         log: Log,
-        record_end: Callable[[LogEnd], None] | None,
+        ends: EndRecorder,
     ) -> None:
-        self.deadline = math.inf  # for recording the log's end
-        self._record_end = record_end
+        self.deadline = math.inf
+        self._ends = ends
         self._wal = wal
         self._writer = writer
         self._worker = worker
@@ -162,7 +162,7 @@ class _Wal:
     def step(self, messages: list[WriteLog | RecordSnapshot | AbandonLog]) -> Continuation | None:
         """Write everything that waits as one group."""
         if not messages:
-            return self._save_end if self._now() >= self.deadline else None
+            return None
         writes: list[Write] = []
         calls: list[RecordSnapshot | AbandonLog] = []
         for message in messages:
@@ -180,9 +180,7 @@ class _Wal:
             return partial(self._store, writes)
         self._report(writes, seconds, inline=True)
         self._long_steps.ended("log", began)
-        if self._writer.is_full:
-            return self._cut
-        return self._save_end if began >= self.deadline else None
+        return self._cut if self._writer.is_full else None
 
     async def _write_on_worker(
         self, writes: list[Write], calls: list[RecordSnapshot | AbandonLog]
@@ -202,8 +200,8 @@ class _Wal:
             # Raft may not have written yet that so much is committed.
             writer.append((), writer.committed(call.record.index), call.record)
         await self._store(writes)
-        if abandons or self._now() >= self.deadline:
-            await self._save_end(even_if_abandoned=abandons)
+        if abandons:
+            await self._ends.record_abandonment()
         for answered in calls:
             if isinstance(answered, AbandonLog):
                 answered.reply.answer(None)
@@ -227,11 +225,6 @@ class _Wal:
                 return writes[at + 1 :]
         return writes
 
-    async def _save_end(self, *, even_if_abandoned: bool = False) -> None:
-        self.deadline = math.inf
-        if self._record_end is not None and (even_if_abandoned or not self._writer.is_abandoned):
-            await self._on_worker(self._record_end, self._writer.end)
-
     def _append(self, writes: list[Write]) -> None:
         for _, snapshot, entries, hard_state in writes:
             record = None if snapshot is None else SnapshotRecord(*snapshot.metadata)
@@ -252,8 +245,7 @@ class _Wal:
         self._wal.syncs.note(sync_seconds)
         now = self._now()
         self._wal.policy.synced(sync_seconds, now, inline=inline)
-        if self.deadline == math.inf and self._record_end is not None:
-            self.deadline = now + RECORD_END_SECONDS
+        self._ends.synced()
         if sync_seconds > SLOW_SYNC:
             self._log.warning(
                 "slow fdatasync",
@@ -265,6 +257,7 @@ class _Wal:
 
     async def _cut(self) -> None:
         await self._with_room(self._writer.cut)
+        self._ends.synced()
         self._log.info("created a new WAL segment", path=self._writer.path)
 
     async def _with_room(self, function: Callable[[], T], full: type[DiskFull] = NotWritten) -> T:
@@ -284,3 +277,54 @@ class _Wal:
         with trio.CancelScope(shield=True):
             result = await self._worker.run(function, *args)
         return result
+
+
+class EndRecorder:
+    """Keeps the record of the log's end up to date, concurrently with the log's writes."""
+
+    def __init__(
+        self, writer: LogWriter, record: Callable[[LogEnd], Awaitable[None]], log: Log
+    ) -> None:
+        """`record` must not use the wal's worker."""
+        self._writer = writer
+        self._record = record
+        self._log = log
+        self._end = writer.end
+        self._changed = trio.Event()
+        self._recording = trio.Lock()  # an earlier end must not overwrite an abandonment
+        self._is_failing = False
+
+    def synced(self) -> None:
+        """Note the log's end.  Call it only while the worker does not use the writer."""
+        if not self._writer.is_abandoned:
+            self._end = self._writer.end
+            self._changed.set()
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """The record may lag behind the log, so a failure does not stop the member."""
+        task_status.started()
+        while True:
+            await self._changed.wait()
+            await trio.sleep(RECORD_END_SECONDS)
+            self._changed = trio.Event()
+            if not await self._try_record():
+                self._changed.set()
+
+    async def record_abandonment(self) -> None:
+        """Wait until the record is durable: nothing else shows that the log is incomplete."""
+        self._end = self._writer.end
+        while not await self._try_record():  # noqa: ASYNC110 - there is no event for it
+            await trio.sleep(FULL_DISK_PAUSE)
+
+    async def _try_record(self) -> bool:
+        """Each attempt writes the whole record again, so it may follow a failed sync."""
+        try:
+            async with self._recording:
+                await self._record(self._end)
+        except OSError as error:
+            if not self._is_failing:
+                self._log.warning("failed to record the end of the log", error=str(error))
+            self._is_failing = True
+        else:
+            self._is_failing = False
+        return not self._is_failing

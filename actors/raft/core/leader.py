@@ -39,6 +39,10 @@ from trioetcd.actors.raft.types import (
     data_bytes,
 )
 
+# Election timeouts for which a leader may fail to store entries that the others have committed.
+# A write that follows the start of a new segment waits for two more syncs than theirs.
+STUCK_DISK_TIMEOUTS = 2
+
 # Globals are faster to look up than members of an enum.
 _PROPOSE, _APPEND_REPLY = MessageType.PROPOSE, MessageType.APPEND_REPLY
 
@@ -59,8 +63,9 @@ class Leader:
         self._heartbeat_at = now + raft.config.heartbeat_interval
         self._check_quorum_at = now + raft.config.election_timeout
         self._grace_given = False
-        # Receipt of the oldest unfinished write at the last quorum check; 0: none.
-        self._oldest_write = 0
+        # The receipt of a write that lags behind the commit index (0: none), and the number of
+        # further quorum checks that have found it unfinished.
+        self._late_write = self._late_checks = 0
         self._deferred = DeferredProposals(raft.config.max_uncommitted_bytes)
         self._commit_delay = CommitDelay(raft.config.commit_delay)
         self._batching = AppendBatching(raft.log, raft.config.cpus_are_busy)
@@ -138,13 +143,17 @@ class Leader:
             self.transfer_leadership(self.replication.most_advanced_voter(), now)
 
     def _is_disk_stuck(self) -> bool:
-        """Whether one write has been under way for a whole election timeout.
+        """Whether this member's disk has stopped while those of a quorum work.
 
         The others can commit without this member's disk. But a leader that cannot apply what is
-        committed cannot respond to clients, and its leases are outdated.
+        committed cannot respond to clients, and its leases are outdated. If the others' disks are
+        just as slow, another leader would do no better.
         """
-        before, self._oldest_write = self._oldest_write, self._raft.log.oldest_write
-        return self._oldest_write == before != 0
+        log = self._raft.log
+        late = log.oldest_write if log.committed > log.stable else 0
+        self._late_checks = self._late_checks + 1 if late == self._late_write != 0 else 0
+        self._late_write = late
+        return self._late_checks >= STUCK_DISK_TIMEOUTS
 
     def _hand_over(self, now: float) -> None:
         """Step down and have the most advanced voter elected at once."""

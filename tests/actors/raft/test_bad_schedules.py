@@ -599,9 +599,18 @@ def test_a_leader_whose_disk_is_slow_stays():
     cluster.write = lambda node, count=None: write(node, count) if node != 1 else None
     for _ in range(10):
         cluster.propose(1, b"x")
-        cluster.run(0.9 * T)
+        cluster.run(1.9 * T)
         write(1)
         cluster.settle()
+    assert cluster.leader == 1
+
+
+def test_a_leader_stays_if_the_other_disks_are_just_as_slow():
+    cluster = Cluster(3)
+    cluster.elect(1)
+    cluster.write = lambda node, count=None: None
+    cluster.propose(1, b"x")
+    cluster.run(10 * T)
     assert cluster.leader == 1
 
 

@@ -16,9 +16,12 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import recover
 from trioetcd.actors.wal.actor import (
     AFTER_LARGE_WRITES_SECONDS,
+    EndRecorder,
     WalActor,
     run_wal,
 )
+from trioetcd.actors.wal.disk import DiskFull
+from trioetcd.actors.wal.log_end import LogEnd
 from trioetcd.actors.wal.reader import read_log
 from trioetcd.actors.wal.records import Encoder, SnapshotRecord
 from trioetcd.actors.wal.sync_policy import AFTER_STALL_FACTOR, LOAD_CHECK_SECONDS, SyncPolicy
@@ -40,6 +43,15 @@ class Bench:
         self.is_busy = False
         self.policy = SyncPolicy(lambda: self.is_busy)
         self.persisted: list[tuple[int, int]] = []  # receipt, entries durable then
+        self.ends: list[LogEnd] = []
+        self.end_seconds = 0.0
+        self.end_error: OSError | None = None
+
+    async def record_end(self, end: LogEnd) -> None:
+        await trio.sleep(self.end_seconds)
+        if self.end_error:
+            raise self.end_error
+        self.ends.append(end)
 
     def save_snapshot(self, snapshot: Snapshot) -> None:
         files.save(self.disk, "snap", snapshot)
@@ -66,6 +78,9 @@ class Bench:
         return any(receipt == write.receipt for receipt, _ in self.persisted)
 
     async def start(self, nursery: trio.Nursery) -> WalActor:
+        ends = EndRecorder(self.writer, self.record_end, NullLog())
+        await nursery.start(ends.run)
+
         async def run(*, task_status: trio.TaskStatus[WalActor]) -> None:
             await run_wal(
                 WalActor(self.policy, inline_steps=True),
@@ -74,6 +89,7 @@ class Bench:
                 lambda receipt: self.persisted.append((receipt, self.durable())),
                 self.save_snapshot,
                 NullLog(),
+                ends,
                 task_status=task_status,
             )
 
@@ -324,3 +340,47 @@ async def test_a_failed_inline_fsync_is_raised_in_the_actor_and_is_the_last_writ
             survived = True
     assert survived
     assert bench.persisted == []
+
+
+@pytest.mark.parametrize("error", [None, DiskFull("log-end"), OSError("input/output error")])
+async def test_no_write_waits_for_a_slow_or_failing_record_of_the_end(error, autojump_clock):
+    bench = Bench()
+    bench.end_seconds, bench.end_error = 2.0, error
+    async with trio.open_nursery() as nursery:
+        wal = await bench.start(nursery)
+        for receipt in range(1, 20):
+            wal.write(Write(receipt, None, entries(receipt, 1), None))
+            await trio.sleep(0.3)
+            assert bench.persisted[-1] == (receipt, receipt)
+        await trio.sleep(10)
+        bench.end_error = None
+        await trio.sleep(10)
+        assert bench.ends[-1] == bench.writer.end
+        nursery.cancel_scope.cancel()
+
+
+async def test_abandoning_the_log_waits_until_it_is_recorded(autojump_clock):
+    bench = Bench()
+    bench.end_error = DiskFull("log-end")
+    async with trio.open_nursery() as nursery:
+        wal = await bench.start(nursery)
+        with pytest.raises(trio.TooSlowError), trio.fail_after(5):
+            await wal.abandon_log()
+        bench.end_error = None
+        await wal.abandon_log()
+        assert bench.ends == [LogEnd(2, 0)]
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_slow_record_of_the_end_does_not_undo_an_abandonment(autojump_clock):
+    bench = Bench()
+    bench.end_seconds = 5.0
+    async with trio.open_nursery() as nursery:
+        wal = await bench.start(nursery)
+        wal.write(Write(1, None, entries(1, 1), None))
+        await trio.sleep(1)
+        bench.end_seconds = 0.0
+        await wal.abandon_log()
+        await trio.sleep(10)
+        assert bench.ends[-1] == LogEnd(2, 0)
+        nursery.cancel_scope.cancel()

@@ -89,7 +89,6 @@ class IdentityFile:
     """The identity of a running member."""
 
     def __init__(self, identity: Identity, disk: Disk, path: str, worker: Worker, log: Log) -> None:
-        """`worker` has one thread, so that the latest content is written last."""
         self.identity = identity
         self._disk = disk
         self._path = path
@@ -98,6 +97,7 @@ class IdentityFile:
         # A member may have started on a full disk, without writing the file.
         self._saved = read_identity(disk, path) or Identity(0, 0)
         self._error = ""  # of the last attempt to save
+        self._saving = trio.Lock()  # callers that arrive together share one write
 
     @property
     def is_saved(self) -> bool:
@@ -109,9 +109,11 @@ class IdentityFile:
         That suffices for the origin and the formats, which a member can learn again.  Callers that
         depend on a field being durable use `require_saved`.
         """
-        if self.is_saved:
-            return
-        identity = deepcopy(self.identity)
+        async with self._saving:
+            if not self.is_saved:
+                await self._store(deepcopy(self.identity))
+
+    async def _store(self, identity: Identity) -> None:
         try:
             with trio.CancelScope(shield=True):
                 await self._worker.run(store_identity, self._disk, self._path, identity.encode())

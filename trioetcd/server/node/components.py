@@ -96,6 +96,7 @@ class Seams:
     cpus_are_busy: Callable[[], bool] = never
     steady_seconds: Callable[[], float] = trio.current_time  # also counts the time of a suspend
     backup: tuple[Archive, Worker] | None = None  # the worker abandons calls that hang
+    file_worker: Worker | None = None  # for syncs that must not delay the log; None: the wal's
 
 
 class Components:
@@ -113,6 +114,7 @@ class Components:
         self.disk = seams.disk
         self.wal_worker = seams.wal_worker
         self.backend_worker = seams.backend_worker
+        self.file_worker = seams.file_worker or seams.wal_worker
         self.snapshot_directory = storage.snapshot_directory
         self.conf_state = storage.conf_state
         self._alone_until = storage.alone_until
@@ -120,7 +122,7 @@ class Components:
         self.unix_seconds = seams.unix_seconds
         self.rows = storage.backend
         self.log = storage.log
-        self.record_log_end = storage.record_end
+        self.record_log_end = partial(self.file_worker.run, storage.record_end)
         self.formats = Formats(storage.identity.formats)
         # Ids must differ after a restart, though the clock may be reset, or the rng have a fixed
         # seed.
@@ -337,7 +339,7 @@ class Components:
 
     def _build_healing(self, storage: Storage, log: Log) -> None:
         raft, core, links, settings = self.raft, self.core, self.links, self.settings
-        path, worker = storage.paths.identity, self.wal_worker
+        path, worker = storage.paths.identity, self.file_worker
         file = self.identity_file = IdentityFile(storage.identity, self.disk, path, worker, log)
         read_first = partial(first_in_log, self.disk, self.log.directory)
         self.origins = Origins(file, raft, core, self.membership, links, self.gate, log, read_first)

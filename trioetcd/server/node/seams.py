@@ -44,15 +44,14 @@ async def real_seams(
     async with AsyncExitStack() as stack:
         if disk is None:
             disk = _disk(settings)
-        wal_worker, backend_worker = await _workers(settings, stack)
         load = CPULoad()
         stack.callback(load.close)
         yield Seams(
             network,
             peer_tls,
             disk,
-            wal_worker,
-            backend_worker,
+            await _worker("wal", settings, stack),
+            await _worker("backend", settings, stack),
             password_worker or ThreadWorker(PASSWORD_THREADS),
             rng or random.Random(),
             rng or random.SystemRandom(),
@@ -60,6 +59,7 @@ async def real_seams(
             load.is_busy,
             _steady_clock(),
             _backup(settings),
+            await _worker("files", settings, stack),
         )
 
 
@@ -103,14 +103,11 @@ def _disk(settings: NodeSettings) -> Disk:
     return MemoryDisk()
 
 
-async def _workers(settings: NodeSettings, stack: AsyncExitStack) -> tuple[Worker, Worker]:
-    """Workers for the log and the database: a thread each, or none if they are in memory."""
+async def _worker(name: str, settings: NodeSettings, stack: AsyncExitStack) -> Worker:
+    """A thread for disk access; a member in memory needs none."""
     if settings.data_dir is None:
-        return InlineWorker(), InlineWorker()
-    return (
-        await stack.enter_async_context(DedicatedThread("wal")),
-        await stack.enter_async_context(DedicatedThread("backend")),
-    )
+        return InlineWorker()
+    return await stack.enter_async_context(DedicatedThread(name))
 
 
 def open_engine(settings: NodeSettings, directory: Path) -> Engine:

@@ -2,7 +2,7 @@
 
     member                    no restarts: an error that gets here ends the member
     ├─ durable                one_for_all, no restarts: the disk, and acknowledged data
-    │  ├─ wal  backend  mvcc  raft  snapshotter  repair  healer
+    │  ├─ wal  log-end  backend  mvcc  raft  snapshotter  repair  healer
     ├─ derived                one_for_one, 5 in 60 s: rebuilt from the store
     │  ├─ lessor  watch-hub  reads  long-reads  compactor  monitor  timekeeper  backup
     ├─ peers                  one_for_one, 10 in 60 s: links to other members
@@ -38,7 +38,7 @@ from trioetcd.actors.raft.driver import Driver
 from trioetcd.actors.raft.types import Entry, Results, SnapshotMetadata
 from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.actor import Snapshotter, run_snapshotter
-from trioetcd.actors.wal.actor import run_wal
+from trioetcd.actors.wal.actor import EndRecorder, run_wal
 from trioetcd.actors.watch.actor import WatchHub, run_watch_hub
 from trioetcd.actors.watch.watcher import ProgressSchedule
 from trioetcd.server.api.observe.slow_requests import SlowRequestLog
@@ -101,6 +101,7 @@ def build_tree(
 
 
 def durable(parts: Components, services: Services) -> list[Child]:
+    ends = EndRecorder(parts.log, parts.record_log_end, parts.log_to)
     wal = partial(
         run_wal,
         parts.wal,
@@ -109,7 +110,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
         parts.raft.persisted,
         partial(files.save, parts.disk, parts.snapshot_directory),
         parts.log_to,
-        parts.record_log_end,
+        ends,
     )
     scrub_interval = parts.settings.scrub_interval
     backend = partial(
@@ -162,6 +163,7 @@ def durable(parts: Components, services: Services) -> list[Child]:
     )
     return [
         Child("wal", wal, inbox=parts.wal.inbox),
+        Child("log-end", ends.run),
         Child("backend", backend, inbox=parts.backend.inbox, grace=COMMIT_GRACE),
         Child("mvcc", apply_actor, inbox=parts.apply_actor.inbox),
         Child("raft", raft, inbox=parts.raft.inbox),

@@ -4,7 +4,7 @@ At each check it also reads the wall clock, and saves the identity file if that 
 
 Inbox     65,536 calls (a request did not fit the quota), more are answered at once; one notice
           (the disk policy has decided something else).
-Waits on  raft, to propose alarms; other members, for their reports; the wal's worker.  For the
+Waits on  raft, to propose alarms; other members, for their reports; the file worker.  For the
           disk policy it waits in further tasks, so that nothing delays stepping aside.
 Restarts  yes: the next check, or the next request that does not fit, raises the alarm.
 
@@ -96,7 +96,7 @@ class Parts(Protocol):
     formats: Formats
     identity_file: IdentityFile
     log: LogWriter
-    wal_worker: Worker
+    file_worker: Worker
     backend: BackendActor
     snapshotter: Snapshotter
     revision_times: RevisionTimes
@@ -261,7 +261,7 @@ class _Monitor:
     async def _free_log(self) -> None:
         """Remove obsolete segments now: a full disk may allow no snapshot, which would do so."""
         parts = self._parts
-        await parts.wal_worker.run(parts.log.release, parts.snapshotter.last_index, 1)
+        await parts.file_worker.run(parts.log.release, parts.snapshotter.last_index, 1)
         self._space.check()
 
 

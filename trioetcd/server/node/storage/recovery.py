@@ -139,13 +139,13 @@ class Storage:
 
     def record_end(self, end: LogEnd) -> None:
         """Record how far the log is synced.  Blocks."""
-        with suppress(DiskFull):  # only a new file needs space
-            write_end(self.disk, self.paths.log_end, self.log.metadata, end)
+        write_end(self.disk, self.paths.log_end, self.log.metadata, end)
 
     def record_identity(self) -> None:
         """Write the two files that witness for the log.  Blocks."""
         if not self.lost:  # else it counts again if it comes back, as when its disk is mounted
-            self.record_end(self.log.end)
+            with suppress(DiskFull):  # the record may lag behind the log
+                self.record_end(self.log.end)
         if read_identity(self.disk, self.paths.identity) != self.identity:
             with suppress(DiskFull):  # the running member tries again
                 store_identity(self.disk, self.paths.identity, self.identity.encode())
