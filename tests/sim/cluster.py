@@ -13,19 +13,20 @@ For example:
 
 from __future__ import annotations
 
+import gc
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
 from dataclasses import replace
 from itertools import permutations
 from pathlib import Path
 from typing import Any
 
 import trio
-import trio.testing
 
 from tests.sim.checks.linearizability import Violation
 from tests.sim.checks.observer import Observer
+from tests.sim.clock import SimulatedClock
 from tests.sim.member import FaultyMember
 from tests.sim.process import processes
 from tests.sim.real_storage import data_directories, small_segments
@@ -40,6 +41,7 @@ from trioetcd.trio_internals import repeatable
 from trioetcd.wire.grpc.client.channel import open_channel
 
 LOOK_SECONDS = 0.05  # between two looks at a condition
+COLLECTED_OBJECTS = 100_000  # new ones, at which garbage is collected
 
 
 class Cluster:
@@ -174,17 +176,16 @@ def run_cluster(
     boot: bool = True,
 ) -> None:
     """Add members with these settings, boot them if asked, and run `play` with their cluster."""
+    clock = SimulatedClock()
 
     async def main(root: Path | None) -> None:
         rng = random.Random(seed)
         async with trio.open_nursery() as nursery:
             cluster = Cluster(rng, trace or Trace(), nursery, root)
-            await nursery.start(cluster.network.run)
+            clock.network = cluster.network
             for one in settings(rng):
                 cluster.add(one)
-            nursery.start_soon(
-                cluster.observer.run, cluster.members[0].settings.heartbeat_interval / 2
-            )
+            nursery.start_soon(cluster.observer.run, cluster.members[0].settings.heartbeat_interval)
             for member in cluster.members if boot else ():
                 member.boot()
             await play(cluster)
@@ -194,7 +195,22 @@ def run_cluster(
     with (
         repeatable(seed),
         processes(),
+        rare_collections(),
         small_segments(),
         data_directories() if real_storage else nullcontext() as root,
     ):
-        trio.run(main, root, clock=trio.testing.MockClock(autojump_threshold=0))
+        trio.run(main, root, clock=clock)
+
+
+@contextmanager
+def rare_collections() -> Iterator[None]:
+    """Spend less time on the garbage collector, as `serve` does."""
+    if not hasattr(gc, "set_threshold"):  # PyPy
+        yield
+        return
+    usual = gc.get_threshold()
+    gc.set_threshold(COLLECTED_OBJECTS)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*usual)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import trio
 
+from tests.sim.disk_thread import DiskThread
 from tests.sim.process import PausableProcess
 from tests.sim.real_storage import MirroredDisk, MountedLMDB
 from trioetcd.actors.backend.engine import Engine
@@ -39,6 +40,9 @@ class FaultyMember(Member):
 
     def new_process(self) -> PausableProcess:
         return PausableProcess(self._turn_seconds)
+
+    def new_worker(self, mount: Mount) -> DiskThread:
+        return DiskThread(self._rng, mount, self._process)
 
     def new_disk(self) -> SimulatedDisk:
         if self._directory is None:

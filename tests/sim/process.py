@@ -22,14 +22,13 @@ from unittest.mock import patch
 
 import outcome
 import trio
-import trio.testing
 from trio._core import _run
 
 from trioetcd.testing.machine import Process
 
 T = TypeVar("T")
 
-_current: ContextVar[PausableProcess] = ContextVar("process")
+current_process: ContextVar[PausableProcess] = ContextVar("process")
 _still: dict[PausableProcess, None] = {}
 
 
@@ -43,13 +42,13 @@ class PausableProcess(Process):
         """`turn_seconds` is asked whenever a task is woken: so long its event loop is busy yet."""
         self._turn_seconds = turn_seconds
         self._until = 0.0  # it is paused until then
-        self._behind: float | None = None  # on a thread: how long ago its work was begun
+        self._behind: float | None = None  # on a thread: how far its clock is behind
         self._ended = False
         self._woken: list[trio.lowlevel.Task] = []
         self._overdue: dict[trio.CancelScope, float] = {}
 
     def enter(self) -> None:
-        _current.set(self)
+        current_process.set(self)
 
     def pause(self, seconds: float) -> None:
         """Pause it, or prolong its pause.  A process whose last tasks end is not paused."""
@@ -92,14 +91,12 @@ class PausableProcess(Process):
         if self._behind is None:
             self.pause(seconds)
         else:
-            self._behind = 0.0
+            self._behind -= seconds
 
     def on_thread(
         self, seconds: float, function: Callable[..., T], *args: object
     ) -> outcome.Outcome[T]:
-        """Return what comes of work that a thread began so long ago; its first blocking call
-        took the time.
-        """
+        """Run work that a thread began so long ago.  Each blocking call advances its clock."""
         self._behind = seconds
         result = outcome.capture(function, *args)
         self._behind = None
@@ -112,16 +109,15 @@ class PausableProcess(Process):
 
 @contextmanager
 def processes() -> Iterator[None]:
-    """`with`: make Trio's scheduler and clock respect the pauses of processes."""
+    """`with`: make Trio's scheduler respect the pauses of processes."""
     run: Any = _run
     reschedule = run.Runner.reschedule
     expire = run.Deadlines.expire
-    current_time = trio.testing.MockClock.current_time
 
     def wake(runner: Any, task: trio.lowlevel.Task, *value: Any) -> None:
-        process = task.context.get(_current)
-        if process is not None and process not in _still:
-            process.pause(process._turn_seconds())
+        process = task.context.get(current_process)
+        if process is not None and process not in _still and (busy := process._turn_seconds()):
+            process.pause(busy)
         reschedule(runner, task, *value)
         if process in _still:
             process._woken.append(runner.runq.pop())
@@ -131,17 +127,11 @@ def processes() -> Iterator[None]:
             _set_aside(deadlines, now)
         return bool(expire(deadlines, now))
 
-    def show(clock: trio.testing.MockClock) -> float:
-        now = current_time(clock)
-        process = _current.get(None)
-        return now if process is None else process.clock(now)
-
     _still.clear()
     with ExitStack() as stack:
         for patched in (
             patch.object(run.Runner, "reschedule", wake),
             patch.object(run.Deadlines, "expire", pass_deadlines),
-            patch.object(trio.testing.MockClock, "current_time", show),
         ):
             stack.enter_context(patched)
         yield
@@ -169,4 +159,4 @@ def _process_of(status: Any) -> PausableProcess | None:
     while not status._tasks:
         status = next(iter(status._children))
     task: trio.lowlevel.Task = next(iter(status._tasks))
-    return task.context.get(_current)
+    return task.context.get(current_process)

@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import random
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
@@ -23,7 +23,7 @@ from unittest.mock import patch
 from tests.sim.checks.linearizability import Violation
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
-from trioetcd.actors.wal.disk import Lock, ReadableFile, RealDisk, WritableFile
+from trioetcd.actors.wal.disk import DiskFull, Lock, ReadableFile, RealDisk, WritableFile
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
@@ -75,15 +75,20 @@ class MirroredDisk(SimulatedDisk):
         return self._real.open(self.real_path(path))
 
     def create(self, path: str, preallocate: int) -> WritableFile:
-        model = super().create(path, preallocate)
-        return self._mirror(model, self._real.create(self.real_path(path), preallocate))
+        try:
+            model = super().create(path, preallocate)
+        except DiskFull:
+            self._real.create(self.real_path(path), 0).close()
+            raise
+        return self._mirror(path, model, self._real.create(self.real_path(path), preallocate))
 
     def append(self, path: str, offset: int) -> WritableFile:
         model = super().append(path, offset)
-        return self._mirror(model, self._real.append(self.real_path(path), offset))
+        return self._mirror(path, model, self._real.append(self.real_path(path), offset))
 
-    def _mirror(self, model: WritableFile, real: WritableFile) -> Any:
-        return self._opened.enter_context(closing(_MirroredFile(model, real)))
+    def _mirror(self, path: str, model: WritableFile, real: WritableFile) -> Any:
+        content = self._content(path)
+        return self._opened.enter_context(closing(_MirroredFile(model, real, lambda: content.size)))
 
     def rename(self, old: str, new: str) -> None:
         super().rename(old, new)
@@ -128,7 +133,8 @@ class MirroredDisk(SimulatedDisk):
 class _MirroredFile:
     """A file whose changes go to the model first, which may raise an injected error."""
 
-    def __init__(self, model: WritableFile, real: WritableFile) -> None:
+    def __init__(self, model: WritableFile, real: WritableFile, size: Callable[[], int]) -> None:
+        self._model_size = size
         self._model = model
         self._real = real
         self._is_open = True
@@ -138,7 +144,11 @@ class _MirroredFile:
         return getattr(self._model, name)
 
     def write(self, data: bytes) -> None:
-        self._model.write(data)
+        try:
+            self._model.write(data)
+        except DiskFull:
+            self._real.truncate(self._model_size())
+            raise
         self._real.write(data)
 
     def datasync(self) -> None:
@@ -149,8 +159,8 @@ class _MirroredFile:
         try:
             self._model.truncate(size)
         finally:
-            if self._is_open:  # only the sync fails in the model, after the size has changed
-                self._real.truncate(size)
+            if self._is_open:  # the model may have failed before or after changing its size
+                self._real.truncate(self._model_size())
 
     def close(self) -> None:
         self._model.close()
@@ -168,7 +178,7 @@ class MountedLMDB(LMDBEngine):
         self._mount = mount
 
     def commit(self) -> None:
-        self._mount.sync()
+        self._mount.commit_database()
         super().commit()
 
     def defragment(self) -> None:
@@ -189,7 +199,7 @@ class MountedLMDB(LMDBEngine):
 
     def keep(self, received: Engine, index: int) -> None:
         try:
-            self._mount.sync()
+            self._mount.commit_database()
         except OSError:
             received.close()
             raise

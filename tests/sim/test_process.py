@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 import trio
-import trio.testing
 
+from tests.sim.clock import SimulatedClock
+from tests.sim.disk_thread import DiskThread
 from tests.sim.process import PausableProcess, processes
 from trioetcd.testing.disk import SimulatedDisk
-from trioetcd.testing.machine import Mount, SlowWorker
+from trioetcd.testing.machine import Mount
 from trioetcd.trio_internals import repeatable
 
 
@@ -22,7 +23,7 @@ def run(play: Callable[[PausableProcess, trio.Nursery], Awaitable[None]]) -> Non
             nursery.cancel_scope.cancel()
 
     with repeatable(1), processes():
-        trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+        trio.run(main, clock=SimulatedClock())
 
 
 def inside(
@@ -134,16 +135,39 @@ def test_a_sync_on_the_event_loop_stops_the_process_for_as_long_as_the_disk_hang
     assert times == [5, 5, 5]
 
 
-def test_a_sync_on_a_thread_blocks_no_task_and_sees_its_duration():
-    class Chance:
-        def expovariate(self, rate: float) -> float:
-            return 0.0
+class Chance:
+    def expovariate(self, rate: float) -> float:
+        return 0.0
 
+
+def test_a_thread_runs_one_job_at_a_time_and_waits_for_each_of_its_syncs():
     times: list[float] = []
 
     async def play(process: PausableProcess, nursery: trio.Nursery) -> None:
         mount, file = mounted(process)
-        worker = SlowWorker(Chance(), 1.0, mount, process)
+        mount.sync_seconds = 1.0
+        worker = DiskThread(Chance(), mount, process)
+
+        async def sync_twice() -> None:
+            await worker.run(lambda: (file.datasync(), file.datasync()))
+            times.append(trio.current_time())
+
+        inside(process, nursery, sync_twice)
+        inside(process, nursery, sync_twice)
+        await trio.sleep(5)
+        await worker.run(file.write, b"not synced")
+        times.append(trio.current_time())
+
+    run(play)
+    assert times == [2, 4, 5]
+
+
+def test_a_sync_on_a_thread_blocks_no_task_and_sees_its_duration():
+    times: list[float] = []
+
+    async def play(process: PausableProcess, nursery: trio.Nursery) -> None:
+        mount, file = mounted(process)
+        worker = DiskThread(Chance(), mount, process)
 
         def sync() -> float:
             began = trio.current_time()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import os.path
 import random
+from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from trioetcd.actors.wal.disk import DiskFull, Space
@@ -33,7 +34,12 @@ class SimulatedDisk(FileTree["_Inode"]):
         self.fail_next_sync = False  # with EIO; what was unsynced then never becomes durable
         self.fail_next_write = False  # with EIO, having written about half
         self.room_bytes: int | None = None  # files cannot grow by more than this together
+        # Writes through a `Mount` fail with this errno if their path matches the pattern.
+        self.failing_writes: dict[str, int] = {}
         self.syncs = 0
+        self.slow_syncs = 0  # that a `Mount` has delayed
+        self.errors = 0  # operations that a fault has failed
+        self.measurements = 0  # of the space, while it was limited
 
     # The contract
 
@@ -74,6 +80,7 @@ class SimulatedDisk(FileTree["_Inode"]):
     def space(self, path: str) -> Space | None:
         if self.room_bytes is None:
             return None
+        self.measurements += 1
         used = sum(file.size for file in self._files.values())
         return Space(self.room_bytes, self.room_bytes + used, 0)
 
@@ -128,11 +135,23 @@ class SimulatedDisk(FileTree["_Inode"]):
     def boot(self) -> int:
         return self._boot
 
+    def check_write(self, path: str) -> None:
+        """Raises OSError if `failing_writes` has a pattern for this path."""
+        for pattern, number in self.failing_writes.items():
+            if fnmatchcase(path, pattern):
+                if number == errno.ENOSPC:
+                    raise self.counted(DiskFull(path))
+                raise self.counted(OSError(number, os.strerror(number), path))
+
+    def counted(self, error: OSError) -> OSError:
+        self.errors += 1
+        return error
+
     def _sync(self) -> None:
         self.syncs += 1
         if self.fail_next_sync:
             self.fail_next_sync = False
-            raise OSError(errno.EIO, "input/output error")
+            raise self.counted(OSError(errno.EIO, "input/output error"))
 
     def _allocate(self, count: int) -> int:
         """How much of a growth by `count` bytes there is space for."""
@@ -229,13 +248,13 @@ class _File:
             self._disk.fail_next_write = False
             middle = (self._offset + len(data) // 2) // SECTOR_BYTES * SECTOR_BYTES
             self._inode.write(self._offset, data[: max(0, middle - self._offset)])
-            raise OSError(errno.EIO, "input/output error", self._path)
+            raise self._disk.counted(OSError(errno.EIO, "input/output error", self._path))
         growth = max(0, self._offset + len(data) - self._inode.size)
         space = self._disk._allocate(growth)
         if space < growth:
             self._disk._free(space + self._inode.size - self._offset)
             self._inode.resize(self._offset)
-            raise DiskFull(self._path)
+            raise self._disk.counted(DiskFull(self._path))
         self._inode.write(self._offset, data)
         self._offset += len(data)
 
@@ -262,7 +281,7 @@ class _File:
             space = self._disk._allocate(growth)
             if space < growth:
                 self._disk._free(space)
-                raise DiskFull(self._path)
+                raise self._disk.counted(DiskFull(self._path))
         else:
             self._disk._free(-growth)
         self._inode.resize(size)

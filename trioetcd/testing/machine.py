@@ -20,10 +20,12 @@ import trio
 
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.errors import DatabaseDamaged
-from trioetcd.actors.wal.disk import Lock, ReadableFile, Space, WritableFile
+from trioetcd.actors.wal.disk import DiskFull, Lock, ReadableFile, Space, WritableFile
 from trioetcd.testing.disk import SimulatedDisk
 
 T = TypeVar("T")
+
+DATABASE = "member/snap/db"  # the path by which faults name the database
 
 
 class Process:
@@ -62,6 +64,7 @@ class Mount:
         self.operations_left: int | None = None
         self.sync_seconds = 0.0  # time that a sync takes
         self.hangs_until = 0.0  # simulated time until which no sync returns
+        self.syncs = 0
 
     @property
     def is_gone(self) -> bool:
@@ -76,10 +79,24 @@ class Mount:
         if self.is_gone:
             raise OSError(errno.EIO, "the machine has no power")
 
+    def begin_write(self, path: str) -> None:
+        """Count a write to a file.  Raises OSError if writes to that file fail."""
+        self.touch()
+        self._disk.check_write(path)
+
+    def commit_database(self) -> None:
+        """Write and sync the pages of a database, which are not kept on the simulated disk."""
+        self._disk.check_write(DATABASE)
+        if self._disk.room_bytes == 0:
+            raise self._disk.counted(DiskFull(DATABASE))
+        self.sync()
+
     def sync(self) -> None:
         """Count an operation that makes something durable, and wait for the disk."""
         self.touch()
         hangs = max(0.0, self.hangs_until - trio.current_time())
+        self.syncs += 1
+        self._disk.slow_syncs += self.sync_seconds + hangs > 0
         self._process.block(self.sync_seconds + hangs)
 
     async def answer(self) -> None:
@@ -97,11 +114,11 @@ class Mount:
 
     def create(self, path: str, preallocate: int) -> WritableFile:
         self.touch()
-        return _MountedFile(self, self._disk.create(path, preallocate))
+        return _MountedFile(self, path, self._disk.create(path, preallocate))
 
     def append(self, path: str, offset: int) -> WritableFile:
         self.touch()
-        return _MountedFile(self, self._disk.append(path, offset))
+        return _MountedFile(self, path, self._disk.append(path, offset))
 
     def open(self, path: str) -> ReadableFile:
         return self._disk.open(path)
@@ -130,12 +147,13 @@ class Mount:
 
 
 class _MountedFile:
-    def __init__(self, mount: Mount, file: WritableFile) -> None:
+    def __init__(self, mount: Mount, path: str, file: WritableFile) -> None:
+        self._path = path
         self._mount = mount
         self._file = file
 
     def write(self, data: bytes) -> None:
-        self._mount.touch()
+        self._mount.begin_write(self._path)
         self._file.write(data)
 
     def datasync(self) -> None:
@@ -195,11 +213,11 @@ class SimulatedEngine(MemoryEngine):
         super().set_aside()
 
     def commit(self) -> None:
-        self._mount.sync()
+        self._mount.commit_database()
         super().commit()
 
     def keep(self, received: Engine, index: int) -> None:
-        self._mount.touch()
+        self._mount.begin_write(DATABASE)
         super().keep(received, index)
 
     def adopt(self, index: int) -> bool:

@@ -81,6 +81,15 @@ class Member:
         """Return an empty disk."""
         return SimulatedDisk(self._rng)
 
+    def new_worker(self, mount: Mount) -> Worker:
+        """Return a thread for the disk work of one boot."""
+        return SlowWorker(self._rng, SYNC_SECONDS, mount, self._process)
+
+    def is_explained(self, error: Exception) -> bool:
+        """Whether a fault explains the error with which the member has exited."""
+        is_alone = isinstance(error.__cause__, CannotJoin)  # a fault hit the member that it asked
+        return self.may_fail or is_alone
+
     def open_engine(self, mount: Mount, directory: Path) -> Engine:
         """Open the database for one boot."""
         self._engine = SimulatedEngine(mount, self._engine)
@@ -152,8 +161,7 @@ class Member:
         except Exception as error:
             self.last_error = error
             self._note(f"ended: {_reason(error)}")
-            alone = isinstance(error.__cause__, CannotJoin)  # a fault hit the member that it asked
-            if not (mount.is_gone or self.may_fail or alone):
+            if not (mount.is_gone or self.is_explained(error)):
                 self.failure = error
         self.node = None
         self._process.end()
@@ -171,7 +179,6 @@ class Member:
     async def _serve(self, mount: Mount) -> None:
         self._process.enter()
         network = self._environment.network.host(self.name)
-        worker = SlowWorker(self._rng, SYNC_SECONDS, mount, self._process)
         log = TraceLog(self._environment.trace, self.name)
         clock = trio.current_time
         booted = 0.0 if self.has_battery else clock()
@@ -179,8 +186,8 @@ class Member:
             network,
             None,
             mount,
-            worker,
-            worker,
+            self.new_worker(mount),
+            self.new_worker(mount),
             InlineWorker(),
             self._rng,
             self._rng,

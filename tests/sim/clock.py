@@ -1,0 +1,39 @@
+"""The clock of simulated clusters, which jumps to the next event whenever all tasks are blocked.
+
+Trio's `MockClock` spends an extra pass of the event loop on each jump, and a task that delivers the
+network's segments spends two more on each arrival.  This clock jumps and delivers at the moment
+when Trio asks how long it may sleep.
+"""
+
+from __future__ import annotations
+
+import math
+
+import trio
+
+from tests.sim.process import current_process
+from trioetcd.testing.network import SimulatedNetwork
+
+
+class SimulatedClock(trio.abc.Clock):
+    """Simulated time.  A paused process sees the time at which its pause ends."""
+
+    def __init__(self) -> None:
+        self._now = 0.0
+        self.network: SimulatedNetwork | None = None  # needs no `run` task
+
+    def start_clock(self) -> None:
+        pass
+
+    def current_time(self) -> float:
+        process = current_process.get(None)
+        return self._now if process is None else process.clock(self._now)
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        arrival = math.inf if self.network is None else self.network.next_arrival
+        if deadline == arrival == math.inf:
+            return math.inf  # only a thread can wake a task
+        self._now = max(self._now, min(deadline, arrival))
+        if arrival <= self._now:
+            self.network.deliver()
+        return 0.0

@@ -1,0 +1,54 @@
+"""A member's thread for the log or for the database, in simulated time."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
+
+import outcome
+import trio
+
+from tests.sim.process import PausableProcess
+from trioetcd.testing.machine import Mount
+
+T = TypeVar("T")
+
+SWITCH_SECONDS = 0.001  # on average, for a job to reach the thread, and for its result to return
+
+
+class DiskThread:
+    """A `Worker` that runs one job at a time.  Each sync of a job takes as long as the disk needs.
+
+    A job really runs in one instant.  If its function synced the last time, that instant is the end
+    of its first sync, so that a power loss during a slow sync loses the data.
+    """
+
+    def __init__(self, rng: random.Random, mount: Mount, process: PausableProcess) -> None:
+        self._rng = rng
+        self._mount = mount
+        self._process = process
+        self._turn = trio.StrictFIFOLock()
+        self._has_synced: dict[str, bool] = {}  # by the name of a function
+
+    async def run(self, function: Callable[..., T], *args: object) -> T:
+        async with self._turn:
+            with trio.CancelScope(shield=True):
+                result = await self._run(partial(function, *args))
+        return result.unwrap()
+
+    async def _run(self, job: partial[T]) -> outcome.Outcome[T]:
+        mount, name = self._mount, getattr(job.func, "__qualname__", "")
+        await trio.sleep(self._rng.expovariate(1 / SWITCH_SECONDS))
+        began = trio.current_time()
+        if mount.hangs_until > began or (mount.sync_seconds and self._has_synced.get(name)):
+            await mount.answer()
+        syncs = mount.syncs
+        result, ended = self._process.on_thread(
+            trio.current_time() - began, lambda: (outcome.capture(job), trio.current_time())
+        ).unwrap()
+        self._has_synced[name] = mount.syncs > syncs
+        ended = max(ended, trio.current_time())
+        await trio.sleep_until(ended + self._rng.expovariate(1 / SWITCH_SECONDS))
+        return result
