@@ -1,14 +1,15 @@
 #!/usr/bin/env python3
-"""Run simulated clusters under faults, each from a seed.
+"""Run simulated clusters.  Each seed chooses its own features and faults.
 
-    python scripts/simulate.py --seeds 5000                   # three members
-    python scripts/simulate.py --seeds 5000 --members 1 --jobs 4
-    python scripts/simulate.py --seeds 5000 --replicas 2      # and two read replicas
-    python scripts/simulate.py --seeds 5000 --bulk            # thousands of keys, much at once
-    python scripts/simulate.py --seeds 5000 --slow            # slow links and disks, no faults
-    python scripts/simulate.py --seed 48213 --trace           # one again, line by line
+    python scripts/simulate.py --seeds 1000 --jobs 4
+    python scripts/simulate.py --faults full-disk,kill    # these faults, with random features
+    python scripts/simulate.py --features backup,quotas   # these features, with random faults
+    python scripts/simulate.py --bulk                     # thousands of keys, much at once
+    python scripts/simulate.py --seed 48213 --trace       # one seed again, line by line
 
-Prints the seeds that break a promise (see tests/sim/checks); exits 1 if there are any.
+It prints the seeds that break a promise (see tests/sim/simulation.py), and exits with status 1 if
+there are any.  A final table shows in how many of the passing seeds each feature and fault was
+chosen, in how many it took effect, and how many times in all.
 A seed means the same run only with the same code and the same options.
 """
 
@@ -18,83 +19,72 @@ import argparse
 import multiprocessing
 import sys
 import time
-from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
 from tests.sim.bulk import Bulk, simulate_bulk
-from tests.sim.simulation import Outcome, Scenario, simulate
-from tests.sim.slowness import Slowness, simulate_slowness
+from tests.sim.faults import FAULTS
+from tests.sim.features import FEATURES
+from tests.sim.scenario import Scenario
+from tests.sim.simulation import Outcome, simulate
 from trioetcd.testing.trace import Trace
 
-REPORT_EVERY = 10.0  # seconds
-WORDS = 1000  # characters of a failure's message that are shown
+REPORT_EVERY = 100  # seeds
+MESSAGE_CHARACTERS = 1000  # that are shown of a failure
 
 
 def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    usual = Scenario()
     parser.add_argument("--seeds", type=int, default=1000, help="how many (default: 1000)")
     parser.add_argument("--first", type=int, default=0, help="the first of them (default: 0)")
     parser.add_argument("--seed", type=int, help="only this one")
-    parser.add_argument("--bulk", action="store_true", help="see tests/sim/bulk.py")
-    parser.add_argument("--slow", action="store_true", help="see tests/sim/slowness.py")
-    parser.add_argument(
-        "--actions", help="of clients in bulk, as in list,compact (default: some, by the seed)"
-    )
-    parser.add_argument("--faults", default="move", help="of members in bulk, as in move,kill")
-    parser.add_argument("--members", type=int, default=usual.members)
-    parser.add_argument("--replicas", type=int, default=0, help="not with --bulk or --slow")
-    parser.add_argument("--clients", type=int, default=usual.clients)
-    parser.add_argument("--seconds", type=float, default=usual.seconds, help="simulated")
-    parser.add_argument(
-        "--fault-interval",
-        type=float,
-        default=usual.fault_interval,
-        help="mean seconds between faults; 0: none",
-    )
-    for flag in ("--auth", "--real-storage", "--inline-steps", "--fast-path"):
-        parser.add_argument(
-            flag, action=argparse.BooleanOptionalAction, help="default: by the seed"
-        )
     parser.add_argument("--jobs", type=int, default=1, help="processes")
-    parser.add_argument("--trace", action="store_true", help="show what happens")
+    parser.add_argument("--trace", action="store_true", help="with --seed: show what happens")
+    parser.add_argument("--bulk", action="store_true", help="see tests/sim/bulk.py")
+    parser.add_argument("--actions", help="with --bulk: what clients do, as in list,compact")
+    chosen = parser.add_argument_group("chosen by the seed unless given")
+    chosen.add_argument("--members", type=int, help="voters")
+    chosen.add_argument("--features", type=partial(names_in, FEATURES), help=", ".join(FEATURES))
+    chosen.add_argument("--faults", type=partial(names_in, FAULTS), help=", ".join(FAULTS))
+    chosen.add_argument("--seconds", type=float, help="simulated time within which faults begin")
+    chosen.add_argument("--pause", type=float, help="mean seconds between a client's calls")
     return parser.parse_args()
 
 
-def scenario_of(options: argparse.Namespace) -> Scenario | Bulk | Slowness:
-    paths = {"inline_steps": options.inline_steps, "fast_path": options.fast_path}
-    if options.slow:
-        return Slowness(members=options.members, **paths)
+def names_in(known: Collection[str], text: str) -> tuple[str, ...]:
+    names = tuple(filter(None, text.split(",")))
+    for name in names:
+        if name not in known:
+            raise argparse.ArgumentTypeError(f"{name} is not one of {', '.join(known)}")
+    return names
+
+
+def scenario_of(options: argparse.Namespace) -> Scenario | Bulk:
     if options.bulk:
         kinds = tuple(options.actions.split(",")) if options.actions else ()
-        faults = tuple(options.faults.split(","))
-        return Bulk(members=options.members, kinds=kinds, faults=faults, **paths)
+        return Bulk(members=options.members or 3, kinds=kinds, faults=options.faults or Bulk.faults)
     return Scenario(
         members=options.members,
-        replicas=options.replicas,
-        clients=options.clients,
+        features=options.features,
+        faults=options.faults,
         seconds=options.seconds,
-        fault_interval=options.fault_interval or None,
-        auth=options.auth,
-        real_storage=options.real_storage,
-        **paths,
+        pause=options.pause,
     )
 
 
-def attempt(
-    seed: int, scenario: Scenario | Bulk | Slowness, *, trace: bool = False
-) -> Outcome | str:
+def run(seed: int, scenario: Scenario | Bulk, trace: Trace | None = None) -> Outcome:
+    if isinstance(scenario, Bulk):
+        return simulate_bulk(seed, scenario, trace)
+    return simulate(seed, scenario, trace)
+
+
+def attempt(seed: int, scenario: Scenario | Bulk) -> Outcome | str:
     """The outcome, or what is wrong, in words."""
-    listener = Trace(print) if trace else None
     try:
-        if isinstance(scenario, Bulk):
-            return simulate_bulk(seed, scenario, listener)
-        if isinstance(scenario, Slowness):
-            return simulate_slowness(seed, scenario, listener)
-        return simulate(seed, scenario, listener)
+        return run(seed, scenario)
     except Exception as error:
         return f"seed {seed}: {in_short(error)}"
 
@@ -102,43 +92,49 @@ def attempt(
 def in_short(error: BaseException) -> str:
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
-    return f"{type(error).__name__}: {error}"[:WORDS]
+    message = f"{type(error).__name__}: {error}"[:MESSAGE_CHARACTERS]
+    return "\n    ".join([message, *getattr(error, "__notes__", ())])
 
 
-def campaign(seeds: range, scenario: Scenario | Bulk | Slowness, jobs: int) -> int:
-    """Run them all; how many failed."""
-    started = reported = time.monotonic()
-    failed = operations = 0
-    faults: Counter[str] = Counter()
+def campaign(seeds: range, scenario: Scenario | Bulk, jobs: int) -> list[Outcome]:
+    """Run all seeds, and return the outcomes of those that pass."""
+    started = time.monotonic()
+    passed: list[Outcome] = []
     with multiprocessing.get_context("fork").Pool(jobs, maxtasksperchild=200) as pool:
         outcomes = pool.imap_unordered(partial(attempt, scenario=scenario), seeds)
         for done, outcome in enumerate(outcomes, 1):
             if isinstance(outcome, str):
-                failed += 1
                 print(outcome, flush=True)
             else:
-                operations += outcome.operations
-                faults.update(outcome.faults)
-            now = time.monotonic()
-            if now - reported > REPORT_EVERY or done == len(seeds):
-                reported = now
+                passed.append(outcome)
+            if done % REPORT_EVERY == 0 or done == len(seeds):
                 print(
-                    f"{done} seeds in {now - started:.0f} s, {failed} failed; "
-                    f"{operations} operations; {dict(faults)}",
+                    f"{done} seeds in {time.monotonic() - started:.0f} s, "
+                    f"{done - len(passed)} failed; "
+                    f"{sum(one.operations for one in passed)} operations",
                     flush=True,
                 )
-    return failed
+    return passed
+
+
+def print_coverage(title: str, names: Collection[str], runs: Sequence[Mapping[str, int]]) -> None:
+    print(f"\n{title:24}{'chosen':>8}{'took effect':>13}{'times':>8}")
+    for name in names:
+        counts = [one[name] for one in runs if name in one]
+        print(f"{name:24}{len(counts):8}{sum(map(bool, counts)):13}{sum(counts):8}")
 
 
 def main() -> None:
     options = arguments()
     scenario = scenario_of(options)
-    if options.seed is None:
-        seeds = range(options.first, options.first + options.seeds)
-        sys.exit(1 if campaign(seeds, scenario, options.jobs) else 0)
-    outcome = attempt(options.seed, scenario, trace=options.trace)
-    print(outcome)
-    sys.exit(1 if isinstance(outcome, str) else 0)
+    if options.seed is not None:
+        print(run(options.seed, scenario, Trace(print) if options.trace else None))
+        return
+    passed = campaign(range(options.first, options.first + options.seeds), scenario, options.jobs)
+    if not options.bulk:
+        print_coverage("feature", FEATURES, [one.features for one in passed])
+    print_coverage("fault", scenario.faults or FAULTS, [one.faults for one in passed])
+    sys.exit(0 if len(passed) == options.seeds else 1)
 
 
 if __name__ == "__main__":

@@ -22,9 +22,10 @@ from tests.sim.checks.history import Event, Range, WatchRecord
 from tests.sim.checks.linearizability import Violation
 from tests.sim.checks.serializability import FIRST_REVISION, Log, check_replay, log_of
 from tests.sim.checks.watches import check_watch
-from tests.sim.cluster import Cluster, run_cluster, simple_settings
-from tests.sim.faults import FaultInjector
-from tests.sim.simulation import Outcome, until
+from tests.sim.cluster import Cluster, run_cluster, simple_settings, until
+from tests.sim.faults import FAULTS
+from tests.sim.faults.injector import FaultInjector
+from tests.sim.simulation import Outcome
 from tests.sim.workloads.bulk_clients import ALL, LONE, BulkClients, key
 from tests.sim.workloads.client import Client
 from tests.sim.workloads.listings import check_listings, list_ranges
@@ -34,6 +35,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.tasks import background_tasks
 
 RECOVERY_SECONDS = 15.0  # after a fault, for all to serve
 CATCH_UP_SECONDS = 10.0  # after the last write, for every watch to report it
@@ -55,7 +57,7 @@ class Bulk:
     actions: int = 8  # in a round
     kinds: tuple[str, ...] = ()  # of actions, see `BulkClients`; all, if none is named
     seconds: float = 0.3  # within which they begin, at most
-    faults: tuple[str, ...] = ("move",)  # see `FaultInjector`
+    faults: tuple[str, ...] = ("move-leader",)  # names in FAULTS
     fault_interval: float | None = 0.3  # seconds between them, on average; None: none
     inline_steps: bool | None = None  # None: the seed decides
     fast_path: bool | None = None  # likewise
@@ -150,19 +152,15 @@ class _World:
             member.turn_seconds = 0.0
 
     async def _inject(self, pause: float) -> None:
-        cluster, bulk = self.cluster, self.bulk
-        async with trio.open_nursery() as nursery:
-            injector = FaultInjector(
-                cluster.members, [], cluster.network, self.rng, self.trace, nursery, bulk.faults
-            )
-            with trio.move_on_after(bulk.seconds + 3 * pause):
-                await injector.run(pause)
-            for kind, count in injector.counts.items():
-                self.outcome.faults[kind] = self.outcome.faults.get(kind, 0) + count
-        cluster.network.calm()
-        for member in cluster.members:
-            await member.repair()
-        await cluster.until_serving(RECOVERY_SECONDS)
+        async with background_tasks() as nursery:
+            injector = FaultInjector(self.cluster, nursery)
+            with trio.move_on_after(self.bulk.seconds + 3 * pause):
+                while True:
+                    await trio.sleep(self.rng.expovariate(1 / pause))
+                    name = self.rng.choice(self.bulk.faults)
+                    injector.begin(name, FAULTS[name].cause)
+            await injector.end(RECOVERY_SECONDS)
+        self.outcome.faults.update(injector.effects)
 
     # -- A quiet time
 

@@ -58,6 +58,7 @@ class Cluster:
         self.notes = ClientRecords(trace)
         self.network = SimulatedNetwork(self.generator())
         self.members: list[FaultyMember] = []
+        self.client_hosts: list[str] = []  # of the clients that faults may affect
         self.observer = Observer(self.members)
         self._environment = Environment(nursery, self.network, trace)
 
@@ -80,6 +81,14 @@ class Cluster:
         return open_client(
             number, host, addresses, self.generator(), self.notes, self.user, patient=patient
         )
+
+    def new_client(
+        self, *members: FaultyMember, patient: bool = False
+    ) -> AbstractAsyncContextManager[Client]:
+        """Like `client`, with the next free number."""
+        number = len(self.client_hosts) + 1
+        self.client_hosts.append(f"client{number}")
+        return self.client(number, *members, patient=patient)
 
     @asynccontextmanager
     async def connect(self, member: FaultyMember) -> AsyncIterator[Connection]:
@@ -134,6 +143,13 @@ class Cluster:
             await member.ended()
             member.close_database()
         self.check()
+
+
+async def until(condition: Callable[[], object], seconds: float = 20.0) -> None:
+    """Wait for a condition, but at most so long.  The caller checks what has come of it."""
+    with trio.move_on_after(seconds):
+        while not condition():  # noqa: ASYNC110 - no event tells
+            await trio.sleep(LOOK_SECONDS)
 
 
 def simple_settings(members: int) -> list[NodeSettings]:

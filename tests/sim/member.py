@@ -10,13 +10,17 @@ import trio
 from tests.sim.disk_thread import DiskThread
 from tests.sim.process import PausableProcess
 from tests.sim.real_storage import MirroredDisk, MountedLMDB
+from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
 from trioetcd.actors.backend.engine import Engine
+from trioetcd.actors.kernel import describe
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.node import Node
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
 from trioetcd.testing.member import Environment, Member
 
 BUSY = 0.2  # of a busy member's turns take time
+DISK_ERRORS = ("input/output error", "no space left")
 
 
 class FaultyMember(Member):
@@ -35,8 +39,56 @@ class FaultyMember(Member):
         self._directory = directory
         self._lmdb: MountedLMDB | None = None
         self.next_boot_loses_power_after: int | None = None  # operations on the disk
+        self.may_exit_on_disk_errors = False  # if it names the error
+        self.power_losses = 0
+        self._errors_at_boot = 0
+        self._nodes: list[Node] = []  # of all boots that have served
         super().__init__(environment, settings, rng)
         self.turn_seconds = 0.0  # that its event loop is busy, on average, when a task is woken
+
+    @property
+    def is_intact(self) -> bool:
+        """Whether it serves, and knows of no damage to its log or its database."""
+        return self.node is not None and not self.node.parts.gate.damage
+
+    @property
+    def is_paused(self) -> bool:
+        return self._process.is_paused
+
+    @property
+    def sync_seconds(self) -> float:
+        return self._mount.sync_seconds
+
+    @property
+    def recoveries(self) -> int:
+        """How often it has recovered its log or its database."""
+        return sum(node.parts.healer.healings + node.parts.repair.repairs for node in self._nodes)
+
+    def has_stored(self, index: int) -> bool:
+        """Whether it serves, and its database would have this entry after a power loss."""
+        stored = self.is_intact and self.node.parts.rows.engine.get(META, CONSISTENT_INDEX)
+        return int.from_bytes(stored or b"") >= index
+
+    async def resumed(self) -> None:
+        await self._process.resumed()
+
+    def boot(self) -> None:
+        self._errors_at_boot = self.disk.errors
+        super().boot()
+
+    def lose_power(self) -> None:
+        self.power_losses += 1
+        super().lose_power()
+
+    def is_explained(self, error: Exception) -> bool:
+        may_exit = self.may_exit_on_disk_errors and self.disk.errors > self._errors_at_boot
+        names_cause = any(words in describe(error).lower() for words in DISK_ERRORS)
+        return (may_exit and names_cause) or super().is_explained(error)
+
+    def _tell(self) -> None:
+        if self.node is not None:
+            self._nodes.append(self.node)
+        super()._tell()
 
     def new_process(self) -> PausableProcess:
         return PausableProcess(self._turn_seconds)

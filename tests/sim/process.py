@@ -59,6 +59,10 @@ class PausableProcess(Process):
             _still[self] = None
             trio.lowlevel.spawn_system_task(self._wait)
 
+    @property
+    def is_paused(self) -> bool:
+        return self in _still
+
     async def resumed(self) -> None:
         """Wait until it is not paused.  Called by tasks of other processes."""
         while self in _still and trio.current_time() < self._until:  # noqa: ASYNC110

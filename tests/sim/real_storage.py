@@ -111,6 +111,10 @@ class MirroredDisk(SimulatedDisk):
         both.callback(self._real.lock(self.real_path(path)).release)
         return SimpleNamespace(release=both.close)
 
+    def poke(self, path: str, data: bytes) -> None:
+        super().poke(path, data)
+        Path(self.real_path(path)).write_bytes(data)
+
     def kill(self) -> None:
         """Raises Violation: a real file differs from the model."""
         super().kill()
@@ -174,8 +178,14 @@ class MountedLMDB(LMDBEngine):
 
     def __init__(self, mount: Mount, directory: Path) -> None:
         mount.touch()
-        super().__init__(directory, tolerate_damage=True)
         self._mount = mount
+        super().__init__(directory, tolerate_damage=True)
+
+    def size(self) -> int:
+        return super().size() + self._mount.ballast_bytes
+
+    def size_in_use(self) -> int:
+        return super().size_in_use() + self._mount.ballast_bytes
 
     def commit(self) -> None:
         self._mount.commit_database()

@@ -15,9 +15,8 @@ import trio
 
 from tests.sim import cluster as simulated
 from tests.sim.checks.liveness import check_liveness
-from tests.sim.cluster import Cluster, replica_settings
+from tests.sim.cluster import Cluster, replica_settings, until
 from tests.sim.member import FaultyMember
-from tests.sim.simulation import Scenario, simulate, until
 from tests.sim.test_join import joining, kill, outcome, roles, writing
 from tests.sim.test_scenarios import library
 from trioetcd import NodeSettings, open_node
@@ -90,11 +89,6 @@ async def put(cluster: Cluster, count: int, size: int = 0) -> None:
 def slow(cluster: Cluster, member: FaultyMember, route: Route) -> None:
     for voter in cluster.voters:
         cluster.network.change(voter.name, member.name, route)
-
-
-@pytest.mark.parametrize(("members", "seed"), [(1, 0), (3, 3)])
-def test_clusters_with_replicas_keep_their_promises_under_faults(members: int, seed: int):
-    simulate(seed, Scenario(members=members, replicas=2, clients=3, workers=1, seconds=2.0))
 
 
 def test_a_replica_serves_every_call_until_it_is_promoted_and_afterwards():

@@ -7,7 +7,6 @@ import trio
 
 from tests.sim.checks.liveness import check_liveness
 from tests.sim.cluster import Cluster, run_scenario
-from tests.sim.slowness import Slowness, simulate_slowness
 from tests.sim.workloads.rpc import enable_auth
 
 
@@ -92,8 +91,3 @@ def test_renewals_on_one_stream_share_their_round_trips(at_leader):
             assert trio.current_time() - began < 2
 
     run_scenario(4, play)
-
-
-@pytest.mark.parametrize("seed", range(6))
-def test_no_call_fails_on_randomly_slow_links_and_disks_under_load(seed):
-    assert simulate_slowness(seed, Slowness()).operations > 0

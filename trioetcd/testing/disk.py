@@ -10,6 +10,7 @@ from __future__ import annotations
 import errno
 import os.path
 import random
+from collections import Counter
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
@@ -34,8 +35,11 @@ class SimulatedDisk(FileTree["_Inode"]):
         self.fail_next_sync = False  # with EIO; what was unsynced then never becomes durable
         self.fail_next_write = False  # with EIO, having written about half
         self.room_bytes: int | None = None  # files cannot grow by more than this together
+        self.ballast_bytes = 0  # that the database on this disk adds to its reported size
         # Writes through a `Mount` fail with this errno if their path matches the pattern.
         self.failing_writes: dict[str, int] = {}
+        self.failed_writes: Counter[str] = Counter()  # by pattern
+        self.written_paths: Counter[str] = Counter()
         self.syncs = 0
         self.slow_syncs = 0  # that a `Mount` has delayed
         self.errors = 0  # operations that a fault has failed
@@ -81,7 +85,7 @@ class SimulatedDisk(FileTree["_Inode"]):
         if self.room_bytes is None:
             return None
         self.measurements += 1
-        used = sum(file.size for file in self._files.values())
+        used = sum(file.size for file in self._files.values()) + self.ballast_bytes
         return Space(self.room_bytes, self.room_bytes + used, 0)
 
     # Faults
@@ -137,8 +141,10 @@ class SimulatedDisk(FileTree["_Inode"]):
 
     def check_write(self, path: str) -> None:
         """Raises OSError if `failing_writes` has a pattern for this path."""
+        self.written_paths[path] += 1
         for pattern, number in self.failing_writes.items():
             if fnmatchcase(path, pattern):
+                self.failed_writes[pattern] += 1
                 if number == errno.ENOSPC:
                     raise self.counted(DiskFull(path))
                 raise self.counted(OSError(number, os.strerror(number), path))

@@ -70,6 +70,10 @@ class Mount:
     def is_gone(self) -> bool:
         return self._boot != self._disk.boot
 
+    @property
+    def ballast_bytes(self) -> int:
+        return self._disk.ballast_bytes
+
     def touch(self) -> None:
         """Count an operation that changes something.  Raises OSError if there is no power."""
         if self.operations_left is not None and not self.is_gone:
@@ -207,6 +211,11 @@ class SimulatedEngine(MemoryEngine):
         value[rng.randrange(len(value))] ^= 1 << rng.randrange(8)
         rows[key] = bytes(value)
         return True
+
+    def size(self) -> int:
+        return super().size() + self._mount.ballast_bytes
+
+    size_in_use = size
 
     def set_aside(self) -> None:
         self._mount.touch()

@@ -19,12 +19,18 @@ from tests.sim.checks.history import Event, Operation, WatchRecord, keys_of
 from tests.sim.checks.linearizability import Violation, check_keys
 from tests.sim.checks.serializability import FIRST_REVISION, Log, check_replay, decided, log_of
 from tests.sim.checks.watches import check_watch
-from tests.sim.workloads.client import LEASED, Client, ClientRecords, LeasedKey, event_of
+from tests.sim.workloads.client import (
+    LEASED,
+    UNRECORDED,
+    Client,
+    ClientRecords,
+    LeasedKey,
+    event_of,
+)
 from tests.sim.workloads.locks import LOCK, check_ownerships
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 LEASED_RANGE = LEASED, LEASED[:-1] + b"0"
-LOCK_RANGE = LOCK + b"/", LOCK + b"0"
 ANSWER_SECONDS = 10.0  # for each member's answer, without faults
 
 
@@ -99,7 +105,7 @@ def check_findings(findings: Findings) -> None:
     check_members(findings)
     ordinary = [one for one in notes.operations if not _is_leased(one)]
     leased = {key for one in notes.operations if _is_leased(one) for key in keys_of(one.request)}
-    check_replay(notes.operations, log, expired=leased, others=LOCK)
+    check_replay(notes.operations, log, expired=leased, others=(LOCK, UNRECORDED))
     check_keys(decided(ordinary, log))
     for watching in notes.watches:
         watching.drop_fragments()

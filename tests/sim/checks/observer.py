@@ -59,6 +59,16 @@ class Observer:
                 self._note_leader(member.name, member.node)
                 self._note_events(member.name, member.node)
 
+    @property
+    def elections(self) -> int:
+        """The number of terms in which a leader was seen."""
+        return len(self._leaders)
+
+    def events_at(self, revision: int) -> dict[bytes, Event]:
+        """The last put of each key that existed at a revision."""
+        last = {event.key: event for at in self.log if at <= revision for event in self.log[at]}
+        return {key: event for key, event in last.items() if event.value is not None}
+
     def _note_leader(self, name: str, node: Node) -> None:
         status = node.parts.raft.status
         if status.is_leader and self._leaders.setdefault(status.term, name) != name:

@@ -48,7 +48,7 @@ def check_replay(
     operations: Sequence[Operation],
     log: Log,
     expired: Iterable[bytes] = (),
-    others: bytes | None = None,
+    others: bytes | tuple[bytes, ...] | None = None,
 ) -> None:
     """`expired` are keys that a lease's expiry may delete; keys that begin with
     `others` are changed by clients whose operations are not in the history.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from hashlib import sha256
 
@@ -11,7 +12,7 @@ from tests.sim.checks.linearizability import Violation
 from tests.sim.workloads.client import Client
 from tests.sim.workloads.rpc import ROOT, Connection
 from trioetcd.actors.bolt.reader import BoltCorrupt, BoltReader
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, PermissionDenied
 from trioetcd.wire.pb import mvccpb
 
 WORKER = "worker", "worker"  # name and password of a user who may use every key
@@ -31,7 +32,7 @@ async def add_users(connection: Connection) -> None:
     await connection.call("Auth/RoleGrantPermission", name=WORKER[0], perm=everything)
 
 
-async def change_permissions(root: Client, guest: Client) -> None:
+async def change_permissions(root: Client, guest: Client, on_refusal: Callable[[], None]) -> None:
     """Grant and revoke a permission until cancelled.
 
     A grant whose outcome is unknown may be applied at any later time, so every round has a key of
@@ -42,7 +43,7 @@ async def change_permissions(root: Client, guest: Client) -> None:
     """
     root.user, guest.user = ROOT, GUEST
     while True:
-        await trio.sleep(root.rng.expovariate(2))
+        await trio.sleep(root.rng.expovariate(1))
         key = GUARDED + root.short_value()
         with suppress(EtcdError):
             permission = {"permType": READWRITE, "key": key}
@@ -50,7 +51,11 @@ async def change_permissions(root: Client, guest: Client) -> None:
             await guest.rpc("KV/Range", key=key)
             await root.rpc("Auth/RoleRevokePermission", role=GUEST[0], key=key)
             method = guest.rng.choice(("KV/Range", "KV/DeleteRange"))
-            await guest.rpc(method, key=key)
+            try:
+                await guest.rpc(method, key=key)
+            except PermissionDenied:
+                on_refusal()
+                continue
             raise Violation(f"{method} of {key!r} is accepted after its permission was revoked")
 
 

@@ -54,6 +54,7 @@ PATIENCE = (0.7, 2.0, 9.0)  # seconds a client waits for an answer: some give up
 KEYS = tuple(b"key/%d" % number for number in range(5))
 COMPACTIONS = 0.02  # of all that a client does
 LEASED = b"lease/"  # in front of keys that go with a lease
+UNRECORDED = b"other/"  # in front of keys whose operations are not part of the history
 CERTAINLY_NOT = (
     LeaderChanged,
     LeaseNotFound,
@@ -182,16 +183,17 @@ class Client:
         while True:
             await trio.sleep(self.rng.expovariate(1 / mean_pause))
             if self.rng.random() < COMPACTIONS:
-                await self._compact(noted() - self.rng.randrange(20))
+                await self.compact(noted() - self.rng.randrange(20))
             else:
                 await self.do(self.choose())
 
-    async def _compact(self, revision: int) -> None:
+    async def compact(self, revision: int) -> bool:
+        """Return whether the compaction was acknowledged."""
         request = etcdserverpb.CompactionRequest(
             revision=revision, physical=self.rng.random() < 0.3
         )
         self.notes.trace.note(self.name, f"compacts at {revision}")
-        await self._try(self.call(_KV + "Compact", request.SerializeToString()))
+        return await self._try(self.call(_KV + "Compact", request.SerializeToString()))
 
     def choose(self) -> Request:
         rng = self.rng

@@ -31,7 +31,7 @@ ADD, REMOVE, PROMOTE = (
 )
 ANSWER_SECONDS = 2.0
 RETRY_SECONDS = 0.3
-FAREWELL_SECONDS = 5.0  # at most, for which a removed member keeps running
+FAREWELL_SECONDS = 2.0  # at most, for which a removed member keeps running
 
 
 class MemberReplacer:
@@ -69,6 +69,11 @@ class MemberReplacer:
         if member.is_up:
             member.kill()
             await member.ended()
+        if member.settings.founders:  # it joins and is promoted by itself
+            member.replace_disk(member.settings)
+            await self._until_serving(member)
+            serves()
+            return
         self._trace.note("operator", f"adds {member.name} again")
         urls = member.settings.peer_urls
         add = etcdserverpb.MemberAddRequest(peerURLs=urls, isLearner=True).SerializeToString()

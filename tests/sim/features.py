@@ -1,0 +1,445 @@
+"""The features that a simulation can combine: their settings, clients and checks.
+
+A feature counts its `uses` from what members did or clients were told, so that a feature that was
+switched on and never had anything to do is not reported as tested.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from typing import Any
+from unittest.mock import patch
+
+import trio
+
+from tests.actors.apply.test_quotas import counted, recount
+from tests.actors.backup.world import World
+from tests.sim.checks.final_checks import LEASED_RANGE
+from tests.sim.checks.history import WatchRecord
+from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.liveness import check_liveness
+from tests.sim.checks.slowness import check_slow_cluster
+from tests.sim.cluster import Cluster, replica_settings, until
+from tests.sim.member import FaultyMember
+from tests.sim.real_storage import MountedLMDB, data_directories
+from tests.sim.workloads.admin import WORKER, add_users, change_permissions, maintain
+from tests.sim.workloads.client import KEYS, UNRECORDED
+from tests.sim.workloads.locks import use_lock
+from tests.sim.workloads.quotas import use_quotas
+from tests.sim.workloads.rpc import ROOT, enable_auth
+from trioetcd.actors.apply import actor as apply
+from trioetcd.actors.apply import quotas
+from trioetcd.actors.apply.applier import Applier
+from trioetcd.actors.mvcc import incremental_txn, store
+from trioetcd.actors.mvcc import txn as comparisons
+from trioetcd.actors.snapshot.actor import Retention
+from trioetcd.cli.util.archive_points import PointRequest, keys_at
+from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
+from trioetcd.server.node import components
+from trioetcd.server.node.duties import reclaimer
+from trioetcd.server.node.storage.state import ReplicatedState
+from trioetcd.testing.network import Route
+from trioetcd.testing.trace import TraceLog
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.pb import etcdserverpb
+
+Settings = list[NodeSettings]
+
+
+class Feature:
+    """One feature in one run.  The simulation calls the methods in this order."""
+
+    chance = 0.2  # that a seed chooses it
+
+    def __init__(self, rng: random.Random, cleanup: ExitStack) -> None:
+        self.uses = 0
+        self._rng = rng
+        self._cleanup = cleanup
+
+    def configure(self, members: Settings) -> Settings:
+        """Return the members' settings with this feature."""
+        return members
+
+    async def prepare(self, cluster: Cluster) -> None:
+        """Called when all members serve."""
+
+    async def watch(self, cluster: Cluster) -> None:
+        """Run clients that only read; cancelled after the history was checked."""
+
+    async def work(self, cluster: Cluster) -> None:
+        """Run clients; cancelled when the faults end."""
+
+    async def check(self, cluster: Cluster) -> None:
+        """Called when the cluster has recovered and is idle.  Raises Violation."""
+
+    def _patch(self, owner: object, name: str, value: object) -> None:
+        self._cleanup.enter_context(patch.object(owner, name, value))
+
+    def _after(self, owner: type, method: str, observe: Callable[..., None]) -> None:
+        """Call `observe` with the positional arguments of each successful call of a method."""
+        original = getattr(owner, method)
+
+        def observed(*arguments: Any, **keywords: Any) -> Any:
+            result = original(*arguments, **keywords)
+            observe(*arguments)
+            return result
+
+        self._patch(owner, method, observed)
+
+    def _count(self, *_: object) -> None:
+        self.uses += 1
+
+    def _count_log_lines(self, *beginnings: str) -> None:
+        def observe(log: TraceLog, message: str) -> None:
+            self.uses += message.startswith(beginnings)
+
+        self._after(TraceLog, "info", observe)
+
+
+def _changed(members: Settings, **settings: Any) -> Settings:
+    return [replace(member, **settings) for member in members]
+
+
+# -- Other ways to do the same
+
+
+class RealStorage(Feature):
+    """Real files and LMDB; see `real_storage.py`.  A use is a commit."""
+
+    def configure(self, members: Settings) -> Settings:
+        self._after(MountedLMDB, "commit", self._count)
+        return members
+
+
+class _OtherPath(Feature):
+    """Turns off a shortcut that every call takes.  A use is a successful call."""
+
+    setting: str
+
+    def configure(self, members: Settings) -> Settings:
+        return _changed(members, **{self.setting: False})
+
+    async def check(self, cluster: Cluster) -> None:
+        self.uses = sum(operation.is_known for operation in cluster.notes.operations)
+
+
+class NoFastPath(_OtherPath):
+    chance, setting = 0.1, "fast_path"
+
+
+class NoInlineSteps(_OtherPath):
+    chance, setting = 0.3, "inline_steps"
+
+
+class NoPreVote(Feature):
+    """A use is a leader after the first."""
+
+    def configure(self, members: Settings) -> Settings:
+        return _changed(members, pre_vote=False)
+
+    async def check(self, cluster: Cluster) -> None:
+        self.uses = cluster.observer.elections - 1
+
+
+class SmallSteps(Feature):
+    """Steps of one key, so that long work meets everything else.  A use is a sliced entry."""
+
+    chance = 0.3
+    TURN_SECONDS = 0.003  # that a checkpoint takes, so that others run
+
+    def configure(self, members: Settings) -> Settings:
+        self._patch(trio.lowlevel, "checkpoint", lambda: trio.sleep(self.TURN_SECONDS))
+        self._patch(apply, "SLICE_KEYS", 0)
+        self._patch(comparisons, "SLICE_KEYS", 1)
+        self._patch(incremental_txn, "SLICE_OPERATIONS", 1)
+        self._patch(store, "DELETED_KEYS", 1)
+        self._after(Applier, "finish", self._count)
+        return members
+
+
+class ShortLog(Feature):
+    """A member that falls behind soon needs a snapshot.  A use is a snapshot that was installed."""
+
+    chance = 0.4
+
+    def configure(self, members: Settings) -> Settings:
+        self._count_log_lines("applied snapshot")
+        return _changed(members, retention=Retention(snapshot_count=10, catchup_entries=2))
+
+
+# -- What clients do
+
+
+class Watches(Feature):
+    """A use is a response with events."""
+
+    chance = 0.4
+
+    async def watch(self, cluster: Cluster) -> None:
+        some = self._rng.choice([(self._rng.choice(KEYS), b""), (KEYS[0], KEYS[3])])
+        async with cluster.new_client() as client, trio.open_nursery() as nursery:
+            nursery.start_soon(client.watch, WatchRecord(1, b"\0", b"\0"))
+            nursery.start_soon(client.watch, WatchRecord(1, *some))
+
+    async def check(self, cluster: Cluster) -> None:
+        watches = cluster.notes.watches
+        self.uses = sum(bool(one.events) for watch in watches for one in watch.deliveries)
+
+
+class Leases(Feature):
+    """Leases, with or without checkpoints.  A use is a granted lease."""
+
+    def configure(self, members: Settings) -> Settings:
+        return _changed(members, lease_checkpoints=self._rng.random() < 0.5)
+
+    async def watch(self, cluster: Cluster) -> None:
+        """The final checks learn from this watch when each lease has expired."""
+        async with cluster.new_client() as client:
+            await client.watch(WatchRecord(1, *LEASED_RANGE))
+
+    async def work(self, cluster: Cluster) -> None:
+        async with cluster.new_client() as client:
+            await client.hold_leases()
+
+    async def check(self, cluster: Cluster) -> None:
+        self.uses = len(cluster.notes.leases)
+
+
+class Locks(Feature):
+    """Two programs compete for a lock.  A use is an acquisition."""
+
+    chance = 0.1
+
+    async def work(self, cluster: Cluster) -> None:
+        async with trio.open_nursery() as nursery:
+            for name in ("locker1", "locker2"):
+                nursery.start_soon(self._compete, cluster, name)
+
+    async def _compete(self, cluster: Cluster, name: str) -> None:
+        cluster.client_hosts.append(name)
+        urls = [f"http://{member.address}" for member in cluster.members]
+        host, turns = cluster.network.host(name), cluster.notes.lock_ownerships
+        await use_lock(name, host, urls, cluster.generator(), turns, cluster.trace, cluster.user)
+
+    async def check(self, cluster: Cluster) -> None:
+        self.uses = len(cluster.notes.lock_ownerships)
+
+
+class Compaction(Feature):
+    """A use is a compaction that was acknowledged."""
+
+    async def work(self, cluster: Cluster) -> None:
+        async with cluster.new_client() as client:
+            client.user = client.user and ROOT
+            while True:
+                await trio.sleep(self._rng.expovariate(1))
+                revision = max(1, cluster.observer.revision - self._rng.randrange(5))
+                self.uses += await client.compact(revision)
+
+
+class Maintenance(Feature):
+    """Snapshots and defragmentations.  A use is a snapshot that was downloaded."""
+
+    async def work(self, cluster: Cluster) -> None:
+        async with cluster.new_client() as client:
+            client.user = client.user and ROOT
+            await maintain(client, cluster.notes.backups)
+
+    async def check(self, cluster: Cluster) -> None:
+        self.uses = len(cluster.notes.backups)
+
+
+# -- What operators turn on
+
+
+class Auth(Feature):
+    """All clients log in.  A use is a call that was refused after its permission was revoked."""
+
+    def configure(self, members: Settings) -> Settings:
+        return _changed(members, join_user=ROOT[0], join_password=ROOT[1])
+
+    async def prepare(self, cluster: Cluster) -> None:
+        async with cluster.connect(await cluster.leader()) as connection:
+            await add_users(connection)
+            await enable_auth(connection)
+        cluster.user = WORKER
+
+    async def work(self, cluster: Cluster) -> None:
+        async with cluster.new_client() as root, cluster.new_client() as guest:
+            await change_permissions(root, guest, self._count)
+
+
+class Quotas(Feature):
+    """What a quota has counted must always equal a recount.  A use is a write that it refused."""
+
+    def configure(self, members: Settings) -> Settings:
+        self._patch(quotas, "COUNTED_KEYS", 4)  # so that entries are applied incrementally
+        self._after(components.Components, "__init__", lambda parts, *_: self._recount(parts.state))
+        self._after(ReplicatedState, "restore", self._recount)
+        self._after(apply._Apply, "_report", lambda actor, *_: self._recount(actor._state))
+        return members
+
+    def _recount(self, state: ReplicatedState) -> None:
+        for prefix, use in counted(state).items():
+            if use != (actual := recount(state, prefix)):
+                raise Violation(f"the quota of {prefix!r} has counted {use}, not {actual}")
+
+    async def work(self, cluster: Cluster) -> None:
+        async with cluster.new_client() as client:
+            client.user = client.user and ROOT
+            await use_quotas(client, self._count)
+
+    async def check(self, cluster: Cluster) -> None:
+        found = [counted(member.node.parts.state) for member in cluster.members]
+        if any(one != found[0] for one in found):
+            raise Violation(f"the members' quotas differ: {found}")
+
+
+class AutoReclaim(Feature):
+    """Old revisions fill a small quota.  A use is a compaction or a defragmentation."""
+
+    QUOTA_BYTES, PUTS = 1 << 20, 8
+
+    def configure(self, members: Settings) -> Settings:
+        self._patch(reclaimer, "KEPT_SECONDS", 1.0)
+        self._count_log_lines("completed auto reclaim")
+        return _changed(members, auto_reclaim=True, quota_bytes=self.QUOTA_BYTES)
+
+    async def work(self, cluster: Cluster) -> None:
+        value = b"." * (self.QUOTA_BYTES // self.PUTS)
+        put = etcdserverpb.PutRequest(key=UNRECORDED, value=value).SerializeToString()
+        async with cluster.new_client() as client:
+            for _ in range(self.PUTS):
+                with suppress(EtcdError):
+                    await client.call("/etcdserverpb.KV/Put", put)
+
+
+class Backup(Feature):
+    """The archive must catch up and restore what was applied.  A use is a restored revision."""
+
+    def configure(self, members: Settings) -> Settings:
+        self._world = World(self._cleanup.enter_context(data_directories()))
+        self._patch(FaultyMember, "backup", (self._world.archive, self._world.worker))
+        return members
+
+    async def check(self, cluster: Cluster) -> None:
+        last = cluster.observer.revision
+
+        def is_archived() -> bool:
+            positions = (one.node.parts.shipper.status.archived for one in cluster.voters)
+            return any(one is not None and one.revision >= last for one in positions)
+
+        await until(is_archived)
+        if not is_archived():
+            raise Violation(f"the backup does not reach revision {last}")
+        if faults := self._world.verify().faults:
+            raise Violation(f"the backup is damaged: {faults}")
+        request = PointRequest(str(self._world.directory), last)
+        restored = {kv.key: kv.value for kv in keys_at(request, b"\0", b"\xff", str).keys}
+        if restored != {
+            key: event.value for key, event in cluster.observer.events_at(last).items()
+        }:
+            raise Violation(f"the backup restores other keys than revision {last} had")
+        self.uses += 1
+
+
+class CorruptionChecks(Feature):
+    """An alarm would be false, and end all writes.  A use is a comparison of the members."""
+
+    def configure(self, members: Settings) -> Settings:
+        self._count_log_lines("finished peer corruption check")
+        interval = members[0].election_timeout
+        return _changed(
+            members,
+            check_initially=self._rng.random() < 0.5,
+            corrupt_check_interval=interval,
+            compact_hash_check_interval=self._rng.choice((0.0, interval)),
+        )
+
+
+class Founders(Feature):
+    """`--founders` replaces `--initial-cluster`.  A use is a startup that asks the founders."""
+
+    def configure(self, members: Settings) -> Settings:
+        self._count_log_lines("looking for the cluster")
+        return _changed(members, founders=members[0].initial_cluster, initial_cluster={})
+
+
+class Replicas(Feature):
+    """Read replicas, with clients and faults like the voters.  A use is a revision they applied."""
+
+    chance = 0.15
+
+    def configure(self, members: Settings) -> Settings:
+        voters = _changed(members, joinable=True)
+        names = self._rng.choice((["r1"], ["r1"], ["r1", "r2"]))
+        return voters + [replica_settings(name, voters) for name in names]
+
+    async def prepare(self, cluster: Cluster) -> None:
+        for replica in cluster.members[len(cluster.voters) :]:
+            # If that voter leads, writes are acknowledged well before the replica has them.
+            voter = self._rng.choice(cluster.voters)
+            cluster.network.change(voter.name, replica.name, Route(delay=0.15))
+
+    async def check(self, cluster: Cluster) -> None:
+        self.uses = cluster.members[-1].node.parts.store.revision - 1
+
+
+# -- Checks that write, and therefore come last
+
+
+class EveryCall(Feature):
+    """After the faults, every kind of call must succeed at the first attempt."""
+
+    async def check(self, cluster: Cluster) -> None:
+        await check_liveness(cluster, self._rng.choice(cluster.members))
+        self.uses += 1
+
+
+class HighLatency(Feature):
+    """After the faults, links and disks become as slow as a long election timeout allows."""
+
+    chance = 0.03
+
+    def configure(self, members: Settings) -> Settings:
+        timeout = self._rng.choice((1.0, 2.0, 10.0, 50.0))  # up to the documented maximum
+        return _changed(
+            members,
+            election_timeout=timeout,
+            heartbeat_interval=timeout / 10,
+            corrupt_check_interval=5 * timeout,
+            compact_hash_check_interval=0.0,
+            # A token expires at each member that has not seen it for its TTL, as in etcd.
+            tokens=SimpleTokenSettings(ttl=300 * timeout),
+        )
+
+    async def check(self, cluster: Cluster) -> None:
+        await check_slow_cluster(cluster)
+        self.uses += 1
+
+
+FEATURES: dict[str, type[Feature]] = {
+    "real-storage": RealStorage,
+    "no-fast-path": NoFastPath,
+    "no-inline-steps": NoInlineSteps,
+    "no-pre-vote": NoPreVote,
+    "small-steps": SmallSteps,
+    "short-log": ShortLog,
+    "watches": Watches,
+    "leases": Leases,
+    "locks": Locks,
+    "compaction": Compaction,
+    "maintenance": Maintenance,
+    "auth": Auth,
+    "quotas": Quotas,
+    "auto-reclaim": AutoReclaim,
+    "backup": Backup,
+    "corruption-checks": CorruptionChecks,
+    "founders": Founders,
+    "replicas": Replicas,
+    "every-call": EveryCall,
+    "high-latency": HighLatency,
+}

@@ -1,0 +1,53 @@
+"""What one seed simulates: a cluster's size, a subset of the features, and a subset of the faults.
+
+Small random subsets find more than everything at once, where each fault hides the consequences of
+the others.  This is known as swarm testing.
+
+Faults of a member's first startup are left out:
+
+- late member: faults begin when all members have served, and a member that is being added is never
+  part of the majority that has to serve;
+- second cluster: only one member at a time loses its volume;
+- restored or copied directories, and `--force-new-cluster`.
+"""
+
+from __future__ import annotations
+
+import random
+from dataclasses import dataclass, replace
+
+from tests.sim.faults import FAULTS
+from tests.sim.features import FEATURES
+
+
+@dataclass(frozen=True, kw_only=True)
+class Scenario:
+    """The seed chooses each field that is None.  Times are simulated seconds."""
+
+    members: int | None = None  # voters
+    features: tuple[str, ...] | None = None  # names in FEATURES
+    faults: tuple[str, ...] | None = None  # names in FAULTS; each occurs, and some occur again
+    seconds: float | None = None  # within which the faults begin
+    pause: float | None = None  # on average between a client's calls, when no fault is imminent
+
+    def decided(self, seed: int) -> Scenario:
+        rng = random.Random(f"scenario {seed}")
+        kinds = [FAULTS[name] for name in self.faults or ()]
+        members = max([rng.choices((1, 3, 5), (3, 16, 1))[0], *(kind.voters for kind in kinds)])
+        drawn = {name for name, feature in FEATURES.items() if rng.random() < feature.chance}
+        drawn = (drawn | {kind.needs for kind in kinds}) - {kind.excludes for kind in kinds}
+        chosen = self._with_defaults(
+            members=members,
+            features=tuple(name for name in FEATURES if name in drawn),
+            seconds=rng.choices((1.0, 3.0, 10.0), (4, 5, 1))[0],
+            pause=rng.choices((0.1, 1.0), (1, 19))[0],
+        )
+        possible = [
+            name for name in FAULTS if FAULTS[name].applies_to(chosen.members, chosen.features)
+        ]
+        return chosen._with_defaults(faults=tuple(rng.sample(possible, rng.randint(1, 5))))
+
+    def _with_defaults(self, **values: object) -> Scenario:
+        return replace(
+            self, **{name: values[name] for name in values if getattr(self, name) is None}
+        )
