@@ -194,6 +194,7 @@ class Member:
             lambda: EPOCH_SECONDS + clock() - booted,
             lambda: clock() % 2 > 1,  # the CPU is busy every other second
             backup=self.backup,
+            file_worker=self.new_worker(mount),
         )
         open_engine = partial(self.open_engine, mount)
         async with start_node(self.settings, seams, open_engine, log=log, tls=PeerTLS()) as node:
