@@ -8,6 +8,7 @@ when Trio asks how long it may sleep.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 
 import trio
 
@@ -21,6 +22,17 @@ class SimulatedClock(trio.abc.Clock):
     def __init__(self) -> None:
         self._now = 0.0
         self.network: SimulatedNetwork | None = None  # needs no `run` task
+        self._conditions: dict[trio.Event, Callable[[], object]] = {}
+
+    async def wait_for(self, condition: Callable[[], object]) -> None:
+        """Wait until a condition holds.  It is evaluated before each jump, so none is missed."""
+        while not condition():
+            holds = trio.Event()
+            self._conditions[holds] = condition
+            try:
+                await holds.wait()
+            finally:
+                del self._conditions[holds]
 
     def start_clock(self) -> None:
         pass
@@ -30,6 +42,10 @@ class SimulatedClock(trio.abc.Clock):
         return self._now if process is None else process.clock(self._now)
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
+        for holds, condition in self._conditions.items():
+            if _holds_or_raises(condition):
+                holds.set()
+                return 0.0
         arrival = math.inf if self.network is None else self.network.next_arrival
         if deadline == arrival == math.inf:
             return math.inf  # only a thread can wake a task
@@ -37,3 +53,11 @@ class SimulatedClock(trio.abc.Clock):
         if arrival <= self._now:
             self.network.deliver()
         return 0.0
+
+
+def _holds_or_raises(condition: Callable[[], object]) -> bool:
+    """An error must be raised in the waiting task, not in Trio's scheduler."""
+    try:
+        return bool(condition())
+    except Exception:
+        return True

@@ -10,6 +10,7 @@ import random
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any
 from unittest.mock import patch
 
@@ -33,6 +34,7 @@ from tests.sim.workloads.rpc import ROOT, enable_auth
 from trioetcd.actors.apply import actor as apply
 from trioetcd.actors.apply import quotas
 from trioetcd.actors.apply.applier import Applier
+from trioetcd.actors.backup.layout import History
 from trioetcd.actors.mvcc import incremental_txn, store
 from trioetcd.actors.mvcc import txn as comparisons
 from trioetcd.actors.snapshot.actor import Retention
@@ -40,9 +42,10 @@ from trioetcd.cli.util.archive_points import PointRequest, keys_at
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
 from trioetcd.server.node import components
 from trioetcd.server.node.duties import reclaimer
+from trioetcd.server.node.storage.archive_replay import open_replay
 from trioetcd.server.node.storage.state import ReplicatedState
 from trioetcd.testing.network import Route
-from trioetcd.testing.trace import TraceLog
+from trioetcd.testing.trace import Trace, TraceLog
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
@@ -151,7 +154,7 @@ class SmallSteps(Feature):
     TURN_SECONDS = 0.003  # that a checkpoint takes, so that others run
 
     def configure(self, members: Settings) -> Settings:
-        self._patch(trio.lowlevel, "checkpoint", lambda: trio.sleep(self.TURN_SECONDS))
+        self._patch(trio.lowlevel, "checkpoint", partial(trio.sleep, self.TURN_SECONDS))
         self._patch(apply, "SLICE_KEYS", 0)
         self._patch(comparisons, "SLICE_KEYS", 1)
         self._patch(incremental_txn, "SLICE_OPERATIONS", 1)
@@ -323,21 +326,30 @@ class Backup(Feature):
     def configure(self, members: Settings) -> Settings:
         self._world = World(self._cleanup.enter_context(data_directories()))
         self._patch(FaultyMember, "backup", (self._world.archive, self._world.worker))
+        note, path = Trace.note, str(self._world.directory)  # which differs in each run
+        self._patch(
+            Trace, "note", lambda trace, who, what: note(trace, who, what.replace(path, "archive"))
+        )
         return members
 
     async def check(self, cluster: Cluster) -> None:
         last = cluster.observer.revision
 
-        def is_archived() -> bool:
-            positions = (one.node.parts.shipper.status.archived for one in cluster.voters)
-            return any(one is not None and one.revision >= last for one in positions)
+        def complete_history() -> History | None:
+            """Leaders that change before the first upload may each begin a history."""
+            for status in (one.node.parts.shipper.status for one in cluster.voters):
+                if status.archived is not None and status.archived.revision >= last:
+                    return status.history
+            return None
 
-        await until(is_archived)
-        if not is_archived():
+        await until(complete_history)
+        if (history := complete_history()) is None:
             raise Violation(f"the backup does not reach revision {last}")
-        if faults := self._world.verify().faults:
-            raise Violation(f"the backup is damaged: {faults}")
-        request = PointRequest(str(self._world.directory), last)
+        [chain] = (one for one in self._world.archive.chains() if one.history == history)
+        with open_replay(self._world.archive, chain, lambda *_: None) as replay:
+            if faults := replay.verify().faults:
+                raise Violation(f"the backup is damaged: {faults}")
+        request = PointRequest(str(self._world.directory), last, history=history.id)
         restored = {kv.key: kv.value for kv in keys_at(request, b"\0", b"\xff", str).keys}
         if restored != {
             key: event.value for key, event in cluster.observer.events_at(last).items()

@@ -134,11 +134,6 @@ class FaultyMember(Member):
         self._note(f"has a flipped bit in bucket {bucket}")
         return self._engine is not None and self._engine.flip_bit(bucket, self._rng)
 
-    def fail_sync(self) -> None:
-        """Let the next sync fail, which ends the member."""
-        self._note("will fail to sync")
-        self.may_fail = self.disk.fail_next_sync = True
-
     def pause(self, seconds: float) -> None:
         """Pause the process as SIGSTOP does: connections stay, and what is sent to it waits."""
         self._note(f"is paused for {seconds:.3f} s")
@@ -146,7 +141,7 @@ class FaultyMember(Member):
 
     def hang_disk(self, seconds: float) -> None:
         """Let no sync return for so long."""
-        if self._mount is not None:
+        if self._mount is not None and not self._mount.is_gone:
             self._note(f"has a disk that hangs for {seconds:.3f} s")
             self._mount.hangs_until = trio.current_time() + seconds
 
@@ -158,8 +153,6 @@ class FaultyMember(Member):
 
     async def repair(self) -> None:
         """Take back faults that have not struck; wait for the end of one that has, or of a stop."""
-        if self.disk.fail_next_sync:
-            self.may_fail = self.disk.fail_next_sync = False
         if self._mount is not None:
             self._mount.operations_left = None
             self._mount.sync_seconds = 0.0

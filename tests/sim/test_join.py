@@ -18,6 +18,7 @@ import trio
 from tests.sim import cluster as simulated
 from tests.sim.cluster import Cluster, run_cluster, simple_settings
 from tests.sim.member import FaultyMember
+from tests.sim.test_repair import until
 from tests.sim.test_scenarios import library
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
@@ -34,9 +35,10 @@ from trioetcd.wire.pb import etcdserverpb
 
 SECONDS = 60.0  # for a join to succeed or fail
 ROOT = {"user": "root", "password": "secret"}
-FAST = {"strict_reconfig_check": False, "joinable": True}  # saves five seconds in many runs
+# Saves five seconds, and half of the heartbeats, in many runs.
+FAST = {"strict_reconfig_check": False, "joinable": True, "heartbeat_interval": 0.2}
 
-run_scenario = partial(simulated.run_scenario, joinable=True)
+run_scenario = partial(simulated.run_scenario, joinable=True, heartbeat_interval=0.2)
 
 
 def joining(name: str, *seeds: str, **more) -> NodeSettings:
@@ -167,13 +169,11 @@ def join_with_a_crash(monkeypatch, step: int, size: int, fault: str, *, replaces
                 mount.touch = lambda: (crash.step(), touch())
             return open_storage(settings, mount, *more)
 
-        async with writing(cluster, pause=0.2):
+        async with writing(cluster, pause=0.5):
             with monkeypatch.context() as patch:
                 patch.setattr(node_module, "open_storage", counting)
                 member.boot()
-                with trio.fail_after(SECONDS):
-                    while not (crash.has_struck or member.node):  # noqa: ASYNC110
-                        await trio.sleep(0.01)
+                await until(lambda: crash.has_struck or member.node)
             crash.steps_left = -1
             if crash.has_struck:
                 await crash.victim.ended()

@@ -40,13 +40,13 @@ def scenario(play, seed: int = 1, members: int = 3, **settings) -> None:
         await trio.sleep(1.5)  # until it is in the databases
         await play(cluster)
 
-    run_scenario(seed, with_data, members, **{"scrub_interval": SCRUB, **settings})
+    usual = {"scrub_interval": SCRUB, "heartbeat_interval": 0.2}
+    run_scenario(seed, with_data, members, **usual | settings)
 
 
 async def until(holds: Callable[[], object]) -> None:
     with trio.fail_after(PATIENCE):
-        while not holds():  # noqa: ASYNC110
-            await trio.sleep(0.002)
+        await trio.lowlevel.current_clock().wait_for(holds)
 
 
 def is_damaged(member: FaultyMember) -> bool:

@@ -194,6 +194,7 @@ def test_a_member_can_be_stopped_while_it_waits_for_a_leader():
         member.stop()
         with trio.fail_after(0.1):
             await member.ended()
+        assert member.last_error is None
 
     run_scenario(8, what)
 
@@ -269,6 +270,9 @@ def test_a_member_that_needs_a_snapshot_catches_up_while_others_write():
             behind.boot()
             await cluster.until_serving(10.0)
             nursery.cancel_scope.cancel()
+        sent = leader.node.parts.links.traffic.of(behind.node.member_id).snapshots_sent
+        assert sent.succeeded == 1
+        assert behind.node.parts.store.revision > 200
 
     run_scenario(9, what, retention=retention)
 

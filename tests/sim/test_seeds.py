@@ -1,23 +1,51 @@
-"""Seeds of whole clusters under faults, a few of the thousands that `scripts/simulate.py` runs."""
+"""Seeds of whole clusters under faults, a few of the thousands that `scripts/simulate.py` runs.
+
+`python scripts/simulate.py --seed N --trace` shows what happens in one of them.
+"""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.sim.simulation import Scenario, simulate
+from tests.sim.faults import FAULTS
+from tests.sim.features import FEATURES
+from tests.sim.scenario import Scenario
+from tests.sim.simulation import simulate
 
-SECONDS = 3.0
-SEEDS = {1: range(40), 3: range(1000, 1030)}  # by the number of members
+QUICK_SEEDS = 6
+MAX_SEEDS = 100  # within which everything must have taken effect
 
 
-@pytest.mark.parametrize(
-    ("members", "seed"), [(members, seed) for members in SEEDS for seed in SEEDS[members]]
-)
-def test_members_keep_their_promises_under_faults(members: int, seed: int):
-    try:
-        simulate(seed, Scenario(members=members, seconds=SECONDS))
-    except Exception as error:
-        error.add_note(
-            f"python scripts/simulate.py --members {members} --seconds {SECONDS} --seed {seed}"
-        )
-        raise
+@pytest.mark.parametrize("seed", range(QUICK_SEEDS))
+def test_a_cluster_keeps_its_promises_under_faults(seed: int):
+    outcome = simulate(seed)
+    assert outcome.revision > 2
+    assert outcome.faults.keys() >= set(Scenario().decided(seed).faults)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_single_member_keeps_its_promises_when_it_loses_power(seed: int):
+    scenario = Scenario(members=1, faults=("power-loss", "torn-write"), seconds=1.0, pause=0.2)
+    assert simulate(seed, scenario).faults.total() > 0
+
+
+@pytest.mark.slow
+def test_every_feature_and_every_fault_takes_effect():
+    """Run the seeds that choose something which has had no effect yet."""
+    missing, runs = {*FEATURES, *FAULTS}, 0
+    for seed in range(QUICK_SEEDS, 100 * MAX_SEEDS):
+        scenario = Scenario().decided(seed)
+        if missing.intersection(scenario.features + scenario.faults):
+            outcome, runs = simulate(seed), runs + 1
+            missing -= {
+                name for name, count in {**outcome.features, **outcome.faults}.items() if count
+            }
+        if not missing or runs == MAX_SEEDS:
+            break
+    assert missing == set()
+
+
+def test_a_thousand_seeds_choose_every_feature_and_every_fault_often():
+    scenarios = [Scenario().decided(seed) for seed in range(1000)]
+    for name in [*FEATURES, *FAULTS]:
+        assert 10 < sum(name in one.features + one.faults for one in scenarios) < 500, name

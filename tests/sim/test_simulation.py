@@ -13,25 +13,34 @@ import pytest
 import trio
 
 from tests.sim.checks.linearizability import Violation
-from tests.sim.cluster import Cluster, run_scenario
-from tests.sim.simulation import Outcome, Scenario, simulate
-from tests.sim.slowness import Slowness, simulate_slowness
+from tests.sim.cluster import Cluster, run_scenario, simple_settings
+from tests.sim.scenario import Scenario
+from tests.sim.simulation import Outcome, simulate
+from trioetcd import StartError
 from trioetcd.actors.mvcc.store import Store
+from trioetcd.actors.raft.core.leader import Leader
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.pipeline import reads
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.services.watch import StreamSink
+from trioetcd.server.healing.identity import IdentityFile
+from trioetcd.server.node.components import Seams
 from trioetcd.testing.disk import _File
 from trioetcd.testing.trace import Trace
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-SHORT = Scenario(seconds=2.0, auth=True, real_storage=True)
-PLAIN = Scenario(workers=0, holders=0, auth=False, real_storage=False)  # reads, writes and watches
-SEEDS_TO_FIND = 12  # within which a broken server must be detected
+SHORT = Scenario(
+    members=3,
+    features=("real-storage", "watches", "auth", "quotas", "backup", "founders"),
+    faults=("power-loss", "failed-write", "wiped-volume"),
+    seconds=1.0,
+)
+PLAIN = Scenario(members=3, features=(), faults=(), seconds=1.0)  # only reads and writes
+SEEDS_TO_FIND = 40  # a broken server usually fails one of the first four
 
-ONE_RUN = """
+ONE_RUN = f"""
 from tests.sim.simulation import Scenario, simulate
-print(simulate(19, Scenario(seconds=2.0, auth=True, real_storage=True)).digest)
+print(simulate(19, {SHORT!r}).digest)
 """
 
 
@@ -45,7 +54,7 @@ def test_the_same_seed_is_the_same_run(first_run):
     lines: list[str] = []
     outcome = simulate(19, SHORT, Trace(lines.append))
     assert (outcome, lines) == first_run
-    assert outcome.operations > 20
+    assert outcome.operations > 10
 
 
 def test_it_is_the_same_run_in_another_process_that_hashes_differently(first_run):
@@ -61,29 +70,63 @@ def test_it_is_the_same_run_in_another_process_that_hashes_differently(first_run
     assert ran.stdout.strip() == first_run[0].digest
 
 
-def test_another_seed_is_another_run(first_run):
-    assert simulate(18, SHORT).digest != first_run[0].digest
+def test_another_seed_is_another_run():
+    alone = replace(PLAIN, members=1)
+    assert simulate(18, alone).digest != simulate(19, alone).digest
 
 
-def find(scenario: Scenario, seeds: range = range(SEEDS_TO_FIND)) -> None:
+def find(**scenario) -> None:
     """Run seeds until one fails."""
-    for seed in seeds:
-        simulate(seed, scenario)
+    for seed in range(SEEDS_TO_FIND):
+        simulate(seed, replace(PLAIN, **scenario))
 
 
 def test_a_disk_that_ignores_syncs_is_detected(monkeypatch):
-    monkeypatch.setattr(_File, "datasync", lambda self: None)
-    with pytest.RaisesGroup(Exception, flatten_subgroups=True):
-        find(Scenario(members=1, fault_interval=0.5))
+    """The member refuses to start, because its other files show that the log was longer."""
+    sync = _File.datasync
+    monkeypatch.setattr(_File, "datasync", lambda file: "/wal" in file._path or sync(file))
+    with pytest.raises(StartError, match="util salvage"):
+        find(members=1, faults=("power-loss",))
+
+
+def test_elections_because_of_slow_syncs_are_detected(monkeypatch):
+    """As in 0.4.0: `log-end` delays the log, and a write that spans two checks counts as stuck."""
+
+    def is_stuck(leader: Leader) -> bool:
+        before, leader._late_write = leader._late_write, leader._raft.log.oldest_write
+        return leader._late_write == before != 0
+
+    def shared_thread(*seams, **more) -> Seams:
+        return replace(Seams(*seams, **more), file_worker=None)
+
+    monkeypatch.setattr(Leader, "_is_disk_stuck", is_stuck)
+    monkeypatch.setattr("trioetcd.testing.member.Seams", shared_thread)
+    monkeypatch.setattr("tests.sim.faults.disks.SYNC_SECONDS", (0.7,))
+    with pytest.raises(Violation, match=r"syncs of 0.7 s have cost m\d the leadership"):
+        find(faults=("slow-sync",))
+
+
+def test_refusing_writes_that_would_fit_is_detected(monkeypatch):
+    """As in 0.4.0: a member stops writing when it has no space for a defragmentation."""
+    reserving = [replace(one, reserve_defrag_space=True) for one in simple_settings(3)]
+    monkeypatch.setattr("tests.sim.simulation.simple_settings", lambda _: reserving)
+    with pytest.raises(Violation, match=r"no write commits .* during \['low-disk'"):
+        find(faults=("low-disk",))
+
+
+def test_ignoring_a_failure_to_save_a_healing_is_detected(monkeypatch):
+    """As in 0.4.0.  A member on its old volume then elects a leader that lacks entries."""
+    monkeypatch.setattr(IdentityFile, "require_saved", lambda file, part: file.save())
+    lost = r"was acknowledged; the log has|applied .* others|both lead in term"
+    with pytest.raises(Violation, match=lost):
+        find(faults=("failed-identity-write", "old-volume"))
 
 
 def test_reads_without_a_read_index_are_detected(monkeypatch):
     always = property(lambda self: True, lambda self, value: None)
     monkeypatch.setattr(RaftStatus, "reads_open", always)
-    with pytest.RaisesGroup(
-        pytest.RaisesExc(Violation, match="had been seen before"), flatten_subgroups=True
-    ):
-        find(replace(PLAIN, seconds=6.0))
+    with pytest.raises(Violation, match="had been seen before"):
+        find(faults=("slow-link",), pause=0.1)
 
 
 def test_a_partly_visible_transaction_is_detected(monkeypatch):
@@ -94,9 +137,8 @@ def test_a_partly_visible_transaction_is_detected(monkeypatch):
         store.has_unpublished = False
 
     monkeypatch.setattr(Store, "begin_unpublished", show_it)
-    busy = replace(PLAIN, members=1, fault_interval=None, seconds=1.0, pause=0.005)
-    with pytest.RaisesGroup(Violation, flatten_subgroups=True):
-        find(busy, range(1, SEEDS_TO_FIND, 2))  # odd seeds cut transactions into steps
+    with pytest.raises(Violation, match="at a revision where there was"):
+        find(members=1, features=("small-steps",), pause=0.001)
 
 
 def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
@@ -104,11 +146,11 @@ def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
     offer = StreamSink.offer
 
     def forgetful(sink: StreamSink, frame: bytes) -> bool:
-        return True if next(numbers) % 50 == 0 else offer(sink, frame)
+        return True if next(numbers) % 10 == 0 else offer(sink, frame)
 
     monkeypatch.setattr(StreamSink, "offer", forgetful)
-    with pytest.RaisesGroup(pytest.RaisesExc(Violation, match="missed"), flatten_subgroups=True):
-        find(replace(PLAIN, members=1, fault_interval=None, seconds=4.0))
+    with pytest.raises(Violation, match="missed"):
+        find(members=1, features=("watches",), pause=0.1)
 
 
 def test_discarding_late_read_indexes_is_detected(monkeypatch):
@@ -119,10 +161,8 @@ def test_discarding_late_read_indexes_is_detected(monkeypatch):
             confirm(pending, attempt, index, now)
 
     monkeypatch.setattr(reads._PendingReads, "_confirm", only_the_latest)
-    starved = pytest.RaisesExc(Violation, match="without a fault")
-    with pytest.RaisesGroup(starved, flatten_subgroups=True):
-        for seed in range(SEEDS_TO_FIND):
-            simulate_slowness(seed, Slowness())
+    with pytest.raises(Violation, match="without a fault"):
+        find(features=("high-latency",))
 
 
 def test_lease_responses_from_a_lagging_leader_are_detected(monkeypatch):

@@ -35,6 +35,7 @@ def test_every_kind_of_call_succeeds(members, election_timeout, round_trip, sync
             member.slow_disk(sync)
         others = [member for member in cluster.members if member is not leader]
         await check_liveness(cluster, leader, *others[:1])
+        assert cluster.observer.elections == 1
 
     checks = {"corrupt_check_interval": 5 * election_timeout}
     run_scenario(1, play, members, **timeouts(election_timeout), **checks)

@@ -121,5 +121,8 @@ def test_a_member_catches_up_over_a_narrow_link(value_bytes, bytes_per_second, r
             cluster.network.change(source.name, target.name, route)
         behind.boot()
         await cluster.until_serving(120)
+        async with cluster.connect(behind) as connection:
+            last = await connection.call("KV/Range", key=b"11", serializable=True)
+        assert last.kvs[0].value == bytes(value_bytes)
 
-    run_scenario(4, play, retention=retention)
+    run_scenario(4, play, retention=retention, heartbeat_interval=0.2)

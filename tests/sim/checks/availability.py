@@ -17,7 +17,7 @@ from tests.sim.cluster import Cluster, until
 from tests.sim.faults import processes
 from tests.sim.faults.injector import FaultInjector
 from tests.sim.member import FaultyMember
-from tests.sim.workloads.client import KEYS, Client
+from tests.sim.workloads.client import Client
 from trioetcd.wire.support.tasks import background_tasks
 
 COMMIT_TIMEOUTS = 30  # election timeouts within which writes must commit
@@ -65,7 +65,8 @@ async def _keep_writing(
     """Write through a member until cancelled, and remove it from `waiting` after a success."""
 
     async def write(client: Client) -> None:
-        operation = await client.do(Put(KEYS[0], client.short_value()))
+        value = client.short_value()
+        operation = await client.do(Put(b"probe/" + value, value))
         if operation is not None and operation.is_known and member in waiting:
             waiting.remove(member)
 

@@ -98,17 +98,21 @@ def _swap(state: Key, request: Swap, result: ReadResult | WriteResult | None) ->
     return _read(state, result)
 
 
-def check_keys(operations: Iterable[Operation]) -> None:
-    """Check every key by itself.  Leave out keys with leases, which vanish without a call.
+def check_keys(operations: Iterable[Operation]) -> set[bytes]:
+    """Check every key by itself, and return the keys that were checked.
+
+    Leave out keys with leases, which vanish without a call.
 
     Raises:
         Violation: no order explains a key's history, which the message shows.
     """
-    for key, history in sorted(by_key(operations).items()):
+    histories = by_key(operations)
+    for key, history in sorted(histories.items()):
         # A read of unknown outcome says nothing.
         told = [one for one in history if one.is_known or not isinstance(one.request, Get)]
         if not is_linearizable(told, step, Key()):
             raise Violation(f"the history of {key!r} is not linearizable:\n{shown(history)}")
+    return set(histories)
 
 
 def shown(operations: Iterable[Operation]) -> str:

@@ -74,7 +74,7 @@ def served(rng: random.Random, clients: int = 4, count: int = 60):
 @pytest.mark.parametrize("seed", range(30))
 def test_what_a_correct_server_does_passes(seed: int):
     history, log = served(random.Random(seed))
-    check_keys(history)
+    assert check_keys(history) == {event.key for event in log}
     check_replay(history, log_of(log))
 
 
@@ -122,7 +122,7 @@ def watching(*deliveries: Delivery, start: int = 1, key: bytes = b"\0", end: byt
 
 
 def test_a_right_watch_passes():
-    check_watch(
+    reported = check_watch(
         watching(
             Delivery(2, (EVENTS[0],)),
             Delivery(4, tuple(EVENTS[1:4])),
@@ -132,18 +132,20 @@ def test_a_right_watch_passes():
         log_of(EVENTS),
         complete_to=5,
     )
+    assert reported == [*EVENTS[:5]]
 
 
 def test_a_watch_of_one_key_receives_no_other():
-    check_watch(
+    reported = check_watch(
         watching(Delivery(3, (EVENTS[1],)), Delivery(4, (EVENTS[3],)), start=3, key=K, end=b""),
         log_of(EVENTS),
         complete_to=4,
     )
+    assert reported == [EVENTS[1], EVENTS[3]]
 
 
 def test_fragments_are_one_response():
-    check_watch(
+    reported = check_watch(
         watching(
             Delivery(3, tuple(EVENTS[:2]), is_fragment=True),
             Delivery(3, (EVENTS[2],)),
@@ -151,6 +153,7 @@ def test_fragments_are_one_response():
         log_of(EVENTS),
         complete_to=3,
     )
+    assert reported == [*EVENTS[:3]]
 
 
 BAD_WATCHES: dict[str, Callable[[], WatchRecord]] = {

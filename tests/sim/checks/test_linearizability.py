@@ -153,7 +153,7 @@ BAD = {
 @pytest.mark.parametrize("name", GOOD)
 def test_a_right_history_passes(name: str):
     history, events = GOOD[name]
-    check_keys(history)
+    assert check_keys(history) >= {event.key for event in events}
     check_replay(history, log_of(events))
 
 

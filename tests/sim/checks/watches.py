@@ -12,8 +12,10 @@ from tests.sim.checks.linearizability import Violation
 from tests.sim.checks.serializability import Log
 
 
-def check_watch(watching: WatchRecord, log: Log, complete_to: int | None = None) -> None:
-    """Check one watch.  Everything up to revision `complete_to` must have been reported.
+def check_watch(watching: WatchRecord, log: Log, complete_to: int | None = None) -> list[Event]:
+    """Check one watch, and return the events that it has reported.
+
+    Everything up to revision `complete_to` must have been reported.
 
     Raises:
         Violation
@@ -34,6 +36,7 @@ def check_watch(watching: WatchRecord, log: Log, complete_to: int | None = None)
         due = [event for event in wanted if event.revision <= complete_to]
         _check_complete(watching, [event for event in seen if event.revision <= complete_to], due)
     _check_progress(watching, wanted)
+    return seen
 
 
 def _name(watching: WatchRecord) -> str:

@@ -85,7 +85,7 @@ def _is_exception(some: tuple[Fault, ...], members: int) -> bool:
 def _settings(members: int) -> list[NodeSettings]:
     retention = Retention(snapshot_count=25, catchup_entries=5)
     chosen = {"data_dir": Path("data"), "retention": retention, "scrub_interval": 0}
-    return [replace(one, **chosen) for one in simple_settings(members)]
+    return [replace(one, heartbeat_interval=0.2, **chosen) for one in simple_settings(members)]
 
 
 @dataclass(frozen=True)

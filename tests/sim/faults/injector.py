@@ -23,6 +23,7 @@ from tests.sim.member import FaultyMember
 WARNING_SECONDS = 0.02  # at most, between `imminent` and the fault
 RENEW_SECONDS = 0.5
 RESTART_SECONDS = 1.0  # within which a member that has exited is started again
+SETUP_SECONDS = 60.0  # at most, for all the steps that cause a fault
 LASTING = 0.3  # the share of faults that do not end by themselves
 
 
@@ -128,8 +129,9 @@ class FaultInjector:
 
     async def until_in_place(self) -> None:
         """Wait until no fault is going to do further harm."""
-        for fault in list(self.active):
-            await fault.in_place.wait()
+        with trio.fail_after(SETUP_SECONDS):
+            for fault in list(self.active):
+                await fault.in_place.wait()
 
     def spare(self, members: Collection[FaultyMember]) -> None:
         """Let these members run, write and reach each other.  All other faults stay until `end`.

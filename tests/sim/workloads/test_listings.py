@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from tests.sim.checks.history import Event, Listing, Operation, Put, Range, WriteResult
@@ -55,8 +57,12 @@ def check(*listings: Listing, compacted: int = 0) -> None:
         listing(ALL, NEWER, B, C, count=3, revision=3),
     ],
 )
-def test_an_exact_listing_is_accepted(exact: Listing):
+def test_an_exact_listing_is_accepted_until_its_count_is_changed(exact: Listing):
     check(exact)
+    body = etcdserverpb.RangeResponse.FromString(exact.bodies[0])
+    body.count += 1
+    with pytest.raises(Violation, match=f"count {body.count} instead of {body.count - 1}"):
+        check(replace(exact, bodies=(body.SerializeToString(),)))
 
 
 @pytest.mark.parametrize(
