@@ -8,6 +8,8 @@ from tests.sim.bulk import Bulk, simulate_bulk
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import Compacted, FutureRevision
 
+pytestmark = pytest.mark.slow
+
 ONE, THREE = 8, 5  # seeds of one member, and of three
 
 

@@ -6,6 +6,8 @@ import pytest
 
 from tests.sim.embedded import run
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("seed", range(2))
 def test_there_is_one_cluster_and_one_run_for_each_period(seed):

@@ -99,6 +99,7 @@ async def writing(cluster: Cluster, pause: float = 0.05) -> AsyncIterator[list[f
             assert keys <= {one.key for one in await client.get_prefix("load/")}
 
 
+@pytest.mark.slow
 def test_growing_from_one_to_five_and_replacing_one_loses_and_pauses_no_write():
     async def play(cluster: Cluster) -> None:
         async with writing(cluster) as times:
@@ -203,6 +204,7 @@ async def check_quorum(cluster: Cluster, others: list[FaultyMember], member: Fau
         await client.put("after", "the crash")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("size", "fault", "replaces"),
     [(1, "joiner", False), (1, "leader", False), (2, "disk", False), (3, "disk", True)],
@@ -217,6 +219,7 @@ def test_a_join_can_be_repeated_after_a_crash_at_any_step(monkeypatch, size, fau
 # -- Refusals
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "words"),
     [
@@ -241,6 +244,7 @@ def test_a_join_that_cannot_work_changes_nothing_and_says_why(changes, words):
     run_scenario(2, play, members=2)
 
 
+@pytest.mark.slow
 def test_a_member_that_only_the_joining_one_and_its_seed_cannot_reach_is_not_replaced():
     async def play(cluster: Cluster) -> None:
         leader = await cluster.leader()
@@ -285,6 +289,7 @@ def with_file(path: str):
     return new_disk(lambda disk: (disk.mkdir(os.path.dirname(path)), disk.create(path, 0).close()))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "words"),
     [
@@ -315,6 +320,7 @@ def test_no_member_is_replaced_by_one_that_could_not_start(fault, words):
     run_scenario(16, play, retention=Retention(snapshot_count=10))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [lose_log, lose_log_and_flip_bit, lose_log_and_rows])
 def test_a_member_that_has_lost_its_log_is_healed_instead_of_replaced(fault):
     async def play(cluster: Cluster) -> None:
@@ -345,6 +351,7 @@ def test_no_member_is_replaced_without_a_majority():
     run_scenario(4, play)
 
 
+@pytest.mark.slow
 def test_a_member_that_cannot_reach_the_peer_ports_is_not_added():
     async def play(cluster: Cluster) -> None:
         cluster.network.cut(["new"], ["m2", "m3"])
@@ -354,6 +361,7 @@ def test_a_member_that_cannot_reach_the_peer_ports_is_not_added():
     run_scenario(5, play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_interrupted", [False, True])
 def test_a_join_with_a_wrong_peer_url_can_be_repeated_with_the_right_one(is_interrupted):
     async def play(cluster: Cluster) -> None:
@@ -374,6 +382,7 @@ def test_a_join_with_a_wrong_peer_url_can_be_repeated_with_the_right_one(is_inte
     run_scenario(6, play, members=1)
 
 
+@pytest.mark.slow
 def test_a_join_that_was_killed_during_its_snapshot_and_then_removed_can_be_repeated():
     async def play(cluster: Cluster) -> None:
         await cluster.until_serving(SECONDS)
@@ -401,6 +410,7 @@ def test_a_join_that_was_killed_during_its_snapshot_and_then_removed_can_be_repe
     run_cluster(15, play, lambda rng: [first], Trace(logged))
 
 
+@pytest.mark.slow
 def test_a_learner_that_stays_one_is_named_as_the_obstacle():
     async def play(cluster: Cluster) -> None:
         async with library(cluster, *cluster.members) as client:
@@ -415,6 +425,7 @@ def test_a_learner_that_stays_one_is_named_as_the_obstacle():
     run_scenario(7, play, strict_reconfig_check=False)
 
 
+@pytest.mark.slow
 def test_a_member_that_was_removed_while_it_was_down_exits_at_startup():
     async def play(cluster: Cluster) -> None:
         async with library(cluster, *cluster.members) as client:
@@ -432,6 +443,7 @@ def test_a_member_that_was_removed_while_it_was_down_exits_at_startup():
 # -- Other starting points
 
 
+@pytest.mark.slow
 def test_restarts_ignore_the_flags_and_first_members_are_ignored():
     async def play(cluster: Cluster) -> None:
         stale = {"initial_cluster": {"x": ("http://x:1",)}, "cluster_token": "old", "joins": True}
@@ -446,6 +458,7 @@ def test_restarts_ignore_the_flags_and_first_members_are_ignored():
     run_scenario(9, play)
 
 
+@pytest.mark.slow
 def test_a_join_waits_for_an_election():
     async def play(cluster: Cluster) -> None:
         leader = await cluster.leader()
@@ -456,6 +469,7 @@ def test_a_join_waits_for_an_election():
     run_scenario(10, play, members=5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 3])
 def test_a_voter_that_was_added_by_hand_and_never_started_can_join(size):
     async def play(cluster: Cluster) -> None:
@@ -468,6 +482,7 @@ def test_a_voter_that_was_added_by_hand_and_never_started_can_join(size):
     run_scenario(11, play, members=size)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("alarm", [etcdserverpb.NOSPACE, etcdserverpb.CORRUPT])
 def test_a_member_can_be_replaced_while_an_alarm_is_on(alarm):
     async def play(cluster: Cluster) -> None:
@@ -554,6 +569,7 @@ def test_a_learner_that_etcd_has_added_for_a_join_is_promoted_after_a_restart(mo
     run_scenario(17, play, members=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("auto_promote", [False, True])
 @pytest.mark.parametrize("promotes_itself", [False, True])
 def test_only_marked_learners_are_promoted_also_after_restarts(

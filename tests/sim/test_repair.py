@@ -118,6 +118,7 @@ async def writing(cluster: Cluster) -> AsyncIterator[dict[bytes, bytes]]:
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state", "bucket"),
     [
@@ -147,6 +148,7 @@ def test_a_member_repairs_itself_under_load(state: str, bucket: str):
     scenario(play, retention=OFTEN if bucket in (KEY, META) else Retention())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_running", "real_storage"), [(True, False), (True, True), (False, True)]
 )
@@ -193,6 +195,7 @@ def test_a_repair_survives_a_power_failure_at_every_step(
     scenario(play, members=members, retention=OFTEN, real_storage=real_storage)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", [0.0, 0.008, 0.02])
 def test_a_repair_survives_a_crash_of_the_member_that_sends_its_database(delay: float):
     async def play(cluster: Cluster) -> None:
@@ -208,6 +211,7 @@ def test_a_repair_survives_a_crash_of_the_member_that_sends_its_database(delay: 
     scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_running", [False, True])
 def test_two_members_repair_from_the_third_although_it_lacks_their_last_writes(
     monkeypatch, is_running: bool
@@ -268,6 +272,7 @@ def test_a_member_under_repair_keeps_the_quorum():
     scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_running", [False, True])
 @pytest.mark.parametrize("members", [1, 3])
 def test_members_that_are_all_damaged_rebuild_from_their_logs(members: int, is_running: bool):
@@ -298,6 +303,7 @@ def test_members_that_are_all_damaged_rebuild_from_their_logs(members: int, is_r
     scenario(play, members=members, retention=OFTEN)
 
 
+@pytest.mark.slow
 def test_a_survivor_with_a_damaged_database_can_force_a_new_cluster():
     async def play(cluster: Cluster) -> None:
         for member in cluster.members:
@@ -329,6 +335,7 @@ def test_a_sole_member_catches_up_an_older_database_from_the_rest_of_its_log():
     scenario(play, members=1, retention=OFTEN)
 
 
+@pytest.mark.slow
 def test_a_member_sends_no_damage_that_it_has_not_noticed_yet():
     async def play(cluster: Cluster) -> None:
         leader, (member, other) = await cluster.leader(), await followers(cluster)
@@ -355,6 +362,7 @@ async def raise_alarm(member: FaultyMember, blamed: int) -> None:
     await trio.sleep(0.1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damaged", [(0,), (1,), (0, 1), (1, 2)])  # the leader is 0
 @pytest.mark.parametrize("check", ["corrupt_check_interval", "compact_hash_check_interval", ""])
 def test_a_comparison_of_hashes_repairs_the_damaged_members_and_blames_none(check, damaged):
@@ -380,6 +388,7 @@ def test_a_comparison_of_hashes_repairs_the_damaged_members_and_blames_none(chec
     scenario(play, scrub_interval=0, **({check: 2} if check else {}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_accuser_damaged", [True, False])
 def test_a_blamed_member_sends_its_database_only_if_all_others_are_damaged(is_accuser_damaged):
     async def play(cluster: Cluster) -> None:
@@ -402,6 +411,7 @@ def test_a_blamed_member_sends_its_database_only_if_all_others_are_damaged(is_ac
     scenario(play, scrub_interval=0)
 
 
+@pytest.mark.slow
 def test_an_alarm_ends_when_the_members_that_it_may_concern_agree_or_are_removed():
     async def play(cluster: Cluster) -> None:
         leader, (other, absent) = await cluster.leader(), await followers(cluster)
@@ -419,6 +429,7 @@ def test_an_alarm_ends_when_the_members_that_it_may_concern_agree_or_are_removed
     scenario(play)
 
 
+@pytest.mark.slow
 def test_a_repair_ends_the_alarm_that_a_comparison_of_hashes_has_raised():
     async def play(cluster: Cluster) -> None:
         member = (await followers(cluster))[0]
@@ -452,6 +463,7 @@ REQUESTS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "request_name"),  # a get sends its row without parsing it
     [("lost", name) for name in REQUESTS] + [("unparsable", n) for n in REQUESTS if n != "get"],
@@ -487,6 +499,7 @@ class Body:
         self.data += data
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "body"),
     [
@@ -513,6 +526,7 @@ def test_a_row_that_cannot_be_converted_is_damage_and_denies_no_write(path: str,
     scenario(play, scrub_interval=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"])
 def test_a_call_that_waits_with_its_key_is_not_refused_as_unapplied(path: str):
     async def play(cluster: Cluster) -> None:
@@ -529,6 +543,7 @@ def test_a_call_that_waits_with_its_key_is_not_refused_as_unapplied(path: str):
     scenario(play, scrub_interval=4)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reader", ["watch", "hash"])
 def test_a_revision_that_a_scan_cannot_read_is_damage(reader: str):
     async def play(cluster: Cluster) -> None:
@@ -588,6 +603,7 @@ def test_a_damaged_member_tells_clients_and_probes_and_they_use_the_others():
     scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_running", [False, True])
 @pytest.mark.parametrize(
     ("members", "settings", "way_out"),

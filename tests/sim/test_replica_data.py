@@ -63,6 +63,7 @@ async def abandoned(cluster: Cluster, **more) -> tuple[MemoryDisk, int]:
     return disk, node.member_id
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("event", ["none", "moved", "updated", "replaced", "removed"])
 def test_the_directory_of_an_embedded_replica_starts_again_whatever_became_of_its_place(event):
     async def play(cluster: Cluster) -> None:
@@ -88,6 +89,7 @@ def test_the_directory_of_an_embedded_replica_starts_again_whatever_became_of_it
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["abandoned", "left", "removed"])
 def test_an_embedded_replica_keeps_its_data_while_its_cluster_is_down_or_founded_again(end):
     async def play(cluster: Cluster) -> None:
@@ -115,6 +117,7 @@ def test_an_embedded_replica_keeps_its_data_while_its_cluster_is_down_or_founded
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["abandoned", "left", "unknown to the survivor"])
 def test_an_embedded_replica_keeps_its_data_after_a_forced_new_cluster(end):
     async def play(cluster: Cluster) -> None:
@@ -152,6 +155,7 @@ def test_an_embedded_replica_keeps_its_data_after_a_forced_new_cluster(end):
     run_scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("later_puts", "is_founded"), [(0, False), (5, False), (0, True)])
 @pytest.mark.parametrize("end", ["moved", "left"])
 def test_a_replica_keeps_data_that_its_voter_has_lost_with_an_old_disk(end, later_puts, is_founded):
@@ -217,6 +221,7 @@ async def copies(cluster: Cluster) -> list:
 
 
 # The voters' logs end before the lost writes, after them, and so far after that they are on disk.
+@pytest.mark.slow
 @pytest.mark.parametrize(("members", "later_puts"), [(1, 0), (1, 5), (1, 60), (3, 0)])
 def test_a_replica_serves_nothing_and_keeps_its_data_when_the_voters_are_set_back(
     members, later_puts
@@ -242,6 +247,7 @@ def test_a_replica_serves_nothing_and_keeps_its_data_when_the_voters_are_set_bac
     run_scenario(play, members=members, retention=SHORT_LOG)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("later_puts", [0, 20])
 def test_an_embedded_replica_stops_and_does_not_start_when_its_voter_is_set_back(later_puts):
     async def run_through_it(cluster: Cluster, disk: MemoryDisk) -> None:
@@ -264,6 +270,7 @@ def test_an_embedded_replica_stops_and_does_not_start_when_its_voter_is_set_back
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("snapshot", ["own", "received"])
 def test_a_replica_whose_log_ends_with_a_snapshot_is_compared_too(snapshot):
     async def play(cluster: Cluster) -> None:
@@ -288,6 +295,7 @@ def test_a_replica_whose_log_ends_with_a_snapshot_is_compared_too(snapshot):
     run_scenario(play, members=1, retention=SHORT_LOG)
 
 
+@pytest.mark.slow
 def test_a_replica_keeps_its_data_if_only_a_healed_voter_cannot_tell():
     async def play(cluster: Cluster) -> None:
         old, disk, first = await copies(cluster), MemoryDisk(), cluster.voters[0]
@@ -306,6 +314,7 @@ def test_a_replica_keeps_its_data_if_only_a_healed_voter_cannot_tell():
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_a_voter_that_cannot_read_its_log_confirms_nothing_until_it_can():
     async def play(cluster: Cluster) -> None:
         old, (disk, _) = await copies(cluster), await abandoned(cluster)
@@ -324,6 +333,7 @@ def test_a_voter_that_cannot_read_its_log_confirms_nothing_until_it_can():
     run_scenario(play, members=1, retention=SHORT_LOG)
 
 
+@pytest.mark.slow
 def test_a_replica_does_not_remove_another_that_has_its_id_if_no_voter_can_tell():
     async def play(cluster: Cluster) -> None:
         old, (disk, own) = await copies(cluster), await abandoned(cluster)
@@ -339,6 +349,7 @@ def test_a_replica_does_not_remove_another_that_has_its_id_if_no_voter_can_tell(
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_serves_nothing_after_three_voters_were_forced_to_one():
     async def play(cluster: Cluster) -> None:
         [replica], survivor = await replicas(cluster, "r1"), cluster.voters[0]
@@ -353,6 +364,7 @@ def test_a_replica_serves_nothing_after_three_voters_were_forced_to_one():
     run_scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", ["nothing", "identity", "database", "a bit", "last commit"])
 def test_a_replica_is_not_forced_while_one_of_its_voters_runs(lost: str):
     async def play(cluster: Cluster) -> None:
@@ -384,6 +396,7 @@ def test_a_replica_is_not_forced_while_one_of_its_voters_runs(lost: str):
     run_scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("password", [None, "", "secret", "outdated"])
 def test_a_replica_is_not_forced_while_a_voter_that_only_its_join_urls_name_runs(password):
     async def play(cluster: Cluster) -> None:
@@ -409,6 +422,7 @@ def test_a_replica_is_not_forced_while_a_voter_that_only_its_join_urls_name_runs
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_a_replica_is_not_forced_if_its_join_urls_cannot_be_asked(tmp_path):
     async def play(cluster: Cluster) -> None:
         [voter], [replica] = cluster.voters, await replicas(cluster, "r1")
@@ -458,6 +472,7 @@ def test_each_force_of_the_same_replica_gives_another_cluster_id():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_that_is_forced_while_cut_off_stops_no_voter():
     async def play(cluster: Cluster) -> None:
         voters, [forced] = cluster.voters, await replicas(cluster, "r1")
@@ -483,6 +498,7 @@ def test_a_replica_that_is_forced_while_cut_off_stops_no_voter():
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_voters_that_a_forced_member_stops_are_told_to_keep_their_later_writes():
     async def play(cluster: Cluster) -> None:
         forced, *others = cluster.voters
@@ -509,6 +525,7 @@ def test_voters_that_a_forced_member_stops_are_told_to_keep_their_later_writes()
     run_scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", ["log", "database"])
 def test_a_replica_that_is_too_damaged_to_be_forced_is_told_to_start_without_the_flag(lost):
     async def play(cluster: Cluster) -> None:
@@ -524,6 +541,7 @@ def test_a_replica_that_is_too_damaged_to_be_forced_is_told_to_start_without_the
     run_scenario(play, retention=SHORT_LOG)
 
 
+@pytest.mark.slow
 def test_a_replica_serves_nothing_once_its_voter_has_another_cluster_id():
     async def play(cluster: Cluster) -> None:
         [replica], [voter] = await replicas(cluster, "r1"), cluster.voters
@@ -541,6 +559,7 @@ def test_a_replica_serves_nothing_once_its_voter_has_another_cluster_id():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_voter_that_cannot_know_why_it_was_removed_is_warned_of_a_force():
     async def play(cluster: Cluster) -> None:
         away, staying, _ = cluster.voters
@@ -554,6 +573,7 @@ def test_a_voter_that_cannot_know_why_it_was_removed_is_warned_of_a_force():
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_a_deposed_leader_does_not_disown_a_replica_that_is_ahead_of_it():
     async def play(cluster: Cluster) -> None:
         [replica], old = await replicas(cluster, "r1"), await cluster.leader()
@@ -574,6 +594,7 @@ def test_a_deposed_leader_does_not_disown_a_replica_that_is_ahead_of_it():
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_a_replica_that_the_voters_have_disowned_serves_again_when_their_disks_are_back():
     async def play(cluster: Cluster) -> None:
         [replica], [voter] = await replicas(cluster, "r1"), cluster.voters
@@ -592,6 +613,7 @@ def test_a_replica_that_the_voters_have_disowned_serves_again_when_their_disks_a
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("user", ["", "ann"])
 def test_a_replica_without_the_right_to_join_again_keeps_its_data(user):
     async def play(cluster: Cluster) -> None:
@@ -612,6 +634,7 @@ def test_a_replica_without_the_right_to_join_again_keeps_its_data(user):
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["moved", "left"])
 def test_a_replica_without_space_to_join_again_keeps_its_place_and_its_data(end, monkeypatch):
     async def play(cluster: Cluster) -> None:
@@ -631,6 +654,7 @@ def test_a_replica_without_space_to_join_again_keeps_its_place_and_its_data(end,
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_that_has_left_keeps_its_data_if_it_cannot_say_whose_they_are(monkeypatch):
     async def play(cluster: Cluster) -> None:
         disk = MemoryDisk()
@@ -664,6 +688,7 @@ def test_a_replica_that_has_left_does_not_wait_for_voters_of_an_earlier_release(
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_running_replica_logs_why_a_cluster_that_was_founded_again_refuses_it(monkeypatch):
     async def play(cluster: Cluster) -> None:
         await replicas(cluster, "r1")
@@ -683,6 +708,7 @@ def test_a_running_replica_logs_why_a_cluster_that_was_founded_again_refuses_it(
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_sole_voter_without_data_names_its_replica_as_the_way_out():
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1")

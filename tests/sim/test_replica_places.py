@@ -27,6 +27,7 @@ from trioetcd.server.node.node import StartError
 from trioetcd.server.node.storage.log_damage import Paths
 
 
+@pytest.mark.slow
 def test_a_replica_without_data_takes_the_place_of_its_name_or_its_url():
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1")
@@ -42,6 +43,7 @@ def test_a_replica_without_data_takes_the_place_of_its_name_or_its_url():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_replicas_that_start_together_do_not_share_a_name():
     async def play(cluster: Cluster) -> None:
         refusals = []
@@ -63,6 +65,7 @@ def test_replicas_that_start_together_do_not_share_a_name():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_never_takes_the_place_of_a_voter():
     async def play(cluster: Cluster) -> None:
         lost = cluster.voters[2]
@@ -75,6 +78,7 @@ def test_a_replica_never_takes_the_place_of_a_voter():
     run_scenario(play, strict_reconfig_check=True)
 
 
+@pytest.mark.slow
 def test_at_the_limit_a_dead_replica_makes_way(monkeypatch):
     for module in (change_checks, join_checks):
         monkeypatch.setattr(module, "MAX_REPLICAS", 2)
@@ -91,6 +95,7 @@ def test_at_the_limit_a_dead_replica_makes_way(monkeypatch):
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_embedded_replicas_leave_at_any_orderly_exit_and_leave_nothing_behind():
     async def play(cluster: Cluster) -> None:
         await put(cluster, 1)
@@ -160,6 +165,7 @@ def test_a_replica_that_is_cut_off_exits_soon_and_is_replaced_by_its_next_startu
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_replicas_join_and_move_through_founders():
     founders = {"m1": ("http://m1:2380",)}
 
@@ -185,6 +191,7 @@ def test_a_voter_of_an_earlier_release_refuses_replicas_with_the_reason():
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_a_replica_that_is_refused_for_a_voters_release_removes_no_predecessor():
     async def play(cluster: Cluster) -> None:
         [replica], (first, second, _) = await replicas(cluster, "r1"), cluster.voters
@@ -199,6 +206,7 @@ def test_a_replica_that_is_refused_for_a_voters_release_removes_no_predecessor()
     run_scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("last_heard", "refusal"),
     [(REPLICAS, ""), (QUOTAS, "m3 runs etcd or an earlier"), (None, "m3 has not been reached")],
@@ -223,6 +231,7 @@ def test_a_voter_that_is_down_counts_with_its_last_known_release(last_heard, ref
     run_scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("at_asked", "at_other", "is_down", "joins"),
     [
@@ -263,6 +272,7 @@ def test_a_removed_replica_without_a_data_directory_is_not_told_to_delete_one():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_an_etcd_that_has_missed_the_addition_of_a_replica_gets_a_snapshot(monkeypatch):
     async def play(cluster: Cluster) -> None:
         leader = await cluster.leader()

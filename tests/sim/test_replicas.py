@@ -91,6 +91,7 @@ def slow(cluster: Cluster, member: FaultyMember, route: Route) -> None:
         cluster.network.change(voter.name, member.name, route)
 
 
+@pytest.mark.slow
 def test_a_replica_serves_every_call_until_it_is_promoted_and_afterwards():
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1")
@@ -132,6 +133,7 @@ def test_a_replica_that_would_cost_the_quorum_is_not_promoted(lack: str, reason:
     run_scenario(play, members=1, data_dir=None if lack == "port" else Path("data"))
 
 
+@pytest.mark.slow
 def test_sixteen_replicas_join_at_once_and_leave_the_place_of_a_learner_free():
     async def play(cluster: Cluster) -> None:
         added = await replicas(cluster, *(f"r{number}" for number in range(16)))
@@ -190,6 +192,7 @@ def test_a_replica_far_from_the_leader_reads_every_acknowledged_write_without_as
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_a_replica_that_is_cut_off_says_so_and_serves_serializable_reads():
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1")
@@ -219,6 +222,7 @@ def test_a_replica_that_is_cut_off_says_so_and_serves_serializable_reads():
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_a_replica_of_serve_that_starts_while_it_is_cut_off_does_the_same(monkeypatch):
     async def serve_early(node: Node, nursery: trio.Nursery) -> None:
         async def serve_peers(task_status) -> None:
@@ -294,6 +298,7 @@ def test_a_replica_with_a_small_quota_or_other_data_raises_no_alarm():
     run_scenario(play, members=1, corrupt_check_interval=0.5, auto_reclaim=True)
 
 
+@pytest.mark.slow
 def test_a_replica_repairs_and_heals_itself_without_a_new_connection_between_voters():
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1")
@@ -331,6 +336,7 @@ def test_a_replica_of_an_earlier_history_does_not_stop_a_new_cluster():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_the_leader_keeps_no_log_for_a_slow_snapshot_and_sends_the_rest_from_its_disk():
     async def play(cluster: Cluster) -> None:
         await put(cluster, 40, 10_000)
@@ -350,6 +356,7 @@ def test_the_leader_keeps_no_log_for_a_slow_snapshot_and_sends_the_rest_from_its
     run_scenario(play, members=1, retention=SHORT_LOG)
 
 
+@pytest.mark.slow
 def test_a_replica_overtakes_a_log_that_the_leader_drops_quickly(monkeypatch):
     monkeypatch.setattr(tail, "SLICE_BYTES", 1)  # the log grows while it is read
 
@@ -389,6 +396,7 @@ def test_entries_from_disk_reach_a_replica_that_is_further_than_the_leader_knows
     run_scenario(play, members=1, retention=SHORT_LOG)
 
 
+@pytest.mark.slow
 def test_a_healed_replica_on_a_narrow_link_catches_up_without_a_pause(monkeypatch):
     monkeypatch.setattr(tail, "SLICE_BYTES", 500)
 
@@ -408,6 +416,7 @@ def test_a_healed_replica_on_a_narrow_link_catches_up_without_a_pause(monkeypatc
     run_scenario(play, members=1, retention=SHORT_LOG)
 
 
+@pytest.mark.slow
 def test_replicas_get_snapshots_one_after_the_other_and_after_a_voter(monkeypatch):
     monkeypatch.setattr(snapshots, "BYTES_PER_SECOND", 1 << 20)
 
@@ -440,6 +449,7 @@ def test_replicas_get_snapshots_one_after_the_other_and_after_a_voter(monkeypatc
     run_scenario(play, retention=SHORT_LOG)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("far_has_data", [False, True])
 def test_entries_from_disk_do_not_wait_for_a_slow_replica(far_has_data: bool):
     async def play(cluster: Cluster) -> None:
@@ -462,6 +472,7 @@ def test_entries_from_disk_do_not_wait_for_a_slow_replica(far_has_data: bool):
     run_scenario(play, members=1, data_dir=Path("data"), retention=replace(SHORT_LOG, max_wals=0))
 
 
+@pytest.mark.slow
 def test_replicas_that_together_are_slower_than_the_writes_catch_up_in_turn(monkeypatch):
     monkeypatch.setattr(tail, "SLICE_BYTES", 1)
     monkeypatch.setattr(tail, "CHUNK_BYTES", 2000)  # skipping stays much faster than reading
@@ -482,6 +493,7 @@ def test_replicas_that_together_are_slower_than_the_writes_catch_up_in_turn(monk
     run_scenario(play, members=1, data_dir=Path("data"), retention=replace(SHORT_LOG, max_wals=0))
 
 
+@pytest.mark.slow
 def test_frozen_and_far_replicas_delay_no_write():
     async def play(cluster: Cluster) -> None:
         frozen, far = await replicas(cluster, "r1", "r2")
@@ -498,6 +510,7 @@ def test_frozen_and_far_replicas_delay_no_write():
     run_scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["pause", "power", "kill", "partition", "disk"])
 def test_renewals_through_a_replica_wait_for_little_more_than_the_election(fault: str):
     async def play(cluster: Cluster) -> None:

@@ -41,6 +41,7 @@ def term_of(member) -> int:
     return member.node.parts.raft.status.term
 
 
+@pytest.mark.slow
 def test_a_follower_cut_off_for_a_minute_returns_to_the_same_leader_and_term():
     async def what(cluster: Cluster) -> None:
         leader = await cluster.leader()
@@ -108,6 +109,7 @@ def test_a_leader_that_was_paused_renews_no_lease_without_a_quorum():
     run_scenario(4, what)
 
 
+@pytest.mark.slow
 def test_a_clock_that_resets_at_every_boot_causes_no_duplicate_lease_id():
     async def what(cluster: Cluster) -> None:
         member = cluster.members[0]
@@ -127,6 +129,7 @@ def test_a_clock_that_resets_at_every_boot_causes_no_duplicate_lease_id():
     run_scenario(6, what)
 
 
+@pytest.mark.slow
 def test_a_revoked_permission_is_denied_at_a_member_that_was_paused():
     async def what(cluster: Cluster) -> None:
         old = cluster.rng.choice(cluster.members)
@@ -199,6 +202,7 @@ def test_a_member_can_be_stopped_while_it_waits_for_a_leader():
     run_scenario(8, what)
 
 
+@pytest.mark.slow
 def test_writes_resume_soon_after_a_leader_has_lost_power():
     """As new requests see it: one that was on its way to the dead leader waits out its time."""
     pauses: list[float] = []
@@ -225,6 +229,7 @@ def test_writes_resume_soon_after_a_leader_has_lost_power():
     assert median(pauses) < 1.5 * ELECTION_TIMEOUT, pauses
 
 
+@pytest.mark.slow
 def test_a_cluster_outlives_all_its_first_members():
     """Each is removed and replaced by one with an empty disk, the leader too."""
 
@@ -246,6 +251,7 @@ def test_a_cluster_outlives_all_its_first_members():
     run_scenario(5, what, strict_reconfig_check=False)
 
 
+@pytest.mark.slow
 def test_a_member_that_needs_a_snapshot_catches_up_while_others_write():
     """More is written while it is sent than the log keeps at other times."""
     retention = Retention(snapshot_count=40, catchup_entries=10)
@@ -277,6 +283,7 @@ def test_a_member_that_needs_a_snapshot_catches_up_while_others_write():
     run_scenario(9, what, retention=retention)
 
 
+@pytest.mark.slow
 def test_all_members_that_lose_power_together_keep_what_they_acknowledged():
     async def what(cluster: Cluster) -> None:
         async with cluster.client(1) as client:

@@ -50,6 +50,7 @@ def first_run() -> tuple[Outcome, list[str]]:
     return simulate(19, SHORT, Trace(lines.append)), lines
 
 
+@pytest.mark.slow
 def test_the_same_seed_is_the_same_run(first_run):
     lines: list[str] = []
     outcome = simulate(19, SHORT, Trace(lines.append))
@@ -57,6 +58,7 @@ def test_the_same_seed_is_the_same_run(first_run):
     assert outcome.operations > 10
 
 
+@pytest.mark.slow
 def test_it_is_the_same_run_in_another_process_that_hashes_differently(first_run):
     environment = {**os.environ, "PYTHONHASHSEED": "12345"}
     ran = subprocess.run(
@@ -89,6 +91,7 @@ def test_a_disk_that_ignores_syncs_is_detected(monkeypatch):
         find(members=1, faults=("power-loss",))
 
 
+@pytest.mark.slow
 def test_elections_because_of_slow_syncs_are_detected(monkeypatch):
     """As in 0.4.0: `log-end` delays the log, and a write that spans two checks counts as stuck."""
 
@@ -106,6 +109,7 @@ def test_elections_because_of_slow_syncs_are_detected(monkeypatch):
         find(faults=("slow-sync",))
 
 
+@pytest.mark.slow
 def test_refusing_writes_that_would_fit_is_detected(monkeypatch):
     """As in 0.4.0: a member stops writing when it has no space for a defragmentation."""
     reserving = [replace(one, reserve_defrag_space=True) for one in simple_settings(3)]
@@ -114,6 +118,7 @@ def test_refusing_writes_that_would_fit_is_detected(monkeypatch):
         find(faults=("low-disk",))
 
 
+@pytest.mark.slow
 def test_ignoring_a_failure_to_save_a_healing_is_detected(monkeypatch):
     """As in 0.4.0.  A member on its old volume then elects a leader that lacks entries."""
     monkeypatch.setattr(IdentityFile, "require_saved", lambda file, part: file.save())
@@ -129,6 +134,7 @@ def test_reads_without_a_read_index_are_detected(monkeypatch):
         find(faults=("slow-link",), pause=0.1)
 
 
+@pytest.mark.slow
 def test_a_partly_visible_transaction_is_detected(monkeypatch):
     hide = Store.begin_unpublished
 
@@ -153,6 +159,7 @@ def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
         find(members=1, features=("watches",), pause=0.1)
 
 
+@pytest.mark.slow
 def test_discarding_late_read_indexes_is_detected(monkeypatch):
     confirm = reads._PendingReads._confirm
 
@@ -165,6 +172,7 @@ def test_discarding_late_read_indexes_is_detected(monkeypatch):
         find(features=("high-latency",))
 
 
+@pytest.mark.slow
 def test_lease_responses_from_a_lagging_leader_are_detected(monkeypatch):
     def unconfirmed(self, queries, reply) -> None:
         self.local.ask(queries, reply)

@@ -14,6 +14,7 @@ def timeouts(election_timeout: float) -> dict[str, float]:
     return {"election_timeout": election_timeout, "heartbeat_interval": election_timeout / 10}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("members", "election_timeout", "round_trip", "sync"),
     [
@@ -75,6 +76,7 @@ def test_a_lease_expires_once_although_its_revoke_takes_longer_than_the_retry_in
     run_scenario(3, play, **timeouts(50))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_leader", [True, False])
 def test_renewals_on_one_stream_share_their_round_trips(at_leader):
     async def play(cluster: Cluster) -> None:

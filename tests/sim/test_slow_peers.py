@@ -15,6 +15,8 @@ from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.testing.network import Route
 
+pytestmark = pytest.mark.slow
+
 SLOW_LINKS = [(5, 1.5), (50, 20)]  # election timeout and round trip, in seconds
 SHORT_LOG = Retention(snapshot_count=5, catchup_entries=1)
 

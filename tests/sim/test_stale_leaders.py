@@ -108,6 +108,7 @@ def test_a_leader_one_entry_behind_honours_no_outdated_permission():
     run_scenario(3, play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("knows", [renews, has_time_to_live, lists])
 def test_a_deposed_leader_does_not_report_a_lease_that_its_successor_revoked(knows):
     async def play(cluster: Cluster) -> None:
@@ -129,6 +130,7 @@ def test_a_deposed_leader_does_not_report_a_lease_that_its_successor_revoked(kno
     run_scenario(4, play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("knows", [renews, has_time_to_live, lists])
 def test_a_new_leader_does_not_report_a_lease_that_its_predecessor_revoked(knows):
     async def play(cluster: Cluster) -> None:

@@ -58,6 +58,7 @@ async def exit_of(member: FaultyMember) -> str:
     return describe(member.last_error)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "flags", [{}, {"joins": True}, {"join": ("http://m1:2379", "http://m2:2379", "http://m3:2379")}]
 )
@@ -77,6 +78,7 @@ def test_a_member_that_has_lost_its_volume_heals_in_its_old_place(flags):
     scenario(play)
 
 
+@pytest.mark.slow
 def test_an_empty_member_that_could_not_ask_at_startup_abstains_when_it_is_called():
     async def play(cluster: Cluster) -> None:
         leader, (lost, away) = await cluster.leader(), await followers(cluster)
@@ -105,6 +107,7 @@ def test_an_empty_member_that_could_not_ask_at_startup_abstains_when_it_is_calle
     scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("files", [("log",), ("volume",), ("log", "database")], ids=str)
 def test_a_healing_survives_a_power_loss_at_any_step(files):
     async def play(cluster: Cluster) -> None:
@@ -125,6 +128,7 @@ def test_a_healing_survives_a_power_loss_at_any_step(files):
     scenario(play)
 
 
+@pytest.mark.slow
 def test_a_member_asks_the_others_for_ids_that_no_file_has():
     async def play(cluster: Cluster) -> None:
         lost, *others = cluster.members
@@ -140,6 +144,7 @@ def test_a_member_asks_the_others_for_ids_that_no_file_has():
     scenario(play)
 
 
+@pytest.mark.slow
 def test_a_leader_notices_a_volume_that_is_an_older_copy():
     async def play(cluster: Cluster) -> None:
         stale, _ = await followers(cluster)
@@ -178,6 +183,7 @@ def test_the_disk_from_before_a_healing_gives_no_vote_after_it():
     scenario(play)
 
 
+@pytest.mark.slow
 def test_a_second_process_under_a_name_does_not_displace_the_first():
     async def play(cluster: Cluster) -> None:
         first, _ = await followers(cluster)
@@ -194,6 +200,7 @@ def test_a_second_process_under_a_name_does_not_displace_the_first():
     scenario(play)
 
 
+@pytest.mark.slow
 def test_a_member_that_abstains_sends_its_database_to_one_that_needs_it():
     async def play(cluster: Cluster) -> None:
         leader, (lost, away) = await cluster.leader(), await followers(cluster)
@@ -211,6 +218,7 @@ def test_a_member_that_abstains_sends_its_database_to_one_that_needs_it():
     scenario(play, retention=OFTEN)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["log", "volume"])
 def test_without_repairs_a_member_exits_and_names_the_way_out(file):
     async def play(cluster: Cluster) -> None:
@@ -242,6 +250,7 @@ def test_a_sole_member_names_the_damaged_file_and_changes_nothing(files):
     scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_log_without_a_witness_counts_as_incomplete():
     async def play(cluster: Cluster) -> None:
         leader, (cut, away) = await cluster.leader(), await followers(cluster)
@@ -272,6 +281,7 @@ def test_a_sole_member_without_log_and_database_does_not_begin_again():
     scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_lone_founder_without_its_volume_serves_nothing_while_its_old_peers_call(monkeypatch):
     async def play(cluster: Cluster) -> None:
         monkeypatch.setattr(cluster.observer, "look", lambda: None)
@@ -293,6 +303,7 @@ def test_a_lone_founder_without_its_volume_serves_nothing_while_its_old_peers_ca
     scenario(play, members=1, joinable=True)
 
 
+@pytest.mark.slow
 def test_members_that_were_forced_out_serve_nothing_once_they_know_it(monkeypatch):
     async def play(cluster: Cluster) -> None:
         monkeypatch.setattr(cluster.observer, "look", lambda: None)
@@ -310,6 +321,7 @@ def test_members_that_were_forced_out_serve_nothing_once_they_know_it(monkeypatc
     scenario(play)
 
 
+@pytest.mark.slow
 def test_a_log_directory_that_is_not_mounted_is_not_replaced():
     async def play(cluster: Cluster) -> None:
         member = cluster.members[0]
@@ -335,6 +347,7 @@ def test_the_log_of_another_member_is_refused():
     scenario(play)
 
 
+@pytest.mark.slow
 def test_a_late_founder_waits_for_the_member_that_may_have_known_it():
     async def play(cluster: Cluster) -> None:
         late, first, second = cluster.members
@@ -356,6 +369,7 @@ def test_a_late_founder_waits_for_the_member_that_may_have_known_it():
     scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_upgraded", [False, True])
 def test_two_lost_volumes_found_a_history_that_the_survivor_stays_out_of(is_upgraded, monkeypatch):
     async def forget_origins(cluster: Cluster) -> None:

@@ -13,6 +13,8 @@ from trioetcd.actors.kernel import describe
 from trioetcd.actors.wal.remainder import Remainder
 from trioetcd.server.node.storage import recovery
 
+pytestmark = pytest.mark.slow
+
 WORST_ORDER = (1, 2, 0)  # the damaged member, the one that was away, and then the intact one
 PLACES = 10  # of damage that are tried; at some, 0.3.0 has noticed it, too
 
