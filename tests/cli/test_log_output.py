@@ -76,9 +76,10 @@ def test_console_is_columns():
 
 
 def test_an_unwritable_log_does_not_stop_the_member():
-    out = io.StringIO()
-    out.close()
-    LineLog([out]).info("x")
+    closed, working = io.StringIO(), io.StringIO()
+    closed.close()
+    LineLog([closed, working]).info("x")
+    assert json.loads(working.getvalue())["msg"] == "x"
 
 
 def test_outputs_are_files_too(tmp_path: Path):

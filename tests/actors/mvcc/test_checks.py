@@ -70,8 +70,9 @@ def test_a_transaction_may_not_put_a_key_twice_or_delete_it_too(operations: list
 
 
 def test_both_branches_may_put_the_same_key():
-    check_txn(txn([SMALL], [SMALL]))
-    check_txn(txn([txn([SMALL], [SMALL]), LARGE], [Delete(key=b"a"), Delete(key=b"a")]))
+    assert check_txn(txn([SMALL], [SMALL])).cost == cost_of_put(SMALL)
+    facts = check_txn(txn([txn([SMALL], [SMALL]), LARGE], [Delete(key=b"a"), Delete(key=b"a")]))
+    assert (facts.is_read_only, facts.deletions) == (False, 2)
 
 
 def test_a_nested_transaction_may_have_the_operations_that_the_outer_leaves():

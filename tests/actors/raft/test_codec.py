@@ -86,14 +86,18 @@ def test_flipped_bits_are_refused_or_make_another_message_but_nothing_else_happe
     batch = [Entry(0, 5, i, b"x" * i) for i in range(1, 20)] + [Entry(1, 6, 20, b"conf")]
     snapshot = Snapshot(SnapshotMetadata(3, 2, ConfState((1, 2), (3,))), b"where")
     whole = encode(Message(MessageType.APPEND, 1, 2, 6, 0, 0, 9, batch, snapshot=snapshot))
+    refused = 0
     for _ in range(3000):
         broken = bytearray(whole)
         for _ in range(rng.randint(1, 4)):
             broken[rng.randrange(len(broken))] ^= 1 << rng.randrange(8)
         try:
-            decode(bytes(broken))
+            message = decode(bytes(broken))
         except MalformedMessage:
-            continue
+            refused += 1
+        else:
+            assert decode(encode(message)) == message
+    assert 0 < refused < 3000
 
 
 @pytest.mark.parametrize("offset", [4, 84])  # of the numbers of runs and of entries

@@ -639,11 +639,14 @@ def test_any_message_in_any_role_is_survived():
                 hint=rng.randint(0, 9),
                 context=rng.randint(0, 4),
             )
+            term, committed = cluster[1].term, cluster[1].log.committed
             try:
                 cluster[1].step(message, cluster.now)
             except RaftRefusal as error:
                 raise AssertionError("a message is never refused") from error
             cluster[1].ready()
+            assert cluster[1].term >= term
+            assert cluster[1].log.committed == committed
 
 
 def test_the_status_of_a_leader_shows_its_peers():

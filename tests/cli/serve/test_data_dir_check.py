@@ -27,7 +27,10 @@ def test_unexpected_files_get_a_warning(tmp_path: Path):
 
 
 def test_a_missing_directory_is_accepted(tmp_path: Path):
-    check_data_dir(tmp_path / "new" / "one", LineLog([]))
+    out = io.StringIO()
+    check_data_dir(tmp_path / "new" / "one", LineLog([out]))
+    assert out.getvalue() == ""
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_a_wal_exists_once_it_has_a_segment(tmp_path: Path):

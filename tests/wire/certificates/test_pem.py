@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 import subprocess
 import textwrap
 from collections.abc import Callable
@@ -9,11 +10,13 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+import trio
 from cryptography.hazmat.primitives import serialization
 
 from tests.prerequisites import require_program
 from tests.wire.ca_files import Authority
 from tests.wire.certificates.forge import authority, key_pem
+from tests.wire.tls.handshakes import presented_certificate
 from trioetcd.actors.auth.jwt_tokens import JWTTokens
 from trioetcd.actors.auth.tokens import JWTSettings
 from trioetcd.wire.certificates.certificate import certificates_in
@@ -100,9 +103,8 @@ def test_one_file_may_hold_all(settings: TLSSettings, tmp_path: Path, key_first:
     file = tmp_path / "all.pem"
     file.write_text("".join([key, *parts] if key_first else [*parts, key]))
     name = str(file)
-    ServerTLS(
-        TLSSettings(cert_file=name, key_file=name, trusted_ca_file=name if asks else ""), NullLog()
-    )
+    combined = TLSSettings(cert_file=name, key_file=name, trusted_ca_file=name if asks else "")
+    assert trio.run(presented_certificate, combined) == ssl.PEM_cert_to_DER_cert(certificate)
 
 
 def test_what_openssl_adds_to_a_certificate_does_not_matter(settings: TLSSettings):
@@ -132,7 +134,8 @@ def test_keys_are_accepted_in_both_forms(tmp_path: Path, kind: str, form: str, a
     Path(key_file).write_bytes(own.key.private_bytes(serialization.Encoding.PEM, *how))
     ca_file = cert_file if asks else ""
     settings = TLSSettings(cert_file=cert_file, key_file=key_file, trusted_ca_file=ca_file)
-    ServerTLS(settings, NullLog())
+    certificate = ssl.PEM_cert_to_DER_cert(Path(cert_file).read_text())
+    assert trio.run(presented_certificate, settings) == certificate
 
 
 @pytest.mark.parametrize(("change", "flaw"), FLAWED.values(), ids=FLAWED)

@@ -34,6 +34,9 @@ def test_sending_data_resets_the_strikes() -> None:
         pings.check_client_pings(1, now, has_streams=True)
         pings.check_client_pings(1, now, has_streams=True)
         pings.sent()
+    pings.check_client_pings(1 + POLICY.strikes, 100, has_streams=True)
+    with pytest.raises(ConnectionFault):
+        pings.check_client_pings(1, 100, has_streams=True)
 
 
 def test_without_streams_pings_must_be_rare() -> None:

@@ -352,4 +352,6 @@ async def test_a_new_port_may_listen_where_the_old_one_did():
             echo = EchoPort()
             port = Port([listener], Protocols(echo.http2, echo.http1), NullLog())
             await nursery.start(port.run)
+            stream = await network.connect(Address("h", 1))
+            assert await speaks(stream, REQUEST) == b"1:" + REQUEST
             nursery.cancel_scope.cancel()

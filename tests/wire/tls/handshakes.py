@@ -58,6 +58,17 @@ async def talk(
             return stream
 
 
+async def presented_certificate(settings: TLSSettings) -> bytes:
+    """Return the certificate that a server with these settings presents in a handshake, as DER."""
+    client = client_context(TLSSettings(skip_verify=True))
+    async with echo_port(ServerTLS(settings, LinesLog())) as echo:
+        stream = trio.SSLStream(await echo.connect(), client)
+        await stream.do_handshake()  # in TLS 1.3 this ends before the server verifies the client
+        certificate = stream.getpeercert(binary_form=True)
+        await trio.aclose_forcefully(stream)
+    return certificate
+
+
 async def refusal(
     server: ServerTLS, client: ssl.SSLContext | ClientTLS, host: str = "127.0.0.1"
 ) -> tuple[str, str]:

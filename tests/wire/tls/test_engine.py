@@ -213,5 +213,7 @@ def test_a_client_refuses_a_certificate_for_another_name(engines: Engines):
 def test_closing_before_the_end_of_the_handshake_does_nothing(engines: Engines):
     client, server = engines.pair()
     client.do_handshake()
+    assert client.drain()
     client.close()
     server.close()
+    assert (client.drain(), server.drain()) == (b"", b"")

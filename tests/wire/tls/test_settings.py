@@ -246,6 +246,7 @@ def test_a_self_signed_key_is_for_its_owner_only(tmp_path: Path):
 def test_an_incomplete_self_signed_pair_is_replaced(tmp_path: Path):
     (tmp_path / "key.pem").write_text("half")
     cert_file, key_file = self_signed(tmp_path, ["h"], 1, NOW)
+    assert (tmp_path / "key.pem").read_text().startswith("-----BEGIN EC PRIVATE")
     ServerTLS(TLSSettings(cert_file=cert_file, key_file=key_file), NullLog())
 
 

@@ -264,6 +264,8 @@ async def test_a_handshake_continues_after_it_was_cancelled(makers: Makers):
     client, server = makers.ends(*memory_stream_pair())
     await abandon(client.do_handshake)
     await both(client.do_handshake, server.do_handshake)
+    await client.send_all(b"hello")
+    assert await server.receive_some(5) == b"hello"
     await both(client.aclose, server.aclose)
 
 

@@ -41,14 +41,25 @@ def test_messages_survive_a_round_trip_through_json(
 
 @given(st.text(max_size=40))
 def test_any_text_is_parsed_or_rejected(text: str):
-    with suppress(BadJSON):
-        read(text)
+    try:
+        message = read(text)
+    except BadJSON:
+        return
+    assert read(to_json(message).decode()) == message
 
 
 @given(st.binary(max_size=40))
 def test_any_bytes_are_parsed_or_rejected(data: bytes):
-    with suppress(BadJSON):
-        list(read_values(data))
+    try:
+        first = read_first(data)
+    except BadJSON as error:
+        with pytest.raises(BadJSON, match=re.escape(str(error))):
+            list(read_values(data))
+    else:
+        values = read_values(data)
+        assert next(values, None) == first
+        with suppress(BadJSON):
+            list(values)
 
 
 def test_a_byte_that_is_no_utf_8_is_named_as_go_names_it():

@@ -60,9 +60,11 @@ async def test_a_large_transaction_may_be_rejected_for_its_last_operation(
 
 async def test_calls_that_arrive_with_a_large_transaction_are_served():
     """Calls of one chunk: small ones and large ones, some of them refused."""
-    async with open_node() as node, node.client() as client, trio.open_nursery() as nursery:
+    async with open_node() as node, node.client() as client:
         large = wide([Delete(key=b"x%d" % number) for number in range(COUNT)], 60)
-        for number in range(3):
-            nursery.start_soon(turns_of_others, client, large)
-            nursery.start_soon(turns_of_others, client, txn([Range(key=b"a")]))
-            nursery.start_soon(client.put, b"%d" % number, "")
+        async with trio.open_nursery() as nursery:
+            for number in range(3):
+                nursery.start_soon(turns_of_others, client, large)
+                nursery.start_soon(turns_of_others, client, txn([Range(key=b"a")]))
+                nursery.start_soon(client.put, b"%d" % number, "")
+        assert [one.key for one in await client.get_prefix("")] == [b"0", b"1", b"2"]
