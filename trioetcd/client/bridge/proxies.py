@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
+from trioetcd.client.recipes.blocks import ENTERED_TWICE, RequiredBlock
 from trioetcd.client.transport.calls import Calls
 
 if TYPE_CHECKING:
@@ -122,6 +123,19 @@ class HeldBlock:
         self._left = trio.Event()
         self._scope = trio.CancelScope()
         self._raised: BaseException | None = None  # by the body
+        self._is_reserved = False
+
+    def reserve(self) -> None:
+        """Note that the program enters the block.
+
+        Raises:
+            RuntimeError: it has done so before.  The second exit would end the first body's block.
+        """
+        if self._is_reserved:
+            raise RuntimeError(ENTERED_TWICE)
+        self._is_reserved = True
+        if isinstance(self._manager, RequiredBlock):
+            self._manager.is_used = True
 
     @property
     def is_left(self) -> bool:

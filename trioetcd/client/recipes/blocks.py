@@ -1,0 +1,89 @@
+"""Reports blocks that a program has asked for and not entered.
+
+Without its `with`, a lock, term or presence does nothing, and the code after it runs unprotected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, suppress
+from functools import wraps
+from types import TracebackType
+from typing import Any, Generic, TypeVar
+
+import trio
+
+from trioetcd.client.errors import log
+
+ENTRY_SECONDS = 5.0  # after which an item of a loop that has not been entered is reported
+ENTERED_TWICE = "this block has been entered before: call the client's method again for each `with`"
+T = TypeVar("T")
+
+
+class RequiredBlock(Generic[T]):
+    """An async context manager that logs a warning if it is dropped without having been entered."""
+
+    def __init__(self, what: str, manager: Callable[[], AbstractAsyncContextManager[T]]) -> None:
+        self._what = what
+        self._new_manager = manager
+        self._manager: AbstractAsyncContextManager[T] | None = None
+        self.is_used = False
+
+    async def __aenter__(self) -> T:
+        if self._manager is not None:
+            raise RuntimeError(ENTERED_TWICE)
+        self.is_used = True
+        self._manager = self._new_manager()
+        return await self._manager.__aenter__()
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> bool | None:
+        assert self._manager is not None
+        return await self._manager.__aexit__(kind, error, trace)
+
+    def __call__(self, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+        """Decorate a function, as the context managers of `contextlib` do."""
+        self.is_used = True
+
+        @wraps(function)
+        async def in_block(*arguments: Any, **named: Any) -> Any:
+            async with self._new_manager():
+                return await function(*arguments, **named)
+
+        return in_block
+
+    def __del__(self) -> None:
+        if not self.is_used:
+            log.warning("%s was never entered, so it had no effect: use `with` on it", self._what)
+
+
+class BlockSequence:
+    """Makes the items of a loop in which each item must be entered before the next one."""
+
+    def __init__(self, what: str, nursery: trio.Nursery) -> None:
+        self._what = what
+        self._advice = f"{what} begins only when the loop's item is entered: use `with` on it"
+        self._nursery = nursery
+        self._last: RequiredBlock[Any] | None = None
+
+    def next(self, manager: Callable[[], AbstractAsyncContextManager[T]]) -> RequiredBlock[T]:
+        """Raises RuntimeError if the previous item was not entered."""
+        previous = self._last
+        if previous is not None and not previous.is_used:
+            previous.is_used = True  # reported by this error
+            raise RuntimeError(self._advice)
+        block = self._last = RequiredBlock(self._what, manager)
+        if previous is None:
+            with suppress(RuntimeError):  # the client is closed, which entering the block reports
+                self._nursery.start_soon(self._report_if_unused, block)
+        return block
+
+    async def _report_if_unused(self, block: RequiredBlock[Any]) -> None:
+        """A body that never ends does not ask for the next item, so it cannot get the error."""
+        await trio.sleep(ENTRY_SECONDS)
+        if not block.is_used:
+            log.error("%s.  The loop's body is running without it", self._advice)
