@@ -57,6 +57,7 @@ ELSEWHERE = {  # names that no class tells the module of
     **dict.fromkeys(("Any", "Generic", "Literal", "Self", "TypeVar", "overload"), "typing"),
     **dict.fromkeys(("AbstractContextManager",), "contextlib"),
     **dict.fromkeys(("Callable", "Iterator", "Sequence", "Mapping", "Iterable"), "collections.abc"),
+    **dict.fromkeys(("timedelta", "tzinfo"), "datetime"),
     "PathLike": "os",
     **dict.fromkeys(("CallbackWatch", "Lock"), "trioetcd.blocking.handles"),
     "etcdserverpb": "trioetcd.wire.pb",

@@ -14,7 +14,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
-from functools import cache, partial, update_wrapper
+from functools import cache, partial, update_wrapper, wraps
 from math import inf
 from threading import RLock
 from types import TracebackType
@@ -23,7 +23,7 @@ from typing import Any, Self, TypeVar
 import trio
 
 import trioetcd.client
-from trioetcd.blocking.handles import CallbackWatch, Lock
+from trioetcd.blocking.handles import CallbackWatch, Lock, blocking_job, start_job
 from trioetcd.client import client as trio_client
 from trioetcd.client.bridge import limits, proxies
 from trioetcd.client.bridge.interrupts import Undisturbed
@@ -37,6 +37,7 @@ from trioetcd.client.bridge.proxies import (
 )
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal, current_call
 from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.background import JobFunction, JobRunner, ScheduledJob
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.lock import DEFAULT_TTL, asking_task
 from trioetcd.client.recipes.settings import Settings, open_settings
@@ -188,6 +189,7 @@ class Block(limits.Limit):
 
     def __enter__(self) -> Any:
         """Raises what the manager raises."""
+        self._held.reserve()
         self._caller = limits.current_caller()
         try:
             with Undisturbed():
@@ -501,6 +503,13 @@ class Opened(Proxy):
             return Block(self._portal, open_settings(self._target, prefix, kind, parent))
 
         return CopyBlock(block)
+
+    @wraps(trio_client.Client.run_on_schedule)
+    def run_on_schedule(self, name: Data, function: JobFunction, **times: Any) -> ScheduledJob:
+        call, portal = blocking_job(function), self._portal
+        runner = portal.run(_at_once(JobRunner, self.schedule(name, **times)._target))
+        start_job(lambda: Block(portal, runner.next_run()), call)
+        return ScheduledJob(runner)
 
     def watch_callback(
         self,

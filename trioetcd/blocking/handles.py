@@ -1,9 +1,11 @@
-"""What only the blocking client has: locks without `with`, and watches with a callback."""
+"""What only the blocking client has: locks without `with`, and threads for watches and jobs."""
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
+from contextvars import Context
 from threading import Thread
 from types import TracebackType
 from typing import TYPE_CHECKING, NamedTuple, Self
@@ -11,15 +13,22 @@ from weakref import WeakSet
 
 from trioetcd.client.bridge.limits import current_caller
 from trioetcd.client.errors import NotAcquired, log
+from trioetcd.client.recipes.background import (
+    JobFunction,
+    JobStopped,
+    exit_as_error,
+    with_run_argument,
+)
 from trioetcd.client.watch import Batch
 from trioetcd.wire.support import portability
 
 if TYPE_CHECKING:
-    from trioetcd.blocking.interface import Hold, Watch
+    from trioetcd.blocking.interface import Hold, Run, Watch
 
 STAYS_IN_PARENT = (
     "a watch with a callback stays with the parent process: call `watch_callback` after the fork"
 )
+NOT_ASYNC = "the blocking client cannot run an async function: use `def`, or trioetcd.aio"
 
 
 class _Acquired(NamedTuple):
@@ -131,7 +140,7 @@ class CallbackWatch:
         self._callback = callback
         self._on_error = on_error
         _running.add(self)
-        Thread(target=self._run, name="trioetcd-watch", daemon=True).start()
+        _start_thread("trioetcd-watch", self._run)
 
     def close(self) -> None:
         """Stop the watch.  Any thread may call it; a callback that is running is not awaited."""
@@ -164,7 +173,7 @@ class CallbackWatch:
         """Report on a thread: `on_error` may use the client, which `os.fork` must not wait for."""
         self.error = RuntimeError(STAYS_IN_PARENT)
         report = self.error, "a watch with a callback is closed in this process"
-        Thread(target=self._report, args=report, name="trioetcd-watch", daemon=True).start()
+        _start_thread("trioetcd-watch", self._report, *report)
 
     def _report(self, error: Exception, message: str) -> None:
         try:
@@ -173,6 +182,45 @@ class CallbackWatch:
             self._on_error(error)
         except Exception:
             log.exception(message)
+
+
+def blocking_job(function: JobFunction) -> Callable[[Run], None]:
+    """Adapt the function of `run_on_schedule`.  Raises TypeError if it cannot be a job."""
+    if inspect.iscoroutinefunction(function):
+        raise TypeError(NOT_ASYNC)
+    call = with_run_argument(function)
+
+    def job(run: Run) -> None:
+        with exit_as_error():
+            if inspect.iscoroutine(result := call(run)):
+                result.close()
+                raise TypeError(NOT_ASYNC)
+
+    return job
+
+
+def start_job(
+    next_run: Callable[[], AbstractContextManager[Run]], call: Callable[[Run], None]
+) -> None:
+    """Start the thread of a scheduled job.  The blocks of `next_run` log the job's exceptions."""
+
+    def run_all() -> None:
+        with suppress(JobStopped, RuntimeError):  # the latter: the client is closed
+            while True:
+                with next_run() as run:
+                    try:
+                        call(run)
+                    except Exception:
+                        raise
+                    except BaseException as error:  # such as gevent's Timeout
+                        raise RuntimeError("the job was interrupted") from error
+
+    _start_thread("trioetcd-schedule", run_all)
+
+
+def _start_thread(name: str, function: Callable[..., object], *arguments: object) -> None:
+    """Start a thread outside the caller's blocks, which it may inherit from Python 3.14 on."""
+    Thread(target=Context().run, args=(function, *arguments), name=name, daemon=True).start()
 
 
 _running = WeakSet[CallbackWatch]()

@@ -3,6 +3,7 @@
 import random
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager
+from datetime import timedelta, tzinfo
 from google.protobuf.message import Message
 from os import PathLike
 from trioetcd.blocking.handles import CallbackWatch, Lock
@@ -12,7 +13,9 @@ from trioetcd.client.errors import InvalidSettings, LeaseLost
 from trioetcd.client.kv import Order
 from trioetcd.client.lease import GrantedLease, TimeToLive
 from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, SavedSnapshot
+from trioetcd.client.recipes.background import JobFunction, ScheduledJob
 from trioetcd.client.recipes.cache import Change
+from trioetcd.client.recipes.queue_failures import DeadLetter
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.txn import AnyCondition, Deleted, Operation, Put, Txn
@@ -330,8 +333,15 @@ class Client:
             NoAnswer: no server responded on entry; or the client was closed.
             EtcdError: the server rejected the first write.
         """
-    def priority_queue(self, name: Data) -> PriorityQueue:
-        """A queue whose values have a priority, the lowest number first.
+    def priority_queue(
+        self,
+        name: Data,
+        *,
+        max_attempts: int | None = None,
+        retry_delay: float | timedelta = 1.0,
+        max_retry_delay: float | timedelta = 300.0,
+    ) -> PriorityQueue:
+        """A queue whose values have a priority, the lowest number first.  See `queue`.
 
         jobs = client.priority_queue("jobs")
         jobs.put("urgent", priority=1)
@@ -360,13 +370,25 @@ class Client:
             NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
             LeaseNotFound: the lease has expired or was revoked.
         """
-    def queue(self, name: Data) -> Queue:
+    def queue(
+        self,
+        name: Data,
+        *,
+        max_attempts: int | None = None,
+        retry_delay: float | timedelta = 1.0,
+        max_retry_delay: float | timedelta = 300.0,
+    ) -> Queue:
         """A queue, first in, first out: `put`, `get`, and `take()` for the duration of a block.
 
-        jobs = client.queue("jobs")
-        jobs.put("resize a.png")
-        with jobs.take() as job:  # another worker gets it if the block fails
-            print(job.text)
+            jobs = client.queue("jobs", max_attempts=5)
+            jobs.put("resize a.png")
+            with jobs.take() as job:  # it is tried again if the block fails
+                print(job.text, job.attempt)
+
+        A failed item waits for `retry_delay` seconds while other items pass.  The delay doubles
+        with each failure, up to `max_retry_delay`.  After `max_attempts` failures the item moves
+        to the queue's `dead_letters`; without that limit it is retried for ever.  These arguments
+        are not stored, so give all workers the same ones.
         """
     def range(
         self,
@@ -390,23 +412,60 @@ class Client:
         """
     def revoke_lease(self, lease_id: AnyLease) -> None:
         """Revoke a lease, and delete its keys.  Raises LeaseNotFound."""
+    def run_on_schedule(
+        self,
+        name: Data,
+        function: JobFunction,
+        *,
+        every: float | timedelta | None = None,
+        cron: str | None = None,
+        timezone: str | tzinfo | None = None,
+        offset: float | timedelta = 0,
+        ttl: float = 10,
+        clock: Callable[[], float] | None = None,
+    ) -> ScheduledJob:
+        """Run a function on a `schedule` in the background, until the client closes.
+
+            def write_report(run):
+                print("the report for", run.due)
+
+            client.run_on_schedule("jobs/nightly", write_report, cron="0 3 * * *")
+
+        The call returns at once, and needs no server.  The job waits through any outage, and
+        continues after an exception of the function, which goes to the logger `trioetcd.client`.
+
+        The function gets the `Run` if it requires an argument.  A plain function runs on a thread.
+        The Trio and asyncio clients also accept an async function, which runs in the event loop,
+        and is cancelled when its lease is lost or the client closes.
+
+        Raises:
+            ValueError: the times or the time zone are invalid.
+            TypeError: the function cannot be called as described.
+        """
     def schedule(
         self,
         name: Data,
-        every: float,
+        every: float | timedelta | None = None,
         *,
-        offset: float = 0,
+        cron: str | None = None,
+        timezone: str | tzinfo | None = None,
+        offset: float | timedelta = 0,
         ttl: float = 10,
         clock: Callable[[], float] | None = None,
     ) -> Schedule:
-        """Iterate over the runs of a job that is due `every` so many seconds, on one worker each.
+        """Iterate over the runs of a job that is due periodically.  Each run goes to one worker.
 
             for period in client.schedule("jobs/report", every=3600):
                 with period as run:  # waits until this worker has a run
                     print("the report for", run.due, "with token", run.token)
 
-        Periods begin `offset` seconds after the multiples of `every` since 1970 (UTC), by `clock`:
-        `time.time`, or the virtual time in a test.  The current period is due until it has a run.
+        With `every`, periods begin `offset` after the multiples of `every` since 1970 (UTC); both
+        are seconds or timedeltas.  With `cron`, such as "0 3 * * *", they begin at the expression's
+        times in `timezone`, such as "Europe/Berlin"; the default is UTC.  A job with a fixed time
+        of day runs once on the days when the clocks change.
+
+        The current period is due until it has a run, but a new cron schedule waits for its first
+        time.  The time comes from `clock`: `time.time`, or the virtual time in a test.
 
         No period is run twice, and a run waits for the end of the previous one.  A run whose block
         raises, or whose worker dies, is not repeated, and missed periods are not made up for; the
@@ -418,6 +477,8 @@ class Client:
         Raises:
             NoAnswer: no server responded to the first request.
             EtcdError: the server rejected a request.
+            ValueError: the times or the time zone are invalid.
+            RuntimeError: the previous item of the loop was not entered with `with`.
         """
     def settings(self, prefix: Data, kind: type[T]) -> AbstractContextManager[Settings[T]]:
         """`with`: the keys with this prefix as one object.  See `trioetcd.Client.settings`.
@@ -608,6 +669,7 @@ class Job:
     token: int
     key: bytes
     lease: Lease
+    attempt: int
     @property
     def text(self) -> str:
         """The value as UTF-8."""
@@ -777,6 +839,17 @@ class Presence:
 
 class PriorityQueue:
     """The lowest number first; among equals first in, first out."""
+    def dead_count(self) -> int:
+        """The number of dead letters."""
+    def dead_letters(
+        self, *, limit: int = 0, after: DeadLetter | str | None = None
+    ) -> list[DeadLetter]:
+        """The items that have had their `max_attempts`, in the order of their last attempts.
+
+        To read a long list in pages, give a `limit`, and the last letter of a page as `after`.
+        """
+    def discard(self, letter: DeadLetter | str) -> bool:
+        """Delete a dead letter, or the one with this id.  Returns False if there is none."""
     def get(self, *, wait: float = ...) -> bytes:
         """Wait for the next value that no worker has claimed, and remove it.
 
@@ -785,17 +858,24 @@ class PriorityQueue:
             MaybeApplied: a value may be gone, and no other program has it.
         """
     def length(self) -> int:
-        """The number of values in the queue, including those that workers have claimed."""
+        """The number of values, including those that are claimed or wait for a retry."""
     def put(self, value: Value, priority: int = 0) -> None:
         """Add a value; priorities go from 0, the first, to 65,535.
 
         Raises MaybeApplied: it may be in the queue.
         """
+    def requeue(self, letter: DeadLetter | str) -> bool:
+        """Move a dead letter, or the one with this id, to the end of the queue.
+
+        Its attempts are counted from 1 again.  Returns False if there is no such letter, so the
+        call is safe to repeat.
+        """
     def take(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Job]:
         """`with`: wait for the next unclaimed value, and claim it while the block runs.
 
-        The value is removed when the block exits normally.  If the block raises, or its lease is
-        lost, another worker gets the value, so the work may be done again.
+        The value is removed when the block exits normally.  If the block raises or is cancelled,
+        or its lease is lost, the attempt has failed: a worker gets the value again after a delay,
+        unless it has had its `max_attempts`.  The block's exception propagates.
 
         Raises:
             NotAcquired: there was none within `wait` seconds.
@@ -804,6 +884,17 @@ class PriorityQueue:
 
 class Queue:
     """First in, first out."""
+    def dead_count(self) -> int:
+        """The number of dead letters."""
+    def dead_letters(
+        self, *, limit: int = 0, after: DeadLetter | str | None = None
+    ) -> list[DeadLetter]:
+        """The items that have had their `max_attempts`, in the order of their last attempts.
+
+        To read a long list in pages, give a `limit`, and the last letter of a page as `after`.
+        """
+    def discard(self, letter: DeadLetter | str) -> bool:
+        """Delete a dead letter, or the one with this id.  Returns False if there is none."""
     def get(self, *, wait: float = ...) -> bytes:
         """Wait for the next value that no worker has claimed, and remove it.
 
@@ -812,14 +903,21 @@ class Queue:
             MaybeApplied: a value may be gone, and no other program has it.
         """
     def length(self) -> int:
-        """The number of values in the queue, including those that workers have claimed."""
+        """The number of values, including those that are claimed or wait for a retry."""
     def put(self, value: Value) -> None:
         """Add a value at the end.  Raises MaybeApplied: it may be in the queue."""
+    def requeue(self, letter: DeadLetter | str) -> bool:
+        """Move a dead letter, or the one with this id, to the end of the queue.
+
+        Its attempts are counted from 1 again.  Returns False if there is no such letter, so the
+        call is safe to repeat.
+        """
     def take(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Job]:
         """`with`: wait for the next unclaimed value, and claim it while the block runs.
 
-        The value is removed when the block exits normally.  If the block raises, or its lease is
-        lost, another worker gets the value, so the work may be done again.
+        The value is removed when the block exits normally.  If the block raises or is cancelled,
+        or its lease is lost, the attempt has failed: a worker gets the value again after a delay,
+        unless it has had its `max_attempts`.  The block's exception propagates.
 
         Raises:
             NotAcquired: there was none within `wait` seconds.

@@ -30,6 +30,7 @@ from trioetcd.client.errors import (
 )
 from trioetcd.client.kv import Pages
 from trioetcd.client.lease import GrantedLease, Lease, TimeToLive
+from trioetcd.client.recipes.background import ScheduledJob
 from trioetcd.client.recipes.lock import Hold, Leaders
 from trioetcd.client.recipes.stm import STM, Isolation
 from trioetcd.client.transport.endpoints import Retry
@@ -71,6 +72,7 @@ if TYPE_CHECKING:
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue import Job, PriorityQueue, Queue
+    from trioetcd.client.recipes.queue_failures import DeadLetter
     from trioetcd.client.recipes.schedule import Run, Schedule
     from trioetcd.client.recipes.settings import Settings
 
@@ -80,6 +82,7 @@ _HOMES = {
     **dict.fromkeys(("Cache", "Change"), "recipes.cache"),
     **dict.fromkeys(("Cluster", "Member"), "cluster"),
     **dict.fromkeys(("Alarm", "KeysHash", "Maintenance", "MemberStatus"), "maintenance"),
+    "DeadLetter": "recipes.queue_failures",
     "Presence": "recipes.presence",
     **dict.fromkeys(("Job", "PriorityQueue", "Queue"), "recipes.queue"),
     **dict.fromkeys(("Quota", "SavedSnapshot", "SnapshotChunks"), "maintenance"),
@@ -103,6 +106,7 @@ __all__ = [
     "Cluster",
     "Compacted",
     "Conflict",
+    "DeadLetter",
     "Deleted",
     "DoubleBarrier",
     "EtcdError",
@@ -135,6 +139,7 @@ __all__ = [
     "Run",
     "SavedSnapshot",
     "Schedule",
+    "ScheduledJob",
     "Settings",
     "SnapshotChunks",
     "SnapshotDamaged",

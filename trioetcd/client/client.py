@@ -10,7 +10,7 @@ import os
 import platform
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, aclosing, asynccontextmanager
 from dataclasses import replace
 from functools import cached_property
 from math import inf
@@ -20,6 +20,7 @@ from urllib.parse import quote
 import trio
 
 from trioetcd.client.base import BaseClient
+from trioetcd.client.recipes.background import BackgroundJobs, JobFunction, ScheduledJob, async_job
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
 from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, Turns, run_stm
 from trioetcd.client.transport.credentials import Credentials, GivenToken
@@ -35,6 +36,8 @@ from trioetcd.wire.support.tasks import is_in_trio, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, TLSSettings
 
 if TYPE_CHECKING:  # loaded on first use
+    from datetime import timedelta, tzinfo
+
     from trioetcd.client.auth import Auth
     from trioetcd.client.cluster import Cluster
     from trioetcd.client.maintenance import Maintenance
@@ -43,6 +46,7 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue import PriorityQueue, Queue
+    from trioetcd.client.recipes.queue_search import OldestItems
     from trioetcd.client.recipes.schedule import Schedule
     from trioetcd.client.recipes.settings import Settings
 
@@ -60,6 +64,8 @@ class Client(BaseClient):
         super().__init__(endpoints, nursery)
         self._locks = Locks(endpoints, self, self, nursery)
         self._turns = Turns()
+        self._jobs = BackgroundJobs(nursery)
+        self._oldest_items: OldestItems = {}
 
     @cached_property
     def auth(self) -> Auth:
@@ -105,6 +111,7 @@ class Client(BaseClient):
         view = Client(self._endpoints.view(prefix, timeout), self._nursery)
         view._locks.held, view._lease_pool = self._locks.held, self._lease_pool
         view._shared_stream = self._shared_stream
+        view._jobs, view._oldest_items = self._jobs, self._oldest_items
         return view
 
     async def log_in(self) -> None:
@@ -171,20 +178,27 @@ class Client(BaseClient):
     def schedule(
         self,
         name: Data,
-        every: float,
+        every: float | timedelta | None = None,
         *,
-        offset: float = 0,
+        cron: str | None = None,
+        timezone: str | tzinfo | None = None,
+        offset: float | timedelta = 0,
         ttl: float = PRESENCE_TTL,
         clock: Callable[[], float] | None = None,
     ) -> Schedule:
-        """Iterate over the runs of a job that is due `every` so many seconds, on one worker each.
+        """Iterate over the runs of a job that is due periodically.  Each run goes to one worker.
 
             async for period in client.schedule("jobs/report", every=3600):
                 async with period as run:  # waits until this worker has a run
                     print("the report for", run.due, "with token", run.token)
 
-        Periods begin `offset` seconds after the multiples of `every` since 1970 (UTC), by `clock`:
-        `time.time`, or the virtual time in a test.  The current period is due until it has a run.
+        With `every`, periods begin `offset` after the multiples of `every` since 1970 (UTC); both
+        are seconds or timedeltas.  With `cron`, such as "0 3 * * *", they begin at the expression's
+        times in `timezone`, such as "Europe/Berlin"; the default is UTC.  A job with a fixed time
+        of day runs once on the days when the clocks change.
+
+        The current period is due until it has a run, but a new cron schedule waits for its first
+        time.  The time comes from `clock`: `time.time`, or the virtual time in a test.
 
         No period is run twice, and a run waits for the end of the previous one.  A run whose block
         raises, or whose worker dies, is not repeated, and missed periods are not made up for; the
@@ -196,10 +210,47 @@ class Client(BaseClient):
         Raises:
             NoAnswer: no server responded to the first request.
             EtcdError: the server rejected a request.
+            ValueError: the times or the time zone are invalid.
+            RuntimeError: the previous item of the loop was not entered with `with`.
         """
         from trioetcd.client.recipes.schedule import Schedule
 
-        return Schedule(self, self._locks, name, every, offset, ttl, clock)
+        return Schedule(self, self._locks, name, every, offset, ttl, clock, cron, timezone)
+
+    def run_on_schedule(
+        self,
+        name: Data,
+        function: JobFunction,
+        *,
+        every: float | timedelta | None = None,
+        cron: str | None = None,
+        timezone: str | tzinfo | None = None,
+        offset: float | timedelta = 0,
+        ttl: float = PRESENCE_TTL,
+        clock: Callable[[], float] | None = None,
+    ) -> ScheduledJob:
+        """Run a function on a `schedule` in the background, until the client closes.
+
+            def write_report(run):
+                print("the report for", run.due)
+
+            client.run_on_schedule("jobs/nightly", write_report, cron="0 3 * * *")
+
+        The call returns at once, and needs no server.  The job waits through any outage, and
+        continues after an exception of the function, which goes to the logger `trioetcd.client`.
+
+        The function gets the `Run` if it requires an argument.  A plain function runs on a thread.
+        The Trio and asyncio clients also accept an async function, which runs in the event loop,
+        and is cancelled when its lease is lost or the client closes.
+
+        Raises:
+            ValueError: the times or the time zone are invalid.
+            TypeError: the function cannot be called as described.
+        """
+        schedule = self.schedule(
+            name, every, cron=cron, timezone=timezone, offset=offset, ttl=ttl, clock=clock
+        )
+        return self._jobs.start(schedule, async_job(function, trio.to_thread.run_sync))
 
     async def leader(self, name: Data) -> KeyValue | None:
         """The key of the current leader, with its value; None if there is none."""
@@ -254,27 +305,52 @@ class Client(BaseClient):
 
         return DoubleBarrier(self, self._locks, name, count)
 
-    def queue(self, name: Data) -> Queue:
+    def queue(
+        self,
+        name: Data,
+        *,
+        max_attempts: int | None = None,
+        retry_delay: float | timedelta = 1.0,
+        max_retry_delay: float | timedelta = 300.0,
+    ) -> Queue:
         """A queue, first in, first out: `put`, `get`, and `take()` for the duration of a block.
 
-        jobs = client.queue("jobs")
-        await jobs.put("resize a.png")
-        async with jobs.take() as job:  # another worker gets it if the block fails
-            print(job.text)
+            jobs = client.queue("jobs", max_attempts=5)
+            await jobs.put("resize a.png")
+            async with jobs.take() as job:  # it is tried again if the block fails
+                print(job.text, job.attempt)
+
+        A failed item waits for `retry_delay` seconds while other items pass.  The delay doubles
+        with each failure, up to `max_retry_delay`.  After `max_attempts` failures the item moves
+        to the queue's `dead_letters`; without that limit it is retried for ever.  These arguments
+        are not stored, so give all workers the same ones.
         """
         from trioetcd.client.recipes.queue import Queue
+        from trioetcd.client.recipes.queue_failures import RetryPolicy
 
-        return Queue(self, self._locks, name, self._endpoints.rng)
+        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay)
+        return Queue(self, self._locks, name, self._endpoints.rng, policy, self._oldest_items)
 
-    def priority_queue(self, name: Data) -> PriorityQueue:
-        """A queue whose values have a priority, the lowest number first.
+    def priority_queue(
+        self,
+        name: Data,
+        *,
+        max_attempts: int | None = None,
+        retry_delay: float | timedelta = 1.0,
+        max_retry_delay: float | timedelta = 300.0,
+    ) -> PriorityQueue:
+        """A queue whose values have a priority, the lowest number first.  See `queue`.
 
         jobs = client.priority_queue("jobs")
         await jobs.put("urgent", priority=1)
         """
         from trioetcd.client.recipes.queue import PriorityQueue
+        from trioetcd.client.recipes.queue_failures import RetryPolicy
 
-        return PriorityQueue(self, self._locks, name, self._endpoints.rng)
+        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay)
+        return PriorityQueue(
+            self, self._locks, name, self._endpoints.rng, policy, self._oldest_items
+        )
 
     def cache(self, prefix: Data) -> AbstractAsyncContextManager[Cache]:
         """`async with`: a copy of all keys with this prefix, up to date while the block runs.
@@ -413,7 +489,9 @@ async def open_client(
     async with outer_nursery() as nursery:  # outlives the blocks, so they can revoke their leases
         for channel in channels:
             nursery.start_soon(channel.run)
+        client = Client(endpoints, nursery)
         try:
-            yield Client(endpoints, nursery)
+            async with aclosing(client._jobs):
+                yield client
         finally:
             endpoints.lifetime.is_closed = True

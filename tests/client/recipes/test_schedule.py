@@ -178,3 +178,20 @@ def test_faults_of_the_cluster_run_no_period_twice():
     dues = simulate(program, seed=1)
     assert dues == sorted(set(dues))
     assert len(dues) > 8
+
+
+async def test_a_new_cron_schedule_waits_for_its_first_time(local, autojump_clock):
+    runs = []
+    berlin = {"cron": "1,2 1 * * *", "timezone": "Europe/Berlin", "every": None}
+    async with background_tasks(*[lambda: work(local, runs, **berlin)] * 2):
+        await trio.sleep_until(59)
+        assert runs == []
+        await trio.sleep_until(121)
+    assert [(run.due, run.missed) for run in runs] == [(60, 0), (120, 0)]
+
+
+async def test_a_cron_time_without_workers_is_made_up_for_once(local, autojump_clock):
+    with trio.move_on_after(1):
+        await one_run(local, every=None, cron="0 3 * * *")
+    run = await one_run(local, every=None, cron="0 3 * * *", clock=lambda: 60 * 3600)
+    assert (run.due, run.missed, run.previous_finished) == (51 * 3600, 2, True)

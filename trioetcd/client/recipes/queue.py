@@ -6,7 +6,7 @@
     value = await jobs.get()                # removed from the queue at once
     async with jobs.take() as job: ...      # removed when the block has ended without an error
 
-The keys are those of etcd's recipes, so programs in other languages can use the same queue.  They
+Programs that use etcd's recipes in other languages can share the queue (see `queue_keys`).  They
 do not know `take`, and may remove a value that a worker has taken.
 Source: etcd client/v3/experimental/recipes/queue.go, priority_queue.go, key.go.
 """
@@ -15,25 +15,39 @@ from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from math import inf
+from typing import ClassVar, TypeVar
 
 import trio
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.errors import LeaseLost, NotAcquired
+from trioetcd.client.errors import LeaseLost, MaybeApplied, NotAcquired, NotApplied, log, shown
 from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.blocks import RequiredBlock
+from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
 from trioetcd.client.recipes.lock import Locks, until
-from trioetcd.client.txn import Condition, Operation, delete, key, put
-from trioetcd.client.values import Data, KeyValue, Listing, Value, to_bytes
-from trioetcd.wire.errors import EtcdError
+from trioetcd.client.recipes.queue_failures import (
+    Attempt,
+    DeadLetter,
+    Failures,
+    RetryPolicy,
+    dead_letter_of,
+)
+from trioetcd.client.recipes.queue_keys import SEQUENCE, Item, QueueKeys, attempt_key, claim_key
+from trioetcd.client.recipes.queue_search import Claims, OldestItems, QueueSearch
+from trioetcd.client.txn import Condition, Operation, delete, get, key, put
+from trioetcd.client.values import Data, Value, prefix_end, to_bytes
+from trioetcd.wire.errors import EtcdError, NoAnswer, RequestTooLarge
 
 DEFAULT_TTL = 30  # seconds after which a crashed worker's item goes to another worker
 LOWEST = 65_535  # priority; etcd's recipe has 16 bits
 CONTENDED_BATCH = 16  # items read at once when other workers compete for them
-_CLAIMS = b"__claims/"
+SETTLE_SECONDS = 2.0  # to record a failed attempt; otherwise the next worker counts it as a crash
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +58,7 @@ class Job:
     token: int  # a fencing token, which increases with every claim
     key: bytes  # of the value in the queue
     lease: Lease  # of the claim
+    attempt: int = 1  # counted from 1, including the attempts of workers that have crashed
 
     @property
     def text(self) -> str:
@@ -52,15 +67,27 @@ class Job:
 
 
 class _Queue(ABC):
-    def __init__(self, client: BaseClient, locks: Locks, name: Data, rng: random.Random) -> None:
+    _has_priorities: ClassVar[bool]
+
+    def __init__(
+        self,
+        client: BaseClient,
+        locks: Locks,
+        name: Data,
+        rng: random.Random,
+        policy: RetryPolicy | None = None,
+        oldest: OldestItems | None = None,
+    ) -> None:
         self._client = client
         self._locks = locks
         self._rng = rng
-        self._prefix = to_bytes(name) + b"/"
+        self._keys = QueueKeys(to_bytes(name), has_priorities=self._has_priorities)
+        self._search = QueueSearch(client, self._keys, {} if oldest is None else oldest)
+        self._failures = Failures(client, self._keys, policy or RetryPolicy())
 
     async def length(self) -> int:
-        """The number of values in the queue, including those that workers have claimed."""
-        return await self._client.count_prefix(self._prefix)
+        """The number of values, including those that are claimed or wait for a retry."""
+        return await self._client.count_prefix(self._keys.items)
 
     async def get(self, *, wait: float = inf) -> bytes:
         """Wait for the next value that no worker has claimed, and remove it.
@@ -69,61 +96,165 @@ class _Queue(ABC):
             NotAcquired: there was none within `wait` seconds.
             MaybeApplied: a value may be gone, and no other program has it.
         """
-        item, _ = await self._first_free(lambda item: delete(item.key), until(wait))
-        return item.value
+        return await self._first_free(self._search.claims, self._remove, until(wait))
 
-    @asynccontextmanager
-    async def take(self, *, ttl: float = DEFAULT_TTL, wait: float = inf) -> AsyncIterator[Job]:
+    def take(
+        self, *, ttl: float = DEFAULT_TTL, wait: float = inf
+    ) -> AbstractAsyncContextManager[Job]:
         """`async with`: wait for the next unclaimed value, and claim it while the block runs.
 
-        The value is removed when the block exits normally.  If the block raises, or its lease is
-        lost, another worker gets the value, so the work may be done again.
+        The value is removed when the block exits normally.  If the block raises or is cancelled,
+        or its lease is lost, the attempt has failed: a worker gets the value again after a delay,
+        unless it has had its `max_attempts`.  The block's exception propagates.
 
         Raises:
             NotAcquired: there was none within `wait` seconds.
             LeaseLost: the value is lost to another worker; the block was cancelled.
         """
+        what = f"`take()` of the queue {shown(self._keys.name)!r}"
+        return RequiredBlock(what, partial(self._take, ttl, wait))
+
+    async def dead_letters(
+        self, *, limit: int = 0, after: DeadLetter | str | None = None
+    ) -> list[DeadLetter]:
+        """The items that have had their `max_attempts`, in the order of their last attempts.
+
+        To read a long list in pages, give a `limit`, and the last letter of a page as `after`.
+        """
+        start = self._keys.dead if after is None else self._dead_key(after) + b"\0"
+        found = await self._client.range(start, prefix_end(self._keys.dead), limit=limit)
+        return [dead_letter_of(kv) for kv in found]
+
+    async def dead_count(self) -> int:
+        """The number of dead letters."""
+        return await self._client.count_prefix(self._keys.dead)
+
+    async def requeue(self, letter: DeadLetter | str) -> bool:
+        """Move a dead letter, or the one with this id, to the end of the queue.
+
+        Its attempts are counted from 1 again.  Returns False if there is no such letter, so the
+        call is safe to repeat.
+        """
+        while (kv := await self._client.get(self._dead_key(letter))) is not None:
+            found = dead_letter_of(kv)
+            is_dead = key(kv.key).mod_revision == kv.mod_revision
+            if await self._append(found.value, found.priority, [is_dead], [delete(kv.key)]):
+                return True
+        return False
+
+    async def discard(self, letter: DeadLetter | str) -> bool:
+        """Delete a dead letter, or the one with this id.  Returns False if there is none."""
+        return (await self._client.delete(self._dead_key(letter))).count > 0
+
+    def _dead_key(self, letter: DeadLetter | str) -> bytes:
+        return self._keys.dead + to_bytes(letter.id if isinstance(letter, DeadLetter) else letter)
+
+    @asynccontextmanager
+    async def _take(self, ttl: float, wait: float) -> AsyncIterator[Job]:
         deadline = until(wait)
         async with self._client.lease(ttl) as lease:
-            item, token = await self._first_free(
-                lambda item: put(self._claim_key(item.key), b"", lease_id=lease.id), deadline
-            )
-            claim = self._claim_key(item.key)
-            async with self._locks.guard(claim, token, lease):
-                yield Job(item.value, token, item.key, lease)
+            job = await self._first_free(self._live_claims, partial(self._claim, lease), deadline)
+            claim = claim_key(job.key)
+            try:
+                async with self._locks.guard(claim, job.token, lease):
+                    yield job
+            except GeneratorExit:  # the task may be gone, so nothing can be awaited
+                raise
+            except BaseException as error:
+                if not lease.lost_because:
+                    with trio.move_on_after(SETTLE_SECONDS, shield=True), suppress(EtcdError):
+                        await self._failures.settle_own(job.key, job.token, error)
+                raise
             done = await self._client.txn(
-                when=[key(claim).create_revision == token],
-                then=[delete(item.key), delete(claim)],
+                when=[key(claim).create_revision == job.token],
+                then=[delete(job.key), delete(claim), delete(attempt_key(job.key))],
             )
             if not done.succeeded:
                 raise LeaseLost(lease.id, "its claim is gone", claim)
 
-    async def _first_free(
-        self, take: Callable[[KeyValue], Operation], deadline: float
-    ) -> tuple[KeyValue, int]:
-        """Claim the first free item; return it with the revision of the claim."""
-        more = 1  # free items to read; few, since values may be long
-        while True:
-            claims = await self._client.get_prefix(_CLAIMS + self._prefix, keys_only=True)
-            taken = {claim.key for claim in claims.items}
-            found = await self._first(len(taken) + more)
-            free = [item for item in found.items if self._claim_key(item.key) not in taken]
-            for item in free:
-                done = await self._client.txn(
-                    when=[_is_still(item), key(self._claim_key(item.key)).is_absent],
-                    then=[take(item)],
-                )
-                if done.succeeded:
-                    return item, done.revision
-                more = CONTENDED_BATCH  # another worker was faster: try the next ones
-            if not free:
-                with trio.CancelScope(deadline=deadline):
-                    await self._wait_for_any(claims.revision)
-                    continue
-                raise NotAcquired(self._prefix[:-1], "the queue has nothing that is free")
+    async def _live_claims(self) -> Claims:
+        """Read the claims, after counting the attempts of workers that have crashed."""
+        while await self._failures.settle_abandoned(claims := await self._search.claims()):
+            pass
+        return claims
 
-    def _claim_key(self, item: bytes) -> bytes:
-        return _CLAIMS + item
+    async def _first_free(
+        self,
+        read_claims: Callable[[], Awaitable[Claims]],
+        acquire: Callable[[Item, Claims], Awaitable[T | None]],
+        deadline: float,
+    ) -> T:
+        """Offer the available items to `acquire`, until it returns something other than None."""
+        count = 1
+        while True:
+            claims = await read_claims()
+            items, next_due = await self._search.next_items(claims.held, count)
+            for item in items:
+                if (acquired := await acquire(item, claims)) is not None:
+                    self._warn_if_nested(item)
+                    return acquired
+                count = CONTENDED_BATCH  # another worker was faster: try the next ones
+            if not items:
+                with trio.CancelScope(deadline=deadline):
+                    with trio.move_on_after(max(next_due - wall_clock(), 1 / MILLISECONDS)):
+                        await self._wait_for_any(claims.revision)
+                    continue
+                raise NotAcquired(self._keys.name, "the queue has nothing that is free")
+
+    def _warn_if_nested(self, item: Item) -> None:
+        owner = item.original_key.rpartition(b"/" + SEQUENCE)[0]
+        if owner.startswith(self._keys.items):
+            log.warning(
+                "the queue %r has taken an item of the queue %r, because all keys below a queue's "
+                "name count as its items: rename one of them",
+                *(shown(self._keys.name), shown(owner)),
+            )
+
+    async def _remove(self, item: Item, claims: Claims) -> bytes | None:
+        then = [delete(item.key, previous=True)]
+        if item.key in claims.attempts:
+            then.append(delete(attempt_key(item.key)))
+        done = await self._client.txn(when=_is_free(item, claims), then=then)
+        return done.deletes[0].previous[0].value if done else None
+
+    async def _claim(self, lease: Lease, item: Item, claims: Claims) -> Job | None:
+        """Claim an item; None if another worker was faster.
+
+        A retried item gets its original key back, by which jobs may recognize earlier attempts.
+        """
+        record = claims.attempts.get(item.key)
+        attempt = (item.attempts if record is None else Attempt.decode(record).number) + 1
+        when, original = _is_free(item, claims), item.original_key
+        if original != item.key and record is None:
+            if (kv := await self._client.get(item.key)) is None:
+                return None
+            is_vacant = [key(original).is_absent, key(claim_key(original)).is_absent]
+            move = [delete(item.key), put(original, kv.value, lease_id=kv.lease_id)]
+            with suppress(RequestTooLarge):
+                if job := await self._write_claim(lease, original, attempt, when + is_vacant, move):
+                    return job
+        return await self._write_claim(lease, item.key, attempt, when, [])
+
+    async def _write_claim(
+        self,
+        lease: Lease,
+        item_key: bytes,
+        attempt: int,
+        when: list[Condition],
+        first: list[Operation],
+    ) -> Job | None:
+        claim = claim_key(item_key)
+        record = put(attempt_key(item_key), Attempt(attempt, wall_clock()).encode())
+        read = [get(claim), get(item_key)]
+        then = [*first, put(claim, b"", lease=lease), record, *read]
+        try:
+            done = await self._client.txn(when, then)
+        except MaybeApplied:  # find out, or the item would lose an attempt without having run
+            done = await self._client.txn(when, then, otherwise=read)
+        claimed, kv = done.get(claim), done.get(item_key)
+        if claimed is None or claimed.lease_id != lease.id or kv is None:
+            return None
+        return Job(kv.value, claimed.create_revision, item_key, lease, attempt)
 
     async def _wait_for_any(self, revision: int) -> None:
         """Wait for a new item, or for a claim that is given up."""
@@ -137,8 +268,8 @@ class _Queue(ABC):
                     refusals.append(error)
                 nursery.cancel_scope.cancel()
 
-            nursery.start_soon(one, self._prefix, True)
-            nursery.start_soon(one, _CLAIMS + self._prefix, False)
+            nursery.start_soon(one, self._keys.items, True)
+            nursery.start_soon(one, self._keys.claims, False)
         if refusals:
             raise refusals[0]
 
@@ -149,55 +280,80 @@ class _Queue(ABC):
         )
         await watch.once()
 
+    async def _append(
+        self,
+        value: Value,
+        priority: int,
+        when: Sequence[Condition] = (),
+        then: Sequence[Operation] = (),
+    ) -> bool:
+        """Try to add a value, in one transaction with these conditions and operations."""
+        try:
+            is_next, writes = await self._prepare_append(value, priority)
+        except NoAnswer as error:  # of a read, whereas callers expect the errors of a write
+            raise NotApplied(error.status, str(error)) from error
+        return (await self._client.txn([is_next, *when], [*writes, *then])).succeeded
+
     @abstractmethod
-    async def _first(self, count: int) -> Listing: ...
+    async def _prepare_append(
+        self, value: Value, priority: int
+    ) -> tuple[Condition, list[Operation]]:
+        """Choose a key for a new value; return the condition for using it, and the writes."""
 
 
 class Queue(_Queue):
     """First in, first out."""
 
+    _has_priorities = False
+
     async def put(self, value: Value) -> None:
         """Add a value at the end.  Raises MaybeApplied: it may be in the queue."""
-        while True:
-            name = self._prefix + b"%016x" % self._rng.getrandbits(64)
-            done = await self._client.txn(when=[key(name).is_absent], then=[put(name, value)])
-            if done.succeeded:
-                return
+        while not await self._append(value, 0):
+            pass  # another program has chosen the same key
 
-    async def _first(self, count: int) -> Listing:
-        return await self._client.get_prefix(self._prefix, limit=count, order_by="mod")
+    async def _prepare_append(
+        self, value: Value, priority: int
+    ) -> tuple[Condition, list[Operation]]:
+        # The store's revision orders the keys without a clock, and producers never conflict.
+        revision = (await self._client.range(self._keys.items, b"")).revision
+        name = self._keys.items + SEQUENCE + b"%016x-%08x" % (revision, self._rng.getrandbits(32))
+        return key(name).is_absent, [put(name, value)]
 
 
 class PriorityQueue(_Queue):
     """The lowest number first; among equals first in, first out."""
+
+    _has_priorities = True
 
     async def put(self, value: Value, priority: int = 0) -> None:
         """Add a value; priorities go from 0, the first, to 65,535.
 
         Raises MaybeApplied: it may be in the queue.
         """
-        if not 0 <= priority <= LOWEST:
-            raise ValueError(f"a priority is a number from 0 to {LOWEST}, not {priority}")
-        prefix = self._prefix + b"%05d" % priority
-        while not await self._put_last(prefix, value):
+        if not 0 <= priority <= LOWEST or priority != int(priority):
+            raise ValueError(f"a priority is a whole number from 0 to {LOWEST}, not {priority}")
+        while not await self._append(value, priority):
             pass  # another program has used this key at the same time
 
-    async def _put_last(self, prefix: bytes, value: Value) -> bool:
-        """Put a value after the last one of this priority, unless another program does so first."""
+    async def _prepare_append(
+        self, value: Value, priority: int
+    ) -> tuple[Condition, list[Operation]]:
+        prefix = self._keys.items + b"%05d" % priority
         last = await self._client.get_prefix(
             prefix + b"/", limit=1, descending=True, keys_only=True
         )
         number = int(last.items[0].key.rpartition(b"/")[2]) + 1 if last.items else 0
+        number = max(number, last.revision)  # never the key of an item that waits for a retry
         guard = b"__" + prefix  # changed by every put
-        done = await self._client.txn(
-            when=[key(guard).mod_revision < last.revision + 1],
-            then=[put(guard, b""), put(prefix + b"/%016d" % number, value)],
-        )
-        return done.succeeded
-
-    async def _first(self, count: int) -> Listing:
-        return await self._client.get_prefix(self._prefix, limit=count)
+        writes = [put(guard, b""), put(prefix + b"/%016d" % number, value)]
+        return key(guard).mod_revision < last.revision + 1, writes
 
 
-def _is_still(item: KeyValue) -> Condition:
-    return key(item.key).mod_revision == item.mod_revision
+def _is_free(item: Item, claims: Claims) -> list[Condition]:
+    """The conditions that no worker has touched the item since it was read."""
+    record = claims.attempts.get(item.key)
+    return [
+        key(item.key).mod_revision == item.mod_revision,
+        key(claim_key(item.key)).is_absent,
+        key(attempt_key(item.key)).mod_revision == (record.mod_revision if record else 0),
+    ]

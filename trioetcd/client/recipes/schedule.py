@@ -12,21 +12,22 @@ a worker tries.
 from __future__ import annotations
 
 import json
-import time
 import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
-from math import inf
+from datetime import timedelta, tzinfo
 from typing import NamedTuple, Self, TypeVar
 
 import trio
-import trio.testing
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, MaybeApplied, NotApplied, log, shown
 from trioetcd.client.lease import Lease, lease_seconds
+from trioetcd.client.recipes.blocks import BlockSequence
+from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
 from trioetcd.client.recipes.lock import Locks, ends_term
+from trioetcd.client.recipes.timetable import timetable
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.txn import Txn, delete, get, key, put
 from trioetcd.client.values import Data, KeyValue, to_bytes
@@ -34,7 +35,6 @@ from trioetcd.wire.errors import LeaseNotFound, NoAnswer
 
 MAX_SLEEP_SECONDS = 60.0  # then a worker looks again: its clock may have been set meanwhile
 CLOCK_TOLERANCE_SECONDS = 60.0  # by which the last run may lie in the future without a warning
-MILLISECONDS = 1000  # in a second; periods are counted in whole ones, which all workers round alike
 T = TypeVar("T")
 
 
@@ -80,25 +80,25 @@ class Schedule:
         client: BaseClient,
         locks: Locks,
         name: Data,
-        every: float,
-        offset: float,
+        every: float | timedelta | None,
+        offset: float | timedelta,
         ttl: float,
         clock: Callable[[], float] | None,
+        cron: str | None = None,
+        timezone: str | tzinfo | None = None,
     ) -> None:
-        if not _is_number(every) or every < 1 / MILLISECONDS:
-            raise ValueError(f"`every` is a number of seconds, 0.001 or more, not {every!r}")
-        if not _is_number(offset):
-            raise ValueError(f"`offset` is a number of seconds, not {offset!r}")
+        self._times = timetable(every, offset, cron, timezone)
         self._client = client
         self._endpoints = client._endpoints
         self._locks = locks
         self._name = shown(to_bytes(name))
         self._last, self._running = to_bytes(name) + b"/last", to_bytes(name) + b"/running"
-        self._every, self._offset = round(every * MILLISECONDS), round(offset * MILLISECONDS)
         self._ttl = lease_seconds(ttl)
-        self._clock = clock or _wall_clock
+        self._clock = clock or wall_clock
+        # A new cron schedule skips the times before this one; an interval begins at once.
+        self._not_before = None if cron is None else self._now()
         self._has_begun = False  # a server has answered once; later outages are waited out
-        self._is_entered = True  # the last item was
+        self._blocks = BlockSequence(f"a run of {self._name!r}", client._nursery)
         self._warned_of = 0  # the `due` of a record from the future
 
     def __aiter__(self) -> Self:
@@ -106,14 +106,10 @@ class Schedule:
 
     async def __anext__(self) -> AbstractAsyncContextManager[Run]:
         await trio.lowlevel.checkpoint()
-        if not self._is_entered:  # the loop's body would run without a pause, on all workers
-            raise RuntimeError("a run begins when the schedule's item is entered: use `with` on it")
-        self._is_entered = False
-        return self._run()
+        return self._blocks.next(self._run)
 
     @asynccontextmanager
     async def _run(self) -> AsyncIterator[Run]:
-        self._is_entered = True
         run: Run | None = None
         try:
             async with AsyncExitStack() as stack:
@@ -146,16 +142,32 @@ class Schedule:
         while True:
             state = await self._read()
             last = state.get(self._last)
-            now = int(self._clock() * MILLISECONDS)
-            due = now - (now - self._offset) % self._every
-            if last is not None and (last_due := _Record.decode(last).due) >= due:
+            now = self._now()
+            due = self._times.latest(now)
+            if last is None and self._not_before is not None and due < self._not_before:
+                await self._record_start(due)
+            elif last is not None and (last_due := _Record.decode(last).due) >= due:
                 self._warn_of_clocks(last_due, now)
-                await trio.sleep(min((due + self._every - now) / MILLISECONDS, MAX_SLEEP_SECONDS))
+                remaining = (self._times.following(now) - now) / MILLISECONDS
+                await trio.sleep(min(remaining, MAX_SLEEP_SECONDS))
             elif state.get(self._running) is not None:
                 after = state.revision + 1
-                await self._client.watch(self._running, start_revision=after, relist=True).once()
+                watch = self._client.watch(self._running, start_revision=after, relist=True)
+                with trio.move_on_after(MAX_SLEEP_SECONDS):  # a restored store has lower revisions
+                    await watch.once()
             else:
                 return last, due
+
+    def _now(self) -> int:
+        return int(self._clock() * MILLISECONDS)
+
+    async def _record_start(self, skipped: int) -> None:
+        """Record a new schedule, so that its first run is made up for if no worker is up then."""
+        record = _Record(skipped, finished=True).encode()
+        try:
+            await self._client.txn(when=[key(self._last).is_absent], then=[put(self._last, record)])
+        except NoAnswer:
+            await self._pause()
 
     async def _read(self) -> Txn:
         def read() -> Awaitable[Txn]:
@@ -197,7 +209,7 @@ class Schedule:
         if running is None or running.lease_id != lease.id:
             return None
         before = _Record(due - 1, finished=True) if last is None else _Record.decode(last)
-        missed = (due - before.due - 1) // self._every
+        missed = self._times.count_between(before.due, due)
         token = running.create_revision
         return Run(due / MILLISECONDS, missed, before.finished, token, self._running, lease)
 
@@ -219,13 +231,3 @@ class Schedule:
 
     async def _pause(self) -> None:
         await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
-
-
-def _is_number(value: object) -> bool:
-    return isinstance(value, int | float) and not isinstance(value, bool) and -inf < value < inf
-
-
-def _wall_clock() -> float:
-    """Seconds since 1970; in tests and simulations, the virtual time."""
-    is_virtual = isinstance(trio.lowlevel.current_clock(), trio.testing.MockClock)
-    return trio.current_time() if is_virtual else time.time()

@@ -1,0 +1,247 @@
+"""Failed items of queues: delays, attempt numbers, dead letters, and the cost of long queues."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import timedelta
+from itertools import pairwise
+
+import pytest
+import trio
+
+from trioetcd import LeaseLost, MaybeApplied, op, open_node
+from trioetcd.actors.mvcc.index import KeyIndex
+from trioetcd.client import NotAcquired
+from trioetcd.client.recipes import queue_search
+from trioetcd.wire.errors import RequestTooLarge, Status
+from trioetcd.wire.support.tasks import background_tasks
+
+both_kinds = pytest.mark.parametrize("kind", ["queue", "priority_queue"])
+
+
+@pytest.fixture
+async def local(autojump_clock):
+    async with open_node() as node, node.client() as client:
+        yield client
+
+
+async def finish(queue, **options):
+    async with queue.take(**options) as job:
+        return job
+
+
+async def fail(queue):
+    with suppress(KeyError):
+        async with queue.take() as job:
+            raise KeyError("broken")
+    return job
+
+
+async def cancel(queue):
+    with trio.CancelScope() as scope:
+        async with queue.take() as job:
+            scope.cancel()
+            await trio.sleep_forever()
+    return job
+
+
+async def crash(queue):
+    """Leave the keys that a killed worker leaves once its lease has expired."""
+    with suppress(LeaseLost):
+        async with queue.take() as job:
+            job.lease.lose("killed")
+            await trio.sleep_forever()
+    return job
+
+
+async def test_a_failing_item_becomes_a_dead_letter_and_can_be_requeued(client):
+    for make in (client.queue, client.namespace("app/").priority_queue):
+        queue = make("jobs", max_attempts=3, retry_delay=0)
+        await queue.put(b"bad\n\xff")
+        await queue.put("good")
+        first = await fail(queue)
+        assert (await finish(queue)).text == "good"
+        jobs = [first, await crash(queue), await fail(queue)]
+        assert [(job.key, job.attempt) for job in jobs] == [(first.key, n) for n in (1, 2, 3)]
+        [letter] = await queue.dead_letters()
+        assert (letter.value, letter.attempts) == (b"bad\n\xff", 3)
+        assert letter.error == "KeyError: 'broken'"
+        assert (await queue.length(), await queue.dead_count()) == (0, 1)
+        assert [await queue.requeue(letter), await queue.requeue(letter.id)] == [True, False]
+        job = await finish(queue)
+        assert (job.value, job.attempt) == (letter.value, 1)
+    assert [kv.key for kv in await client.get_prefix("")] == [b"app/__jobs/00000"]
+
+
+@both_kinds
+@pytest.mark.parametrize("end", [fail, cancel, crash])
+async def test_the_delay_doubles_up_to_its_limit_and_nothing_is_dropped(local, kind, end):
+    queue = getattr(local, kind)("jobs", max_retry_delay=timedelta(seconds=5))
+    await queue.put("bad")
+    times = []
+    for attempt in range(1, 7):
+        assert (await end(queue)).attempt == attempt
+        times.append(trio.current_time())
+        assert await queue.length() == 1
+    assert [b - a for a, b in pairwise(times)] == pytest.approx([1, 2, 4, 5, 5], abs=0.1)
+    await queue.put("good")
+    assert (await finish(queue, wait=0)).text == "good"
+    with pytest.raises(NotAcquired):
+        await finish(queue, wait=1)
+
+
+@pytest.mark.parametrize(("end", "error"), [(cancel, "cancelled"), (crash, "crashed")])
+async def test_a_dead_letter_says_how_its_last_attempt_ended(local, end, error):
+    queue = local.queue("jobs", max_attempts=1)
+    await queue.put("bad")
+    await end(queue)
+    with pytest.raises(NotAcquired):
+        await finish(queue, wait=5)
+    [letter] = await queue.dead_letters()
+    assert error in letter.error
+
+
+async def test_dead_letters_are_paged_and_discarded_and_keep_their_priority(local):
+    queue = local.priority_queue("jobs", max_attempts=1)
+    for value in "abc":
+        await queue.put(value, 7)
+        await fail(queue)
+    a, b = await queue.dead_letters(limit=2)
+    assert [one.text for one in await queue.dead_letters(after=b)] == ["c"]
+    assert [await queue.discard(a), await queue.discard(a)] == [True, False]
+    await queue.requeue(b)
+    await queue.put("urgent", 6)
+    assert [await queue.get(), await queue.get()] == [b"urgent", b"b"]
+
+
+@both_kinds
+async def test_a_due_retry_follows_the_items_that_waited_when_it_failed(local, kind):
+    queue = getattr(local, kind)("jobs")
+    await queue.put("bad")
+    await queue.put("earlier")
+    await fail(queue)
+    await queue.put("later")
+    await trio.sleep(2)
+    assert [await queue.get() for _ in range(3)] == [b"earlier", b"bad", b"later"]
+
+
+async def test_a_due_retry_is_found_behind_more_urgent_ones_that_are_not_due(local):
+    queue = local.priority_queue("jobs")
+    for priority in (1, 1, 2):
+        await queue.put("delayed", priority)
+        await fail(local.priority_queue("jobs", retry_delay=100))
+    await queue.put("due", 5)
+    await fail(queue)
+    await queue.put("last", 6)
+    await queue.put("first", 4)
+    await trio.sleep(2)
+    assert [await queue.get(wait=0) for _ in range(3)] == [b"first", b"due", b"last"]
+
+
+async def test_competing_workers_make_each_attempt_once(local):
+    queue, seen = local.queue("jobs", max_attempts=3), []
+
+    async def worker(end):
+        while True:
+            job = await end(queue)
+            seen.append((job.text, job.attempt))
+
+    for value in "abcd":
+        await queue.put(value)
+    async with background_tasks() as nursery:
+        for end in (fail, crash, cancel):
+            nursery.start_soon(worker, end)
+        await trio.sleep(10)
+    assert sorted(seen) == [(value, attempt) for value in "abcd" for attempt in (1, 2, 3)]
+    assert await queue.dead_count() == await local.count("") == 4
+
+
+async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local):
+    queue = local.queue("jobs", retry_delay=0)
+    await local.put("jobs/x", "old")
+    await fail(queue)
+    await local.put("jobs/x", "new")
+    jobs = [await fail(queue), await finish(queue), await finish(queue)]
+    assert [(job.text, job.attempt) for job in jobs] == [("old", 2), ("new", 1), ("old", 3)]
+
+
+async def test_a_new_item_does_not_inherit_the_attempts_of_a_deleted_one(local):
+    queue = local.queue("jobs", max_attempts=1)
+    await local.put("jobs/x", "old")
+    await crash(queue)
+    await local.delete("jobs/x")
+    await local.put("jobs/x", "new")
+    assert (await finish(queue, wait=0)).attempt == 1
+    assert await local.count("") == 0
+
+
+async def test_a_claim_without_a_response_costs_no_attempt(local, monkeypatch):
+    queue, send = local.queue("jobs", max_attempts=1), local.txn
+    await queue.put("a")
+
+    async def txn(when=(), then=()):
+        done = await send(when, then)
+        if when:
+            monkeypatch.undo()
+            raise MaybeApplied(Status.UNAVAILABLE, "lost")
+        return done
+
+    monkeypatch.setattr(local, "txn", txn)
+    assert (await finish(queue, wait=0)).attempt == 1
+
+
+async def test_the_largest_item_that_fits_is_retried_and_blocks_no_other(local):
+    queue, size = local.queue("jobs"), 3 << 19
+    while not await queue.length():
+        size -= 64
+        with suppress(RequestTooLarge):
+            await queue.put(bytes(size))
+    await queue.put("good")
+    await fail(queue)
+    assert (await finish(queue)).text == "good"
+    assert (await finish(queue)).attempt == 2
+
+
+async def test_items_with_arbitrary_keys_are_taken_by_age(local, monkeypatch):
+    monkeypatch.setattr(queue_search, "SORTED_KEYS", 4)
+    queue = local.queue("jobs")
+    for number in range(12):
+        await (local.put(f"jobs/{99 - number}", number) if number % 4 else queue.put(number))
+    async with queue.take() as first, queue.take() as second:
+        await local.put("jobs/97", 12)  # item 2 is written again, so it is the youngest
+        rest = [int(await queue.get()) for _ in range(10)]
+    assert [int(first.text), int(second.text), *rest] == [0, 1, *range(3, 13)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "pattern"),
+    [
+        ("queue", "~seq-{:016x}-0"),
+        ("queue", "{:016x}"),
+        ("queue", "~retry-00000-99999999999999-1-{}"),
+        ("queue", "~retry-00000-00000000000000-1-{}"),
+        ("priority_queue", "00000/{:016d}"),
+    ],
+)
+async def test_the_server_examines_few_keys_of_a_long_queue(local, monkeypatch, kind, pattern):
+    for batch in range(10):
+        names = (pattern.format(100 * batch + number) for number in range(100))
+        await local.txn(then=[op.put(f"jobs/{name}", "") for name in names])
+    make, records, examined = getattr(local, kind), KeyIndex.records, []
+    await make("jobs").put("a")
+    await make("jobs").put("b")
+    await finish(make("jobs"))
+    monkeypatch.setattr(
+        KeyIndex, "records", lambda index, keys: examined.extend(keys) or records(index, keys)
+    )
+    await finish(make("jobs"))
+    assert 0 < len(examined) < 20
+
+
+@pytest.mark.parametrize(
+    "given",
+    [{"max_attempts": 0}, {"max_attempts": "3"}, {"retry_delay": -1}, {"max_retry_delay": None}],
+)
+async def test_a_wrong_policy_is_refused_at_once(local, given):
+    with pytest.raises(ValueError, match=next(iter(given))):
+        local.queue("jobs", **given)

@@ -1,0 +1,83 @@
+"""The times of schedules, especially on the days when the clocks change."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from trioetcd.client.recipes.timetable import MAX_COUNTED, MINUTE, timetable
+
+HOUR = 60 * MINUTE
+CHANGES = [
+    ("Europe/Berlin", "2027-03-28"),
+    ("Europe/Berlin", "2027-10-31"),
+    ("America/Havana", "2024-03-10"),  # at midnight
+    ("America/Havana", "2024-11-03"),
+    ("Australia/Lord_Howe", "2024-04-07"),  # by half an hour
+    ("Australia/Lord_Howe", "2024-10-06"),
+]
+
+
+def times_on(day, zone, cron):
+    """The local times of the runs that a worker finds, whenever on that day it looks."""
+    times, info = timetable(None, 0, cron, zone), ZoneInfo(zone)
+    noon = int(datetime.fromisoformat(f"{day} 12:00").replace(tzinfo=info).timestamp()) * 1000
+    found = []
+    for now in range(noon - 14 * HOUR, noon + 13 * HOUR, 15 * MINUTE):
+        found.append(times.latest(now))
+        assert found[-1] <= now < times.following(now) == times.following(found[-1])
+        assert times.count_between(found[-1], times.following(now)) == 0
+    assert found == sorted(found)
+    local = (datetime.fromtimestamp(due / 1000, info) for due in sorted(set(found)))
+    return [one.isoformat()[11:] for one in local if str(one.date()) == day]
+
+
+@pytest.mark.parametrize(("zone", "day"), CHANGES)
+@pytest.mark.parametrize("time", ["0 0", "45 1", "0 2", "30 2", "0 3", "10 30 2"])
+def test_a_daily_job_runs_once_when_the_clocks_change(zone, day, time):
+    assert len(times_on(day, zone, f"{time} * * *")) == 1
+
+
+def test_a_skipped_time_runs_after_the_gap_and_a_repeated_one_the_first_time():
+    assert times_on("2027-03-28", "Europe/Berlin", "30 2 * * *") == ["03:00:00+02:00"]
+    assert times_on("2027-10-31", "Europe/Berlin", "30 2 * * *") == ["02:30:00+02:00"]
+
+
+def test_an_hourly_job_runs_in_every_hour_that_passes():
+    assert [len(times_on(day, zone, "@hourly")) for zone, day in CHANGES[:2]] == [23, 25]
+
+
+def test_a_sixth_field_gives_the_seconds():
+    times = timetable(None, 0, "*/20 * * * * *", None)
+    assert [times.latest(now) for now in (59_999, 60_000)] == [40_000, 60_000]
+    assert times.count_between(0, 80_000) == 3
+    assert times.count_between(0, 100_000 * HOUR) == MAX_COUNTED
+
+
+def test_an_interval_accepts_timedeltas():
+    times = timetable(timedelta(days=1), timedelta(hours=3), None, None)
+    assert (times.latest(26 * HOUR), times.following(26 * HOUR)) == (3 * HOUR, 27 * HOUR)
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({}, "either `every`"),
+        ({"every": 1, "cron": "@daily"}, "either `every`"),
+        ({"every": timedelta(0)}, "0.001 or more"),
+        ({"every": 1, "timezone": "UTC"}, "needs `cron`"),
+        ({"cron": "@daily", "offset": 5}, "needs `every`"),
+        ({"cron": 5}, "is text"),
+        ({"cron": "0 24 * * *"}, "Bad hour"),
+        ({"cron": "0 0 30 2 *"}, "Bad day"),
+        ({"cron": "0 0 */31 2 MON#5"}, "matches no date"),
+        ({"cron": "@daily", "timezone": "Berlin"}, "'Berlin'.*pip install tzdata"),
+        ({"cron": "@daily", "timezone": "Europe"}, "not found"),
+        ({"cron": "@daily", "timezone": ""}, "not found"),
+    ],
+)
+def test_wrong_times_are_refused(given, message):
+    with pytest.raises(ValueError, match=message):
+        timetable(**{"every": None, "offset": 0, "cron": None, "timezone": None} | given)

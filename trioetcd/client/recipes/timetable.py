@@ -1,0 +1,123 @@
+"""When a scheduled job is due: at fixed intervals, or by a cron expression.
+
+Pure.  All times are milliseconds since 1970.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import timezone as fixed_offset
+from itertools import islice, takewhile
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from cronsim import CronSim, CronSimError
+
+from trioetcd.client.recipes.clock import MILLISECONDS, duration_seconds
+
+MAX_COUNTED = 10_000  # missed times of a cron expression, which are counted one by one
+MINUTE = 60 * MILLISECONDS
+NICKNAMES = {  # crontab(5)
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+
+
+class Interval:
+    """The times that lie `offset` after the multiples of `every`."""
+
+    def __init__(self, every: float | timedelta, offset: float | timedelta) -> None:
+        self._every = round(duration_seconds("every", every, 1 / MILLISECONDS) * MILLISECONDS)
+        self._offset = round(duration_seconds("offset", offset) * MILLISECONDS)
+
+    def latest(self, now: int) -> int:
+        """The last time that is not after `now`."""
+        return now - (now - self._offset) % self._every
+
+    def following(self, now: int) -> int:
+        """The first time after `now`."""
+        return self.latest(now) + self._every
+
+    def count_between(self, earlier: int, due: int) -> int:
+        """The number of times after `earlier` and before `due`."""
+        return (due - earlier - 1) // self._every
+
+
+class Cron:
+    """The times of a cron expression, with the methods of `Interval`.
+
+    Changes of the clocks are handled as in Debian's cron.  cronsim does that only for expressions
+    with five fields, so it yields the minutes, and the seconds of a sixth field are added here.
+    """
+
+    def __init__(self, expression: str, zone: tzinfo) -> None:
+        if not isinstance(expression, str):
+            raise ValueError(f'`cron` is text such as "0 3 * * *", not {expression!r}')
+        fields = NICKNAMES.get(expression.strip(), expression)
+        try:
+            parsed = CronSim(fields, datetime.fromtimestamp(0, UTC))
+        except CronSimError as error:
+            raise ValueError(f"{expression!r} is not a valid cron expression: {error}") from None
+        if next(parsed, None) is None:
+            raise ValueError(f"the cron expression {expression!r} matches no date")
+        self._seconds = [second * MILLISECONDS for second in sorted(parsed.seconds)]
+        self._expression = " ".join(fields.split()[-5:])
+        self._zone = zone
+
+    def latest(self, now: int) -> int:
+        # In an hour that occurs twice, the search backwards may skip times.  So it only provides
+        # the start for a search forwards.
+        start = next(one for one in self._minutes(now, reverse=True) if one <= now - MINUTE)
+        return max(takewhile(lambda due: due <= now, self._after(start - 1)))
+
+    def following(self, now: int) -> int:
+        return next(self._after(now))
+
+    def count_between(self, earlier: int, due: int) -> int:
+        return sum(1 for _ in islice(takewhile(due.__gt__, self._after(earlier)), MAX_COUNTED))
+
+    def _after(self, time: int) -> Iterator[int]:
+        for minute in self._minutes(time - MINUTE):
+            yield from (minute + second for second in self._seconds if minute + second > time)
+
+    def _minutes(self, start: int, *, reverse: bool = False) -> Iterator[int]:
+        local = datetime.fromtimestamp(start // MILLISECONDS, self._zone)
+        for match in CronSim(self._expression, local, reverse=reverse):
+            yield round(match.timestamp() * MILLISECONDS)
+
+
+def timetable(
+    every: float | timedelta | None,
+    offset: float | timedelta,
+    cron: str | None,
+    timezone: str | tzinfo | None,
+) -> Interval | Cron:
+    """The times for the arguments of `Client.schedule`.  Raises ValueError."""
+    if every is not None and cron is None:
+        if timezone is not None:
+            raise ValueError("`timezone` needs `cron`: the periods of `every` are fixed in UTC")
+        return Interval(every, offset)
+    if cron is not None and every is None:
+        if offset:
+            raise ValueError("`offset` needs `every`: put the time into the cron expression")
+        return Cron(cron, _zone(timezone))
+    raise ValueError("a schedule needs either `every`, as a number of seconds, or `cron`")
+
+
+def _zone(timezone: str | tzinfo | None) -> tzinfo:
+    if timezone is None or timezone == "UTC":
+        return UTC
+    if isinstance(timezone, ZoneInfo | fixed_offset):
+        return timezone
+    try:
+        return ZoneInfo(str(timezone))  # also for pytz, whose own zones cronsim would misread
+    except (ZoneInfoNotFoundError, ValueError, OSError):
+        raise ValueError(
+            f'the time zone {timezone!r} was not found: use a name such as "Europe/Berlin".  '
+            "On a machine without time zone files, run `pip install tzdata`"
+        ) from None
