@@ -230,6 +230,7 @@ async def test_a_lease_lives_on_a_long_way(autojump_clock):
         nursery.start_soon(trio.serve_listeners, serve, [listener])
         async with open_client("http://far:1", network=network) as client, client.lease(ttl=2):
             await trio.sleep(100)
+            assert len(await client.leases()) == 1
         nursery.cancel_scope.cancel()
 
 
