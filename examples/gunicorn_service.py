@@ -6,7 +6,6 @@ ETCD_URL=http://127.0.0.1:2379 gunicorn --preload --workers 4 \
 
 import json
 import os
-import threading
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -33,12 +32,10 @@ def app(environ: object, start: Callable[[str, list[tuple[str, str]]], object]) 
     return [json.dumps({"worker": os.getpid(), **vars(current)}).encode()]
 
 
-def write_reports() -> None:
-    for period in client.schedule("service/report", every=EVERY, ttl=min(max(EVERY, 2), 10)):
-        with period as run:
-            client.put(f"service/reports/{run.due:.0f}", os.getpid(), ttl=86400)
+def write_report(run: trioetcd.blocking.Run) -> None:
+    client.put(f"service/reports/{run.due:.0f}", os.getpid(), ttl=86400)
 
 
 def post_worker_init(worker: object) -> None:
-    """gunicorn calls it in each worker: threads do not survive a fork."""
-    threading.Thread(target=write_reports, daemon=True).start()
+    """gunicorn calls it in each worker: a job stays with the process that has started it."""
+    client.run_on_schedule("service/report", write_report, every=EVERY, ttl=min(max(EVERY, 2), 10))

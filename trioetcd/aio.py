@@ -35,7 +35,7 @@ import trio
 
 from trioetcd.client import client as trio_client
 from trioetcd.client.bridge import proxies
-from trioetcd.client.bridge.guest import Answer, in_loop, in_trio
+from trioetcd.client.bridge.guest import Answer, in_loop, in_thread, in_trio
 from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.proxies import (
     HeldBlock,
@@ -46,8 +46,10 @@ from trioetcd.client.bridge.proxies import (
     takes_functions,
     target_of,
 )
+from trioetcd.client.recipes.background import JobFunction, ScheduledJob, async_job
 from trioetcd.client.recipes.lock import asking_task
 from trioetcd.client.recipes.stm import call_async
+from trioetcd.client.values import Data
 from trioetcd.embedding.asyncio_in_trio import run_asyncio
 from trioetcd.embedding.threaded_node import ThreadedNode, open_threaded_node
 from trioetcd.wire.support.tasks import is_in_trio
@@ -204,6 +206,7 @@ class Block:
 
     async def __aenter__(self) -> Any:
         """Raises what the manager raises."""
+        self._held.reserve()
         on_loss = partial(self._held.leave, asyncio.CancelledError())
         self._running = run(self._run, on_loss=on_loss, is_first=self._is_client)
         owner = asyncio.current_task()
@@ -270,6 +273,25 @@ class Proxy(proxies.Proxy):
         return f"<asyncio's {self._target!r}>"
 
 
+class _ClientProxy(Proxy):
+    """The methods of the client that need more than a conversion of their results."""
+
+    @wraps(trio_client.Client.run_on_schedule)
+    def run_on_schedule(self, name: Data, function: JobFunction, **times: Any) -> ScheduledJob:
+        _require_own_thread()
+        client: trio_client.Client = self._target
+        in_task = _callable_from_trio(async_job(function, in_thread))
+
+        async def call(run: object) -> None:
+            try:
+                await in_task(run)
+            except asyncio.CancelledError as error:  # which would end the client's Trio tasks
+                raise RuntimeError("the job's task was cancelled") from error
+
+        with Undisturbed():
+            return client._jobs.start(client.schedule(name, **times), call)
+
+
 class Collection(Mapped, Proxy):
     """A proxy that supports `[]`, `in` and `len`: a cache."""
 
@@ -324,6 +346,8 @@ def _proxy_of(kind: type) -> Callable[[Any], Any] | None:
         return proxy_class(kind, Both if is_block else Iteration, _method)
     if is_block:
         return Block
+    if kind is trio_client.Client:
+        return proxy_class(kind, _ClientProxy, _method)
     if not has_waiting_methods(kind):
         return None
     return proxy_class(kind, Collection if hasattr(kind, "__getitem__") else Proxy, _method)
@@ -384,9 +408,14 @@ def run(
     """
     if is_in_trio():
         raise RuntimeError("this client is asyncio's; for Trio there is trioetcd.open_client")
-    if not is_first and not trio.lowlevel.in_trio_run():
-        raise RuntimeError("the client is closed, or was opened in another thread")
+    if not is_first:
+        _require_own_thread()
     return in_trio(function, on_loss)
+
+
+def _require_own_thread() -> None:
+    if not trio.lowlevel.in_trio_run():
+        raise RuntimeError("the client is closed, or was opened in another thread")
 
 
 open_client = _asyncio_opener(trio_client.open_client)

@@ -12,7 +12,7 @@ import pytest
 import trio
 
 from tests.client.conftest import cut_off
-from trioetcd import blocking, open_node
+from trioetcd import aio, blocking, open_node
 from trioetcd.client.recipes.background import with_run_argument
 
 SECONDS = 30
@@ -108,6 +108,32 @@ def test_a_blocking_job_keeps_its_client_alive_until_it_is_stopped(etcd):
     job.stop()
     thread.join(SECONDS)
     assert not thread.is_alive()
+
+
+def test_asyncio_jobs_survive_any_exception_and_end_before_their_client(etcd, caplog):
+    errors = [KeyError(), SystemExit(2), asyncio.CancelledError()]
+
+    async def main():
+        threads = asyncio.Queue()
+
+        async def job():
+            if errors:
+                raise errors.pop()
+            try:
+                await threads.put(threading.get_ident())
+                await asyncio.Future()
+            finally:
+                await client.put("cleaned", "yes")
+
+        async with aio.open_client(etcd.url) as client, asyncio.timeout(SECONDS):
+            client.run_on_schedule("job", job, every=0.01)
+            assert await threads.get() == threading.get_ident()
+            client.run_on_schedule("plain", lambda: threads.put(threading.get_ident()), every=1e9)
+            assert await threads.get() != threading.get_ident()
+
+    asyncio.run(main())
+    assert caplog.text.count("the scheduled job 'job' has failed") == 3
+    assert (etcd.client.text("cleaned"), etcd.client.leases()) == ("yes", [])
 
 
 def passes_arguments(function):

@@ -69,6 +69,16 @@ async def in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], Awaita
     return tasks[0].result()
 
 
+async def in_thread(function: Callable[[], T]) -> T:
+    """Like `asyncio.to_thread`, but a cancelled call waits for the function, as Trio's does."""
+    running = asyncio.get_running_loop().run_in_executor(None, copy_context().run, function)
+    try:
+        return await asyncio.shield(running)
+    except asyncio.CancelledError:
+        await asyncio.wait([running])
+        raise
+
+
 class Answer(asyncio.Future[T]):
     """A future for the outcome of a Trio task.
 
