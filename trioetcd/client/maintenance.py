@@ -311,7 +311,7 @@ async def save(
     progress: Callable[[int, int], None] | None,
 ) -> SavedSnapshot:
     """See `Maintenance.save_snapshot`."""
-    name = os.fspath(path)
+    name = os.path.expanduser(path)  # noqa: ASYNC240 - it reads no directory
     target = trio.Path(name)
     # Renaming a file over a device would remove it.
     if await target.exists() and not await target.is_file():
