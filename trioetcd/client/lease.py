@@ -30,6 +30,7 @@ from trioetcd.wire.pb import etcdserverpb
 
 MARGIN = 0.1  # part of the TTL by which the block is cancelled before the lease can expire
 KEEP_ALIVES = 3  # within each TTL
+LOOP_CHECKS = 6  # within each TTL, of whether the event loop runs
 TRY_AGAIN = (EtcdError, trio.BrokenResourceError)  # errors after which the next endpoint is tried
 REVOKE_SECONDS = 2.0  # to revoke the lease at the end of the block; otherwise it expires
 REVOKE_TRY_SECONDS = 0.5  # for one server's answer, before the next is asked
@@ -79,20 +80,37 @@ class Lease:
         self.key = b""  # the key of the lock that it holds, if any
         self.lost_because = ""  # why the block was cancelled; empty while the lease lives
         self._lifetime = Lifetime()  # notices a fork
+        self._check_at = inf  # when `run_out` should wake next
+        self._stalls: list[tuple[float, float]] = []  # when it woke late, and by how many seconds
         self.renewed(granted_at, ttl)
 
     def renewed(self, sent_at: float, ttl: float) -> None:
         """Note that the server has confirmed a keep-alive sent at this (Trio) time."""
-        self.ttl, self.renewed_at = ttl, sent_at
-        self.ends_at = sent_at + ttl * (1 - MARGIN)
         if ttl <= 0:
             self.lose("the server does not know it: it was revoked, or has expired")
+        self.ttl, self.renewed_at = ttl, sent_at
+        self.ends_at = sent_at + ttl * (1 - MARGIN)
+        self._stalls = [stall for stall in self._stalls if stall[0] > sent_at]
 
     def lose(self, why: str) -> None:
         """Cancel the block."""
         if not self.scope.cancel_called:
-            self.lost_because = why
+            self.lost_because = self._blocked_loop() or why
             self.scope.cancel()
+
+    def _blocked_loop(self) -> str:
+        """The explanation if the lease has run out because this program could not renew it."""
+        if not trio.lowlevel.in_trio_run():  # a task of an abandoned run is being finalized
+            return ""
+        now = trio.current_time()
+        blocked = sum(seconds for _, seconds in self._stalls) + max(0, now - self._check_at)
+        if now < self.ends_at or blocked <= self.ttl / KEEP_ALIVES:
+            return ""
+        return (
+            f"this program's event loop was blocked, or its process paused, for at least "
+            f"{blocked:.1f} s, so it could not renew the lease (TTL {self.ttl:g} s).  Move "
+            "blocking work to a thread, or use a longer `ttl`"
+        )
 
     def loss(self) -> LeaseLost:
         """The error for a block whose lease was lost."""
@@ -107,10 +125,16 @@ class Lease:
 
     async def run_out(self) -> None:
         """Cancel the block when `ends_at` is reached."""
-        while trio.current_time() < self.ends_at:  # noqa: ASYNC110
-            await trio.sleep_until(self.ends_at)
-        silence = trio.current_time() - self.renewed_at
-        self.lose(f"no server has renewed it for {silence:.0f} s")
+        while (now := trio.current_time()) < self.ends_at:
+            if now > self._check_at:
+                self._stalls.append((now, now - self._check_at))
+            self._check_at = min(now + self.ttl / LOOP_CHECKS, self.ends_at)
+            await trio.sleep_until(self._check_at)
+        self._lose_if_late()
+
+    def _lose_if_late(self) -> None:
+        if (now := trio.current_time()) >= self.ends_at:
+            self.lose(f"no server has renewed it for {now - self.renewed_at:.0f} s")
 
 
 class _KeepAliveStream:
@@ -221,10 +245,12 @@ class Leases:
         """
         lease = await self._granted(lease_seconds(ttl))
         stop = trio.CancelScope()
+        lease._check_at = trio.current_time()  # the block may stop the loop before `_keep` starts
         self._nursery.start_soon(self._keep, lease, stop)
         try:
             with lease.scope:
                 yield lease
+            lease._lose_if_late()  # the block may have stopped the loop until its end
             was_lost = lease.scope.cancel_called  # also if the block has ignored the cancellation
         finally:
             stop.cancel()
