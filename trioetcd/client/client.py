@@ -20,7 +20,9 @@ from urllib.parse import quote
 import trio
 
 from trioetcd.client.base import BaseClient
+from trioetcd.client.errors import shown
 from trioetcd.client.recipes.background import BackgroundJobs, JobFunction, ScheduledJob, async_job
+from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
 from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, Turns, run_stm
 from trioetcd.client.transport.credentials import Credentials, GivenToken
@@ -170,6 +172,7 @@ class Client(BaseClient):
         Raises:
             NoAnswer: no server responded to the first campaign.
             EtcdError: the server rejected a request.
+            RuntimeError: the previous item of the loop was not entered with `with`.
         """
         from trioetcd.client.recipes.lock import Terms
 
@@ -282,7 +285,8 @@ class Client(BaseClient):
         """
         from trioetcd.client.recipes.presence import open_presence
 
-        return open_presence(self, name, value, ttl)
+        what = f"the presence {shown(to_bytes(name))!r}"
+        return RequiredBlock(what, lambda: open_presence(self, name, value, ttl))
 
     def barrier(self, name: Data) -> Barrier:
         """Let programs `wait` until the one that has the barrier `held()` releases it.

@@ -7,14 +7,15 @@ Source: etcd client/v3/experimental/recipes/barrier.go, double_barrier.go.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from math import inf
 
 import trio
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.errors import BarrierFull, BarrierHeld, NotAcquired
+from trioetcd.client.errors import BarrierFull, BarrierHeld, NotAcquired, shown
 from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import Locks, until
 from trioetcd.client.txn import delete, key, put
 from trioetcd.client.values import AnyLease, Data, KeyValue, to_bytes
@@ -57,13 +58,16 @@ class Barrier:
                 self._key, start_revision=held.revision + 1, puts=False, relist=True
             ).once()
 
-    @asynccontextmanager
-    async def held(self, *, ttl: float = DEFAULT_TTL) -> AsyncIterator[Lease]:
+    def held(self, *, ttl: float = DEFAULT_TTL) -> AbstractAsyncContextManager[Lease]:
         """`async with`: hold the barrier in the block.  It is released however the block ends.
 
         Raises:
             LeaseLost: the barrier is lost; the block was cancelled.
         """
+        return RequiredBlock(f"the barrier {shown(self._key)!r}", lambda: self._held(ttl))
+
+    @asynccontextmanager
+    async def _held(self, ttl: float) -> AsyncIterator[Lease]:
         async with self._client.lease(ttl) as lease:
             token = await self.hold(lease=lease)
             async with self._locks.guard(self._key, token, lease):
@@ -83,8 +87,9 @@ class DoubleBarrier:
         self._ready = to_bytes(name) + b"/ready"
         self._count = count
 
-    @asynccontextmanager
-    async def inside(self, *, ttl: float = DEFAULT_TTL, wait: float = inf) -> AsyncIterator[Lease]:
+    def inside(
+        self, *, ttl: float = DEFAULT_TTL, wait: float = inf
+    ) -> AbstractAsyncContextManager[Lease]:
         """`async with`: enter when all programs have arrived, and exit when all have finished.
 
         Raises:
@@ -92,6 +97,10 @@ class DoubleBarrier:
             NotAcquired: not all programs came within `wait` seconds.
             LeaseLost: the lease is lost; the block was cancelled.
         """
+        return RequiredBlock(f"the barrier {shown(self._name)!r}", lambda: self._inside(ttl, wait))
+
+    @asynccontextmanager
+    async def _inside(self, ttl: float, wait: float) -> AsyncIterator[Lease]:
         deadline = until(wait)
         async with self._client.lease(ttl) as lease:
             key = self._waiters + b"%x" % lease.id

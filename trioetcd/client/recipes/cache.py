@@ -21,6 +21,7 @@ from typing import Self, TypeVar, overload
 import trio
 
 from trioetcd.client.base import BaseClient
+from trioetcd.client.errors import log, shown
 from trioetcd.client.recipes.cache_watch import CacheWatch
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.lifetime import Lifetime
@@ -77,6 +78,7 @@ class Cache:
         self._readers: weakref.WeakSet[_Reader] = weakref.WeakSet()
         self._moved = trio.lowlevel.ParkingLot()  # tasks that wait for a revision
         self._is_closed = False  # the block has ended
+        self._has_warned = False  # of a key outside the prefix
         self._lifetime = Lifetime()  # its client's
         self._failure: Exception | None = None  # that has ended the watch
         self._staleness: Callable[[], float] = lambda: 0.0
@@ -105,6 +107,17 @@ class Cache:
         self._check()
         return self._items
 
+    def _key(self, key: Data) -> bytes:
+        """Convert a key, and warn once if the copy can never have it."""
+        name = to_bytes(key)
+        if not name.startswith(self.prefix) and not self._has_warned:
+            self._has_warned = True
+            log.warning(
+                "the cache of %r can never have the key %r: give the whole key, with its prefix",
+                *(shown(self.prefix), shown(name)),
+            )
+        return name
+
     # -- Contents
 
     @overload
@@ -113,7 +126,7 @@ class Cache:
     def get(self, key: Data, default: T) -> KeyValue | T: ...
     def get(self, key: Data, default: object = None) -> object:
         """A key as it is in the copy; `default` if there is none.  Sends no request."""
-        return self._contents.get(to_bytes(key), default)
+        return self._contents.get(self._key(key), default)
 
     def text(self, key: Data, default: str = "") -> str:
         """A value as UTF-8; `default` if there is none."""
@@ -122,10 +135,10 @@ class Cache:
 
     def __getitem__(self, key: Data) -> KeyValue:
         """Raises KeyError."""
-        return self._contents[to_bytes(key)]
+        return self._contents[self._key(key)]
 
     def __contains__(self, key: Data) -> bool:
-        return to_bytes(key) in self._contents
+        return self._key(key) in self._contents
 
     def __len__(self) -> int:
         return len(self._contents)

@@ -13,15 +13,17 @@ from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from functools import partial
 from math import inf
 from typing import NamedTuple, Self
 
 import trio
 
 from trioetcd.client import txn
-from trioetcd.client.errors import LeaseLost, MaybeApplied, NotAcquired, NotApplied, shown
+from trioetcd.client.errors import LeaseLost, MaybeApplied, NotAcquired, NotApplied, log, shown
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease, Leases
+from trioetcd.client.recipes.blocks import BlockSequence, RequiredBlock
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.values import Data, KeyValue, Listing, Value, prefix_range, to_bytes
@@ -32,8 +34,10 @@ from trioetcd.wire.grpc.client.errors import Unavailable
 DEFAULT_TTL = 60  # seconds, etcd's for a session
 ANSWER_SECONDS = 5.0  # for the server's answer, after the time in `wait`
 KEY_IS_GONE = "its key was deleted, or the lease revoked"
-# The asyncio task or thread on whose behalf a Trio task runs.
+# The asyncio task or blocking caller on whose behalf a Trio task runs.
 asking_task = ContextVar[object]("asking_task")
+# The values that `asking_task` had for the blocks that a blocking caller is in.
+enclosing_holders = ContextVar[tuple[object, ...]]("enclosing_holders", default=())
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +71,8 @@ def until(wait: float) -> float:
     """The time after so many seconds, in Trio's clock.  Raises ValueError."""
     if not isinstance(wait, int | float) or not wait >= 0:
         raise ValueError(f"wait is a number of seconds, 0 or more, not {wait!r}")
+    if wait is True:
+        log.warning("`wait=True` waits for one second: leave it out to wait without a limit")
     return trio.current_time() + wait
 
 
@@ -82,10 +88,9 @@ class Locks:
         self.held: dict[tuple[object, bytes], Lease] = {}
         self._warned: set[bytes] = set()  # prefixes with a warning
 
-    @asynccontextmanager
-    async def hold(
+    def hold(
         self, name: Data, value: Value, ttl: float, wait: float = inf
-    ) -> AsyncIterator[Hold]:
+    ) -> AbstractAsyncContextManager[Hold]:
         """Wait until the lock is held, then run the block.
 
         Raises:
@@ -94,9 +99,17 @@ class Locks:
             LeaseLost: the lock is lost, or may be soon; the block was cancelled.
             RuntimeError: the calling task already holds the lock, and would wait for itself.
         """
+        what = f"the lock {shown(to_bytes(name))!r}"
+        return RequiredBlock(what, partial(self._hold, name, value, ttl, wait))
+
+    @asynccontextmanager
+    async def _hold(self, name: Data, value: Value, ttl: float, wait: float) -> AsyncIterator[Hold]:
         prefix, deadline = to_bytes(name) + b"/", until(wait)
-        holder = asking_task.get(trio.lowlevel.current_task()), self._endpoints.prefix + prefix
-        self._refuse_to_wait_for(self.held.get(holder), prefix, deadline)
+        asker = asking_task.get(trio.lowlevel.current_task())
+        full_prefix = self._endpoints.prefix + prefix
+        holder = asker, full_prefix
+        for one in (asker, *enclosing_holders.get()):
+            self._refuse_to_wait_for(self.held.get((one, full_prefix)), prefix, deadline)
         with trio.CancelScope(deadline=deadline + ANSWER_SECONDS) as asking:
             async with self._leases.lease(ttl) as lease:
                 key = prefix + b"%x" % lease.id
@@ -171,7 +184,7 @@ class Locks:
             f"the lock {name!r} waits for the key {key!r}, which no lock has made: all keys below "
             "a lock's name count as its holders.  Delete it, and keep such keys elsewhere",
             RuntimeWarning,
-            stacklevel=5,  # where the program enters the block
+            stacklevel=6,  # where the program enters the block
         )
 
     async def _last_before(self, prefix: bytes, token: int) -> _Predecessor | None:
@@ -283,13 +296,15 @@ class Terms:
         self._ttl = ttl
         self._has_begun = False  # a server has answered once; later outages are waited out
         self._failures = 0  # consecutive failures
+        self._what = f"a term of {shown(to_bytes(name))!r}"
+        self._blocks = BlockSequence(self._what, locks._nursery)
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> AbstractAsyncContextManager[Hold]:
         await trio.lowlevel.checkpoint()
-        return self._term()
+        return self._blocks.next(self._term)
 
     @asynccontextmanager
     async def _term(self) -> AsyncIterator[Hold]:
@@ -302,6 +317,7 @@ class Terms:
         except Exception as error:
             if begun_at is None or not ends_term(error):
                 raise
+            log.warning("%s was cut short: %r", self._what, error)
             lasted = trio.current_time() - begun_at
             self._failures = 1 if lasted > self._ttl else self._failures + 1
         else:

@@ -68,6 +68,7 @@ class STM:
         self._written: dict[bytes, Operation] = {}
         self._values: dict[bytes, bytes | None] = {}  # of `_written`; None: deleted
         self._revision = 0  # of the first read
+        self._has_ended = False
 
     async def get(self, key: Data) -> bytes | None:
         """A key's value as this attempt has written or first read it; None if there is none."""
@@ -92,15 +93,21 @@ class STM:
         ttl: float | None = None,
     ) -> None:
         """Write a key at the end of the attempt.  `ttl` is as for `Client.put`."""
+        self._require_open()
         name = to_bytes(key)
         self._written[name] = put(name, value, lease=lease, lease_id=lease_id, ttl=ttl)
         self._values[name] = value_bytes(value)
 
     def delete(self, key: Data) -> None:
         """Delete a key at the end of the attempt."""
+        self._require_open()
         name = to_bytes(key)
         self._written[name] = delete(name)
         self._values[name] = None
+
+    def _require_open(self) -> None:
+        if self._has_ended:
+            raise RuntimeError("the function of this STM has returned, so the write would be lost")
 
     async def _found(self, name: bytes) -> KeyValue | None:
         if name not in self._read:
@@ -211,6 +218,7 @@ async def run_stm(
         for attempt in range(attempts):
             stm = STM(client, isolation, known)
             result = await call_async(function, stm)
+            stm._has_ended = True
             changed = await stm.commit()
             if changed is None:
                 return result
