@@ -128,6 +128,7 @@ def text_of(kind: type) -> str:
         lines += method_lines("close", Client.close)
         lines += method_lines("watch_callback", Client.watch_callback)
     if issubclass(proxy_of(kind), BlockingStream):  # type: ignore[arg-type]
+        lines += method_lines("start", BlockingStream.start)
         lines += method_lines("close", BlockingStream.close)
     if issubclass(proxy_of(kind), Leased):  # type: ignore[arg-type]
         lines += ["    @property", *method_lines("is_lost", Leased.is_lost.fget)]  # type: ignore[arg-type]

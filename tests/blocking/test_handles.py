@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -119,3 +120,21 @@ shop.put("child", 1)
 """
     subprocess.run([sys.executable, "-c", program], check=True, timeout=SECONDS)
     assert [kv.key for kv in etcd.client.get_prefix("")] == [b"shop/child", b"shop/parent"]
+
+
+@pytest.mark.slow
+def test_ctrl_c_ends_the_wait_for_a_lock(etcd):
+    program = f"""
+import signal, trioetcd
+signal.signal(signal.SIGINT, signal.default_int_handler)
+trioetcd.blocking.open_client({etcd.url!r}).lock("l", wait={2 * SECONDS}).acquire()
+"""
+    with (
+        etcd.client.lock("l"),
+        etcd.client.watch(prefix="l/") as waiters,
+        subprocess.Popen([sys.executable, "-c", program]) as waiter,
+    ):
+        next(waiters)
+        waiter.send_signal(signal.SIGINT)
+        assert waiter.wait(SECONDS) == -signal.SIGINT
+        assert etcd.client.count("l/") == 1

@@ -12,8 +12,8 @@ works without `with`, as a global variable of a web application: a process that 
 connections of its own, and leases are revoked when the program exits.  Caches and settings open
 themselves again in such a child; locks, leases and watches stay with the parent.
 
-Code that blocks cannot be cancelled.  When a lock or lease is lost, the next call that its thread
-makes in the block raises the block's error, such as `LeaseLost`, and so does a call that is under
+Code that blocks cannot be cancelled.  When a lock or lease is lost, the next call that is
+made in the block raises the block's error, such as `LeaseLost`, and so does a call that is under
 way.  Code that makes no calls can look at `lock.is_lost`.  `timeout` limits the time of calls.
 
 Only this client has `lock.acquire()` and `release()` (see `Lock`), `client.watch_callback` (see

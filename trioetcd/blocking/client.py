@@ -3,7 +3,7 @@
 Coroutine functions become functions, async context managers and iterators become plain ones.
 
 A `with` block is held open by a Trio task.  When that task is cancelled from inside, as when a
-lease is lost, the current or next call of the thread in the block raises the block's error.
+lease is lost, the current or next call in the block raises the block's error.
 """
 
 from __future__ import annotations
@@ -26,7 +26,6 @@ import trioetcd.client
 from trioetcd.blocking.handles import CallbackWatch, Lock, blocking_job, start_job
 from trioetcd.client import client as trio_client
 from trioetcd.client.bridge import limits, proxies
-from trioetcd.client.bridge.interrupts import Undisturbed
 from trioetcd.client.bridge.proxies import (
     HeldBlock,
     Mapped,
@@ -39,7 +38,7 @@ from trioetcd.client.bridge.thread import ENDED, Loop, Portal, current_call
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.background import JobFunction, JobRunner, ScheduledJob
 from trioetcd.client.recipes.cache import Cache, open_cache
-from trioetcd.client.recipes.lock import DEFAULT_TTL, asking_task
+from trioetcd.client.recipes.lock import DEFAULT_TTL, asking_task, enclosing_holders
 from trioetcd.client.recipes.settings import Settings, open_settings
 from trioetcd.client.transport.urls import User, addresses_and_user
 from trioetcd.client.values import Data, Value, to_bytes
@@ -186,14 +185,15 @@ class Block(limits.Limit):
         self._is_held = self._is_lost = False
         self._ended = trio.Event()
         self._caller: object  # the thread or greenlet that entered the block
+        self._holder: object  # identifies the block as the holder of a lock
+        self._enclosing: tuple[object, ...]  # the holders that cannot continue while it waits
 
     def __enter__(self) -> Any:
         """Raises what the manager raises."""
         self._held.reserve()
-        self._caller = limits.current_caller()
+        self._identify_caller()
         try:
-            with Undisturbed():
-                value = self._portal.run(partial(self._portal.loop.nursery.start, self._hold))
+            value = self._portal.run(partial(self._portal.loop.nursery.start, self._hold))
             limits.enter(self)
             return blocking(self._portal, value)
         except BaseException as error:
@@ -224,6 +224,17 @@ class Block(limits.Limit):
             raise self._held.failure
         return isinstance(error, Exception) and self._held.failure is None
 
+    def _identify_caller(self) -> None:
+        """Find the blocks whose locks the caller would wait for in vain.
+
+        A pool's thread may have entered a block for another request, and a new thread may have
+        inherited its context.  So both must match, except in an event loop, which a wait stops.
+        """
+        self._caller = limits.current_caller()
+        self._holder = self._caller if limits.is_in_event_loop() else object()
+        blocks = (one for one in limits.entered() if isinstance(one, Block))
+        self._enclosing = tuple(one._holder for one in blocks if one._caller is self._caller)
+
     def _check(self) -> None:
         """Raises the manager's error, such as LeaseLost, if it was cancelled from inside."""
         if self._is_lost:
@@ -248,12 +259,17 @@ class Block(limits.Limit):
     async def _hold(self, *, task_status: trio.TaskStatus[Any]) -> None:
         def entered(value: Any) -> None:
             self._is_held = True
+            if trio.current_effective_deadline() == -inf:
+                # A cancelled `nursery.start` waits for this task, which must not wait for the body.
+                self._lose()
+                abandon()
             task_status.started(value)
 
         def abandon() -> None:
             self._held.leave(GeneratorExit())
 
-        asking_task.set(self._caller)
+        asking_task.set(self._holder)
+        enclosing_holders.set(self._enclosing)
         self._portal.loop.open.add(abandon)
         try:
             await self._held.hold(entered, self._lose)
@@ -277,6 +293,10 @@ class BlockingStream(Iteration, Block):
         Block.__init__(self, portal, target)
         self._is_closed = False
         self._reader: trio.CancelScope | None = None  # of the Trio task that waits for an item
+
+    def start(self) -> None:
+        """Open the stream without a `with` block.  `close` ends it."""
+        self._portal.run(self._target.__aenter__)
 
     def close(self) -> None:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
@@ -526,7 +546,7 @@ class Opened(Proxy):
         if not callable(callback) or inspect.iscoroutinefunction(callback):
             raise TypeError("the first argument is a plain function: watch_callback(function, key)")
         watch = self.watch(key, **options)
-        self._portal.run(watch._target.__aenter__)
+        watch.start()
         return CallbackWatch(watch, callback, on_error)
 
     def __enter__(self) -> Self:

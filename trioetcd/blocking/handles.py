@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import inspect
+import sys
 from collections.abc import Callable
-from contextlib import AbstractContextManager, suppress
+from contextlib import AbstractContextManager
 from contextvars import Context
 from threading import Thread
-from types import TracebackType
+from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, NamedTuple, Self
 from weakref import WeakSet
 
-from trioetcd.client.bridge.limits import current_caller
+from trioetcd.client.bridge import limits
 from trioetcd.client.errors import NotAcquired, log
 from trioetcd.client.recipes.background import (
     JobFunction,
@@ -19,11 +20,12 @@ from trioetcd.client.recipes.background import (
     exit_as_error,
     with_run_argument,
 )
+from trioetcd.client.values import Value
 from trioetcd.client.watch import Batch
 from trioetcd.wire.support import portability
 
 if TYPE_CHECKING:
-    from trioetcd.blocking.interface import Hold, Run, Watch
+    from trioetcd.blocking.interface import Hold, Lease, Run, Watch
 
 STAYS_IN_PARENT = (
     "a watch with a callback stays with the parent process: call `watch_callback` after the fork"
@@ -32,7 +34,7 @@ NOT_ASYNC = "the blocking client cannot run an async function: use `def`, or tri
 
 
 class _Acquired(NamedTuple):
-    caller: object  # the thread or greenlet that acquired the lock
+    frame: FrameType  # of the function that acquired the lock
     block: AbstractContextManager[Hold]
     hold: Hold
 
@@ -41,14 +43,15 @@ class Lock:
     """The result of `client.lock` and `client.leadership`: use `with`, or `acquire` and `release`.
 
     It can be acquired again after a release, and threads may share it.  Between `acquire` and
-    `release` the thread behaves as in a `with` block: if the lock is lost, its calls raise
-    `LeaseLost`.
+    `release` the caller behaves as in a `with` block: if the lock is lost, its calls raise
+    `LeaseLost`.  The lock then also has the attributes of that block's `Hold`; at other times they
+    raise RuntimeError.
     """
 
     def __init__(self, block: Callable[[float], AbstractContextManager[Hold]], wait: float) -> None:
         self._block = block
         self._wait = wait
-        # More than one only if a thread has lost the lock to another and not released it yet.
+        # More than one only if a caller has lost the lock to another and not released it yet.
         self._acquired: list[_Acquired] = []
 
     def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> bool:
@@ -59,7 +62,7 @@ class Lock:
 
         Raises:
             NoAnswer: no server responded.
-            RuntimeError: this thread holds the lock already, and would wait for itself.
+            RuntimeError: the caller holds the lock already, and would wait for itself.
         """
         if timeout is None or timeout is True or timeout == -1:  # the last two as in `threading`
             timeout = self._wait
@@ -87,6 +90,30 @@ class Lock:
         """The `Hold` with the fencing `token`.  Raises RuntimeError if the lock is not acquired."""
         return self._current().hold
 
+    @property
+    def key(self) -> bytes:
+        """The key that exists while the lock is held."""
+        return self.hold.key
+
+    @property
+    def token(self) -> int:
+        """The fencing token, which increases from holder to holder."""
+        return self.hold.token
+
+    @property
+    def lease(self) -> Lease:
+        """The lease of `key`."""
+        return self.hold.lease
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
+        return self.hold.is_lost
+
+    def proclaim(self, value: Value) -> None:
+        """Change the value that others see.  Raises what `Hold.proclaim` raises."""
+        self.hold.proclaim(value)
+
     def __enter__(self) -> Hold:
         return self._enter(self._wait)
 
@@ -103,15 +130,29 @@ class Lock:
     def _enter(self, wait: float) -> Hold:
         block = self._block(wait)
         hold = block.__enter__()
-        self._acquired.append(_Acquired(current_caller(), block, hold))
+        self._acquired.append(_Acquired(_calling_frame(), block, hold))
         return hold
 
     def _current(self) -> _Acquired:
-        """The caller's own acquisition, or else the latest one."""
-        acquired, caller = tuple(self._acquired), current_caller()
+        """The caller's own acquisition, or else the latest one.
+
+        FastAPI resumes a dependency on any thread and in a new context.  Only the generator's frame
+        then keeps a request that has lost the lock from releasing it for its successor.
+        """
+        acquired = self._acquired[::-1]
         if not acquired:
             raise RuntimeError("the lock is not acquired")
-        return next((one for one in acquired if one.caller is caller), acquired[-1])
+        entered: tuple[object, ...] = limits.entered()
+        frame = _calling_frame()
+        return max(acquired, key=lambda one: (one.block in entered, one.frame is frame))
+
+
+def _calling_frame() -> FrameType:
+    """The frame of the function that has called into this module."""
+    frame = sys._getframe(1)
+    while frame.f_globals is globals() and frame.f_back is not None:
+        frame = frame.f_back
+    return frame
 
 
 class CallbackWatch:
@@ -204,16 +245,23 @@ def start_job(
 ) -> None:
     """Start the thread of a scheduled job.  The blocks of `next_run` log the job's exceptions."""
 
+    def run_once() -> None:
+        with next_run() as run:
+            try:
+                call(run)
+            except Exception:
+                raise
+            except BaseException as error:  # such as gevent's Timeout
+                raise RuntimeError("the job was interrupted") from error
+
     def run_all() -> None:
-        with suppress(JobStopped, RuntimeError):  # the latter: the client is closed
+        try:
             while True:
-                with next_run() as run:
-                    try:
-                        call(run)
-                    except Exception:
-                        raise
-                    except BaseException as error:  # such as gevent's Timeout
-                        raise RuntimeError("the job was interrupted") from error
+                run_once()
+        except (JobStopped, RuntimeError):  # the latter: the program has closed the client
+            pass
+        except Exception as error:  # the client's embedded member has stopped
+            log.error("a scheduled job has ended with its client: %r", error)
 
     _start_thread("trioetcd-schedule", run_all)
 

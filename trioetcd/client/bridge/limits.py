@@ -1,19 +1,23 @@
-"""Limits of a thread's calls: the blocks that the thread is in, and timeouts.
+"""Limits of blocking calls: the blocks that the caller is in, and timeouts.
 
 Code that blocks cannot be cancelled, but its calls can: when a block has lost its lease, the call
 under way is cancelled, and later ones in the block are refused.
+
+Limits belong to the caller's `contextvars` context.  Each thread and greenlet has its own context,
+and so has each request of a web framework that shares threads among its requests.
 """
 
 from __future__ import annotations
 
+import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import contextmanager
+from contextvars import Context, ContextVar, copy_context
 from math import inf, isnan
 from threading import current_thread
 from typing import Protocol
-from weakref import WeakKeyDictionary
 
 from trioetcd import gevent_support
 
@@ -44,28 +48,45 @@ def current_caller() -> object:
     return gevent_support.current_greenlet() if gevent_support.is_patched() else current_thread()
 
 
-# By caller, the outermost first.  Not a `threading.local`: one that was created before gevent's
-# patch is shared by all greenlets.
-_entered = WeakKeyDictionary[object, tuple[Limit, ...]]()
+def is_in_event_loop() -> bool:
+    """Whether the caller is asyncio's, so that a blocking call stops all tasks of its thread."""
+    if (asyncio := sys.modules.get("asyncio")) is None:
+        return False
+    try:
+        asyncio.get_running_loop()
+    except (RuntimeError, AttributeError):  # the latter: another thread is still importing it
+        return False
+    return True
+
+
+_entered = ContextVar[tuple[Limit, ...]]("entered", default=())  # the outermost first
 
 
 def enter(limit: Limit) -> None:
-    _entered[current_caller()] = (*entered(), limit)
+    _entered.set((*entered(), limit))
 
 
 def leave(limit: Limit) -> None:
-    """Any thread may leave it."""
+    """End the limit in all contexts.  Any thread may call it."""
     limit._has_ended = True
     entered()
 
 
 def entered() -> tuple[Limit, ...]:
-    """The limits of the current thread, without those that another thread has left."""
-    caller = current_caller()
-    limits = _entered.get(caller, ())
+    """The limits of the current context, without those that were left in another context."""
+    limits = _entered.get()
     if any(limit._has_ended for limit in limits):
-        limits = _entered[caller] = tuple(limit for limit in limits if not limit._has_ended)
+        limits = tuple(limit for limit in limits if not limit._has_ended)
+        _entered.set(limits)
     return limits
+
+
+def context_for_trio() -> Context:
+    """A copy of the context without its limits, which Trio's tasks would keep from being freed."""
+    context = copy_context()
+    if context.get(_entered):
+        context.run(_entered.set, ())
+    return context
 
 
 def check(limits: tuple[Limit, ...]) -> None:
@@ -105,7 +126,7 @@ class _Timeout(Limit):
 
 @contextmanager
 def timeout(seconds: float) -> Iterator[None]:
-    """`with`: limit the time of all calls that this thread makes in the block, of any client.
+    """`with`: limit the time of all calls that are made in the block, of any client.
 
     The call under way when the time is up, and each later one, raises TimeoutError.  A write that
     is cut short may have been applied.

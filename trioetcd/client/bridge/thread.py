@@ -7,7 +7,7 @@ import threading
 import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, suppress
-from contextvars import ContextVar, copy_context
+from contextvars import ContextVar
 from functools import partial
 from math import inf
 from queue import Empty, SimpleQueue
@@ -125,7 +125,7 @@ class Portal:
     def run(self, function: Callable[[], Awaitable[T]], *, is_limited: bool = True) -> T:
         """Run an async function in the loop, and wait for it.
 
-        Raises what the function raises, and the error of the thread's limits.
+        Raises what the function raises, and the error of the caller's limits.
 
         Raises:
             RuntimeError: the loop has ended, it is another process's, or the caller is Trio's code.
@@ -140,7 +140,7 @@ class Portal:
         try:
             limits.check(around)
             with Undisturbed() as undisturbed:
-                begin = copy_context().run
+                begin = limits.context_for_trio().run
                 self.loop.token.run_sync_soon(begin, call.begin, self.loop.nursery)
                 how = call.wait(undisturbed)
             if how is None:
