@@ -20,7 +20,7 @@ from trioetcd.testing import serve
 LEASED = ("Hold", "Job", "Lease", "Run")
 OF_BLOCKING_ALONE = {
     "Client": {"close", "watch_callback"},
-    **{name: {"close"} for name in ("Leaders", "Pages", "Watch")},
+    **{name: {"close", "start"} for name in ("Leaders", "Pages", "Watch")},
     **{name: {"is_lost"} for name in LEASED},
 }
 KINDS = genblocking.kinds_with_proxies()

@@ -522,6 +522,7 @@ class Client:
         Raises:
             NoAnswer: no server responded to the first campaign.
             EtcdError: the server rejected a request.
+            RuntimeError: the previous item of the loop was not entered with `with`.
         """
     def text(
         self, key: Data, default: str = "", *, revision: int = 0, serializable: bool = False
@@ -692,6 +693,8 @@ class Leaders:
     def __iter__(self) -> Self: ...
     def __next__(self) -> KeyValue: ...
     def aclose(self) -> None: ...
+    def start(self) -> None:
+        """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
@@ -804,6 +807,8 @@ class Pages:
     @property
     def total(self) -> int:
         """The number of keys on all pages; 0 until the first page is there."""
+    def start(self) -> None:
+        """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
@@ -1036,6 +1041,8 @@ class Watch:
         """
     def once(self) -> Batch:
         """Wait for the first item, also through outages of any length, and close the watch."""
+    def start(self) -> None:
+        """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
@@ -1063,6 +1070,8 @@ class WatchResponses:
         """
     def once(self) -> etcdserverpb.WatchResponse:
         """Wait for the first item, also through outages of any length, and close the watch."""
+    def start(self) -> None:
+        """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 

@@ -23,13 +23,15 @@ BLOCKS = {
 
 
 @pytest.fixture
-async def local(autojump_clock):
+async def local():
     async with open_node() as node, node.client() as client:
         yield client
 
 
 @pytest.mark.parametrize("loop", LOOPS)
-async def test_a_loop_without_the_inner_with_is_logged_and_refused(local, loop, caplog):
+async def test_a_loop_without_the_inner_with_is_logged_and_refused(
+    local, autojump_clock, loop, caplog
+):
     items = LOOPS[loop](local)
     await anext(items)
     await trio.sleep(ENTRY_SECONDS + 1)
@@ -38,7 +40,7 @@ async def test_a_loop_without_the_inner_with_is_logged_and_refused(local, loop, 
         await anext(items)
 
 
-async def test_a_follower_that_waits_for_its_term_is_not_reported(local, caplog):
+async def test_a_follower_that_waits_for_its_term_is_not_reported(local, autojump_clock, caplog):
     async with local.leadership("x"):
         with trio.move_on_after(ENTRY_SECONDS + 1):
             async with await anext(local.terms("x")):
@@ -47,13 +49,13 @@ async def test_a_follower_that_waits_for_its_term_is_not_reported(local, caplog)
 
 
 @pytest.mark.parametrize("block", BLOCKS)
-async def test_a_block_that_is_never_entered_is_logged(local, block, caplog):
+async def test_a_block_that_is_never_entered_is_logged(local, autojump_clock, block, caplog):
     BLOCKS[block](local)
     gc.collect(0)
     assert "'x' was never entered" in caplog.text
 
 
-async def test_a_lock_decorates_a_function(local):
+async def test_a_lock_decorates_a_function(local, autojump_clock):
     leader = local.lock("x")(local.leader)
     assert (await leader("x")).create_revision < (await leader("x")).create_revision
 
@@ -101,7 +103,7 @@ async def test_a_revoked_lock_does_not_blame_an_earlier_block(local, autojump_cl
         await work()
 
 
-async def test_arguments_that_cannot_mean_what_they_say_are_reported(local, caplog):
+async def test_arguments_that_cannot_mean_what_they_say_are_reported(local, autojump_clock, caplog):
     async with local.cache("config/") as cache, local.lock("x", wait=True):
         assert [cache.get("config/size"), cache.get("size"), cache.get("size")] == [None] * 3
     assert caplog.text.count("can never have the key 'size'") == 1
@@ -110,14 +112,14 @@ async def test_arguments_that_cannot_mean_what_they_say_are_reported(local, capl
         await local.priority_queue("jobs").put("a", 0.5)
 
 
-async def test_a_queue_that_takes_from_a_nested_queue_says_so(local, caplog):
+async def test_a_queue_that_takes_from_a_nested_queue_says_so(local, autojump_clock, caplog):
     for name, warnings in (("jobs", 0), ("jobs/mail", 1)):
         await local.queue(name).put("a")
         await local.queue("jobs").get()
         assert caplog.text.count("has taken an item of the queue") == warnings
 
 
-async def test_a_write_after_the_end_of_an_stm_is_refused(local):
+async def test_a_write_after_the_end_of_an_stm_is_refused(local, autojump_clock):
     async def leak(stm):
         return stm
 

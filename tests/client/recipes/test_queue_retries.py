@@ -20,7 +20,7 @@ both_kinds = pytest.mark.parametrize("kind", ["queue", "priority_queue"])
 
 
 @pytest.fixture
-async def local(autojump_clock):
+async def local():
     async with open_node() as node, node.client() as client:
         yield client
 
@@ -75,7 +75,9 @@ async def test_a_failing_item_becomes_a_dead_letter_and_can_be_requeued(client):
 
 @both_kinds
 @pytest.mark.parametrize("end", [fail, cancel, crash])
-async def test_the_delay_doubles_up_to_its_limit_and_nothing_is_dropped(local, kind, end):
+async def test_the_delay_doubles_up_to_its_limit_and_nothing_is_dropped(
+    local, autojump_clock, kind, end
+):
     queue = getattr(local, kind)("jobs", max_retry_delay=timedelta(seconds=5))
     await queue.put("bad")
     times = []
@@ -91,7 +93,7 @@ async def test_the_delay_doubles_up_to_its_limit_and_nothing_is_dropped(local, k
 
 
 @pytest.mark.parametrize(("end", "error"), [(cancel, "cancelled"), (crash, "crashed")])
-async def test_a_dead_letter_says_how_its_last_attempt_ended(local, end, error):
+async def test_a_dead_letter_says_how_its_last_attempt_ended(local, autojump_clock, end, error):
     queue = local.queue("jobs", max_attempts=1)
     await queue.put("bad")
     await end(queue)
@@ -101,7 +103,7 @@ async def test_a_dead_letter_says_how_its_last_attempt_ended(local, end, error):
     assert error in letter.error
 
 
-async def test_dead_letters_are_paged_and_discarded_and_keep_their_priority(local):
+async def test_dead_letters_are_paged_and_discarded_and_keep_their_priority(local, autojump_clock):
     queue = local.priority_queue("jobs", max_attempts=1)
     for value in "abc":
         await queue.put(value, 7)
@@ -115,7 +117,9 @@ async def test_dead_letters_are_paged_and_discarded_and_keep_their_priority(loca
 
 
 @both_kinds
-async def test_a_due_retry_follows_the_items_that_waited_when_it_failed(local, kind):
+async def test_a_due_retry_follows_the_items_that_waited_when_it_failed(
+    local, autojump_clock, kind
+):
     queue = getattr(local, kind)("jobs")
     await queue.put("bad")
     await queue.put("earlier")
@@ -125,7 +129,7 @@ async def test_a_due_retry_follows_the_items_that_waited_when_it_failed(local, k
     assert [await queue.get() for _ in range(3)] == [b"earlier", b"bad", b"later"]
 
 
-async def test_a_due_retry_is_found_behind_more_urgent_ones_that_are_not_due(local):
+async def test_a_due_retry_is_found_behind_more_urgent_ones_that_are_not_due(local, autojump_clock):
     queue = local.priority_queue("jobs")
     for priority in (1, 1, 2):
         await queue.put("delayed", priority)
@@ -138,7 +142,7 @@ async def test_a_due_retry_is_found_behind_more_urgent_ones_that_are_not_due(loc
     assert [await queue.get(wait=0) for _ in range(3)] == [b"first", b"due", b"last"]
 
 
-async def test_competing_workers_make_each_attempt_once(local):
+async def test_competing_workers_make_each_attempt_once(local, autojump_clock):
     queue, seen = local.queue("jobs", max_attempts=3), []
 
     async def worker(end):
@@ -156,7 +160,7 @@ async def test_competing_workers_make_each_attempt_once(local):
     assert await queue.dead_count() == await local.count("") == 4
 
 
-async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local):
+async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local, autojump_clock):
     queue = local.queue("jobs", retry_delay=0)
     await local.put("jobs/x", "old")
     await fail(queue)
@@ -165,7 +169,7 @@ async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local):
     assert [(job.text, job.attempt) for job in jobs] == [("old", 2), ("new", 1), ("old", 3)]
 
 
-async def test_a_new_item_does_not_inherit_the_attempts_of_a_deleted_one(local):
+async def test_a_new_item_does_not_inherit_the_attempts_of_a_deleted_one(local, autojump_clock):
     queue = local.queue("jobs", max_attempts=1)
     await local.put("jobs/x", "old")
     await crash(queue)
@@ -175,7 +179,7 @@ async def test_a_new_item_does_not_inherit_the_attempts_of_a_deleted_one(local):
     assert await local.count("") == 0
 
 
-async def test_a_claim_without_a_response_costs_no_attempt(local, monkeypatch):
+async def test_a_claim_without_a_response_costs_no_attempt(local, autojump_clock, monkeypatch):
     queue, send = local.queue("jobs", max_attempts=1), local.txn
     await queue.put("a")
 
@@ -190,7 +194,7 @@ async def test_a_claim_without_a_response_costs_no_attempt(local, monkeypatch):
     assert (await finish(queue, wait=0)).attempt == 1
 
 
-async def test_the_largest_item_that_fits_is_retried_and_blocks_no_other(local):
+async def test_the_largest_item_that_fits_is_retried_and_blocks_no_other(local, autojump_clock):
     queue, size = local.queue("jobs"), 3 << 19
     while not await queue.length():
         size -= 64
@@ -202,7 +206,7 @@ async def test_the_largest_item_that_fits_is_retried_and_blocks_no_other(local):
     assert (await finish(queue)).attempt == 2
 
 
-async def test_items_with_arbitrary_keys_are_taken_by_age(local, monkeypatch):
+async def test_items_with_arbitrary_keys_are_taken_by_age(local, autojump_clock, monkeypatch):
     monkeypatch.setattr(queue_search, "SORTED_KEYS", 4)
     queue = local.queue("jobs")
     for number in range(12):
@@ -223,7 +227,9 @@ async def test_items_with_arbitrary_keys_are_taken_by_age(local, monkeypatch):
         ("priority_queue", "00000/{:016d}"),
     ],
 )
-async def test_the_server_examines_few_keys_of_a_long_queue(local, monkeypatch, kind, pattern):
+async def test_the_server_examines_few_keys_of_a_long_queue(
+    local, autojump_clock, monkeypatch, kind, pattern
+):
     for batch in range(10):
         names = (pattern.format(100 * batch + number) for number in range(100))
         await local.txn(then=[op.put(f"jobs/{name}", "") for name in names])
@@ -242,6 +248,6 @@ async def test_the_server_examines_few_keys_of_a_long_queue(local, monkeypatch, 
     "given",
     [{"max_attempts": 0}, {"max_attempts": "3"}, {"retry_delay": -1}, {"max_retry_delay": None}],
 )
-async def test_a_wrong_policy_is_refused_at_once(local, given):
+async def test_a_wrong_policy_is_refused_at_once(local, autojump_clock, given):
     with pytest.raises(ValueError, match=next(iter(given))):
         local.queue("jobs", **given)
