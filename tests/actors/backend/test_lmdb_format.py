@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from trioetcd.actors.backend.buckets import KEY
+from trioetcd.actors.backend.checksums import checksum_of
 from trioetcd.actors.backend.errors import UnusableDatabase
 from trioetcd.actors.backend.lmdb_engine import FILE_NAME, LMDBEngine
 from trioetcd.actors.backend.lmdb_format import check_database
@@ -50,7 +51,8 @@ def refusal(data: bytes) -> str:
 
 def test_a_database_that_was_never_written_to_is_valid(tmp_path: Path):
     LMDBEngine(tmp_path).close()
-    check_database((tmp_path / FILE_NAME).read_bytes())
+    sums = check_database((tmp_path / FILE_NAME).read_bytes())
+    assert sums[KEY] == checksum_of([])
 
 
 @pytest.mark.parametrize("pages", [2, 3, 10, 200])

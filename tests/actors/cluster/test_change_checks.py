@@ -113,6 +113,10 @@ def test_a_removal_needs_a_quorum_of_the_remaining_voters(
 
 
 def test_a_learner_may_always_be_removed():
+    members = cluster(3, 3, learners=1)
+    with pytest.raises(UnhealthyCluster):
+        check_remove(members, 3, [], is_down=False)
+    check_remove(members, 101, [], is_down=False)
     check_remove(cluster(1, 1, learners=1), 101, [], is_down=True)
 
 

@@ -37,7 +37,11 @@ def configured(*arguments: str) -> ServerConfig:
     ],
 )
 def test_valid_combinations_are_accepted(arguments: list[str]):
-    configured(*arguments)
+    listen = configured(*arguments).listen
+    assert listen.client_tls.key_file == ("k.pem" if PAIR[1] in arguments else "")
+    assert listen.peer_tls.key_file == ("k.pem" if PEER_PAIR[1] in arguments else "")
+    assert listen.client_auto_tls == ("--auto-tls" in arguments)
+    assert listen.peer_auto_tls == ("--peer-auto-tls" in arguments)
 
 
 @pytest.mark.parametrize(

@@ -160,7 +160,8 @@ def test_errors_in_a_file_take_one_line(text: str, words: str):
 
 
 def test_a_file_need_not_set_advertised_urls():
-    build(read_file("listen-client-urls: http://127.0.0.1:2379", "etcd.yml"))
+    config = build(read_file("listen-client-urls: http://127.0.0.1:2379", "etcd.yml"))
+    assert list(config.node.client_urls) == ["http://localhost:2379"]
 
 
 @pytest.mark.parametrize(

@@ -126,8 +126,9 @@ def test_a_stray_word_is_rejected(arguments: list[str], word: str):
 
 @pytest.mark.parametrize("name", [flag.name for flag in ANCIENT])
 def test_flags_of_etcd_2_are_accepted_with_and_without_a_value(name: str):
-    read_command_line([f"--{name}"])
-    read_command_line([f"--{name}=7"])
+    for argument in (f"--{name}", f"--{name}=7"):
+        assert read_command_line([argument]).is_set(name)
+        assert read_command_line([argument, "--name=a"]).get("name") == "a"
 
 
 def test_no_name_belongs_to_two_flags():

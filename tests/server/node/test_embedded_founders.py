@@ -103,6 +103,7 @@ async def test_processes_join_while_users_are_on(autojump_clock):
             await client.auth.grant_role("root", "root")
             await client.auth.enable()
         await app.serve("b")
+        assert app.nodes["b"].parts.auth.enabled
 
 
 async def test_founders_found_nothing_while_members_call_one_of_them(autojump_clock):

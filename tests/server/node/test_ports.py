@@ -40,6 +40,7 @@ async def test_a_port_that_is_closed_at_once_leaves_the_member_running():
             pass
         async with node.client() as client:
             await client.put("a", "1")
+            assert (await client.get("a")).value == b"1"
 
 
 async def test_a_failed_port_ends_the_member_and_is_named(autojump_clock, monkeypatch):

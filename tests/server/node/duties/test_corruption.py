@@ -223,3 +223,4 @@ async def test_a_member_that_catches_up_while_it_is_checked_begins_to_serve(auto
         async with trio.open_nursery() as nursery:
             nursery.start_soon(follower.node.services.corruption.check_initially)
             await write_and_compact()
+        assert (await follower.caller.get(b"0")).kvs[0].version == 4
