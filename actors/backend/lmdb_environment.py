@@ -18,6 +18,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
@@ -35,6 +36,7 @@ from trioetcd.wire.support import durable_files, portability
 LIB_VERSION = 0  # LMDB 0.9; py-lmdb 3 also includes 1.0, and neither reads the other's files
 MAX_READERS = 64  # snapshots that are streamed at the same time, and the member's own reads
 LOCK_BYTES = 8192  # of the table of readers: enough for MAX_READERS
+SHARED_MEMORY = "/dev/shm"
 MIN_MAP_GROWTH_BYTES = 16 << 20  # of a map; a smaller step could not hold one commit
 NO_ADDRESS_SPACE = "no address space for its map: raise the limit (ulimit -v, LimitAS=)"
 
@@ -100,17 +102,18 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
         map_bytes = max(map_bytes // 2, least)
     try:
         allocate(path.with_name(path.name + "-lock"), LOCK_BYTES)
-        environment = lmdb.open(
-            str(path),
-            subdir=False,
-            map_size=map_bytes,
-            max_dbs=len(TREES),
-            max_readers=MAX_READERS,
-            max_spare_txns=2,
-            sync=fsync,
-            mode=0o600,
-            lib_version=LIB_VERSION,
-        )
+        with _name_for_lmdb(path) as name:
+            environment = lmdb.open(
+                str(name),
+                subdir=False,
+                map_size=map_bytes,
+                max_dbs=len(TREES),
+                max_readers=MAX_READERS,
+                max_spare_txns=2,
+                sync=fsync,
+                mode=0o600,
+                lib_version=LIB_VERSION,
+            )
         try:
             databases = {name: environment.open_db(name.encode()) for name in TREES}
             file = os.open(path, os.O_RDWR)
@@ -125,6 +128,26 @@ def open_environment(path: Path, map_bytes: int, sums: Sums | None, *, fsync: bo
     return OpenDatabase(environment, databases, file, map_bytes, page_bytes, Checksums(sums))
 
 
+@contextmanager
+def _name_for_lmdb(path: Path) -> Iterator[Path]:
+    """The name under which to open a database; LMDB puts its table of readers next to it.
+
+    A copy-on-write file system needs new space whenever that table changes, and answers with
+    SIGBUS if it has none.  There the name is a link in shared memory, if that is available.  No
+    other process needs the table, because the data directory is locked.
+    """
+    with ExitStack() as cleanup:
+        if portability.is_copy_on_write(path.parent):
+            from tempfile import TemporaryDirectory  # slow to import, and rarely needed
+
+            with suppress(OSError):
+                directory = Path(cleanup.enter_context(TemporaryDirectory(dir=SHARED_MEMORY)))
+                allocate(directory / "db-lock", LOCK_BYTES)
+                (directory / "db").symlink_to(path.absolute())
+                path = directory / "db"
+        yield path
+
+
 def allocate(path: Path, size: int) -> None:
     """Reserve disk space for the first `size` bytes of a file, and keep its contents.
 
@@ -132,7 +155,9 @@ def allocate(path: Path, size: int) -> None:
     """
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
-        durable_files.allocate(descriptor, size)
+        # On a full disk, XFS and btrfs refuse even to allocate what the file has already.
+        if portability.allocated_bytes(descriptor) < size:
+            durable_files.allocate(descriptor, size)
     finally:
         os.close(descriptor)
 

@@ -17,7 +17,8 @@ import struct
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import lru_cache
 from typing import BinaryIO, Protocol
 
 if sys.platform != "win32":
@@ -25,6 +26,7 @@ if sys.platform != "win32":
     import resource
 
 NAME = sys.platform
+EXT4_INTERNAL_BLOCKS = 4096  # at most; ext4 reports them as free, but not even root gets them
 HAS_FORK = sys.platform != "win32"
 HAS_EPOLL = sys.platform == "linux"
 SOCKETS_ARE_FILES = sys.platform != "win32"  # `os.read`, `os.write` and `os.dup` work on them
@@ -141,6 +143,15 @@ def allocate(descriptor: int, size: int) -> None:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
 
+def allocated_bytes(descriptor: int) -> int:
+    """The disk space that a file has; less than its size if it is sparse."""
+    status = os.fstat(descriptor)
+    if sys.platform == "win32":
+        return status.st_size
+    else:
+        return status.st_blocks * 512
+
+
 def sync_data(descriptor: int) -> None:
     """Like `sync_file`; Linux can leave out metadata that is not needed to read the file."""
     if sys.platform == "linux":
@@ -206,7 +217,47 @@ def disk_usage(path: StrPath) -> tuple[int, int]:
         return usage.free, usage.total
     else:
         status = os.statvfs(path)
-        return status.f_bavail * status.f_frsize, status.f_blocks * status.f_frsize
+        free, with_reserve = status.f_bavail, status.f_bfree - EXT4_INTERNAL_BLOCKS
+        if with_reserve > free and _owns_reserve(os.fspath(path), status.f_fsid, os.geteuid()):
+            free = with_reserve
+        return free * status.f_frsize, status.f_blocks * status.f_frsize
+
+
+@lru_cache(64)
+def _owns_reserve(path: str, file_system_id: int, user: int) -> bool:
+    """Whether the user may write to ext4's reserved blocks.  The id is part of the cache's key.
+
+    They belong to root or to the mount's `resuid`, but not to the root of a user namespace.
+    """
+    kind, options = _mount_of(path)
+    owners = [one.removeprefix("resuid=") for one in options if one.startswith("resuid=")]
+    if kind not in ("ext2", "ext3", "ext4") or str(user) not in (owners or ["0"]):
+        return False
+    try:
+        with open("/proc/self/uid_map", "rb") as ranges:
+            return ranges.read().split()[:2] == [b"0", b"0"]
+    except FileNotFoundError:  # a kernel without user namespaces
+        return True
+
+
+def is_copy_on_write(path: StrPath) -> bool:
+    """Whether overwriting a file needs free space in this file system; known only on Linux."""
+    return _mount_of(path)[0] in ("btrfs", "zfs", "bcachefs")
+
+
+def _mount_of(path: StrPath) -> tuple[str, list[str]]:
+    """The type and the options of a path's file system; empty if unknown.  See proc(5)."""
+    if sys.platform == "linux":
+        with suppress(OSError), ExitStack() as opened:
+            descriptor = os.open(path, os.O_PATH)
+            opened.callback(os.close, descriptor)
+            facts = opened.enter_context(open(f"/proc/self/fdinfo/{descriptor}", "rb")).read()
+            mount_id = facts.partition(b"mnt_id:")[2].split()[:1]
+            for line in opened.enter_context(open("/proc/self/mountinfo", "rb")):
+                if line.split()[:1] == mount_id:
+                    kind, *_, options = os.fsdecode(line.partition(b" - ")[2]).split()
+                    return kind, options.split(",")
+    return "", []
 
 
 def open_device_statistics(path: StrPath) -> int:

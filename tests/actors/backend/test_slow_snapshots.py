@@ -176,7 +176,7 @@ async def test_a_quick_snapshot_is_not_copied(tmp_path: Path, autojump_clock):
 
 class Disk:
     def __init__(self, free: int) -> None:
-        self.f_bavail, self.f_blocks, self.f_frsize = free, 1 << 40, 1
+        self.f_bavail, self.f_bfree, self.f_blocks, self.f_frsize = free, free, 1 << 40, 1
 
 
 async def test_without_disk_space_for_a_copy_a_snapshot_keeps_pages_until_half_of_it_is_used(
