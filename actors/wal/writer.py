@@ -1,6 +1,9 @@
 """Writes the log: appends records, begins new segments, and removes old ones.
 
 Every method that reaches the disk may block; `sync` takes longest.
+
+A segment is preallocated, so that the log can be written even if the disk fills up.  On a disk
+without space for that, it grows with its records until older segments have been removed.
 Source: etcd server/storage/wal/wal.go (Create, cut, ReleaseLockTo), file_pipeline.go.
 """
 
@@ -26,6 +29,8 @@ from trioetcd.actors.wal.segments import (
 from trioetcd.wire.support.invariant import InvariantBroken, invariant
 
 TORN_END = "torn-end"  # the file with what the last startup has cut off
+SPARE_BYTES = 32 << 20  # that preallocating a segment must leave free for the database
+MIN_SEGMENT_BYTES = 1 << 20  # are preallocated in any case
 
 
 class NotWritten(DiskFull):
@@ -60,6 +65,7 @@ class LogWriter:
         self._state = state
         self._last_index = 0  # of the entries written; a new segment is named after the next index
         self._segment_bytes = segment_bytes
+        self._allocated = segment_bytes  # the preallocated part of the last segment
         self._pending: list[bytes] = []
         self.written_bytes = 0
         self.is_cutting = False  # the next segment takes space, but is not in `segments` yet
@@ -125,8 +131,6 @@ class LogWriter:
         path = f"{directory}/{contents.segments[-1].name}"
         file = disk.append(path, contents.end)
         file.truncate(contents.end)
-        if contents.end < segment_bytes:
-            file.truncate(segment_bytes)
         writer = cls(
             disk,
             directory,
@@ -139,6 +143,9 @@ class LogWriter:
             segment_bytes,
         )
         writer._last_index = contents.last_index
+        writer._allocated = contents.end
+        if writer.unallocated_bytes:
+            writer._preallocate()
         return writer
 
     @classmethod
@@ -219,6 +226,8 @@ class LogWriter:
 
         Each write has a hard state, as a witness that the writes before it were synced.
         """
+        if self._allocated < self._segment_bytes and self._can_spare(self.unallocated_bytes):
+            self._preallocate()
         if self._pending and not self._has_new_state and self._state.term:
             self._pending.append(self._encoder.state(self._state, self._synced))
         self._has_new_state = False
@@ -230,6 +239,23 @@ class LogWriter:
         self._pending.clear()
         self._offset += len(data)
         self.written_bytes += len(data)
+
+    def _can_spare(self, size: int) -> bool:
+        try:
+            space = self._disk.space(self.directory)
+        except OSError:  # the allocation itself will tell
+            return True
+        return space is None or space.free >= size + SPARE_BYTES
+
+    def _preallocate(self) -> None:
+        """Allocate the rest of the segment, if that fits."""
+        size = max(self._segment_bytes, self._offset)
+        try:
+            self._file.truncate(size)
+        except DiskFull:  # release the part that did fit
+            self._file.truncate(max(self._allocated, self._offset))
+        else:
+            self._allocated = size
 
     def sync(self) -> None:
         """Make everything written durable."""
@@ -247,8 +273,13 @@ class LogWriter:
 
     @property
     def segment_left(self) -> int:
-        """The bytes that can be written before a new segment is needed."""
-        return max(self._segment_bytes - self._offset, 0)
+        """The bytes that can be written without any free disk space."""
+        return max(self._allocated - self._offset, 0)
+
+    @property
+    def unallocated_bytes(self) -> int:
+        """The disk space that the last segment will still take."""
+        return max(self._segment_bytes - max(self._allocated, self._offset), 0)
 
     def cut(self) -> None:
         """Begin a new segment; durable when this returns."""
@@ -309,8 +340,11 @@ class LogWriter:
         """Begin a new segment with the records that `fill` appends."""
         invariant(not self._pending, "a segment is cut between writes")
         scratch = f"{self.directory}/{segment.sequence % 2}.tmp"
+        size = self._segment_bytes
+        if not self._can_spare(size):
+            size = min(size, MIN_SEGMENT_BYTES)
         try:
-            full, self._file = self._file, self._disk.create(scratch, self._segment_bytes)
+            full, self._file = self._file, self._disk.create(scratch, size)
         except DiskFull as error:
             with suppress(FileNotFoundError):
                 self._disk.unlink(scratch)  # it may have taken all that was left
@@ -318,6 +352,7 @@ class LogWriter:
         # Closed only after the new one is open, so that `close` always has an open file.
         full.close()
         self._offset = self._synced = 0
+        self._allocated = size
         self._write_segment_header()
         fill()
         try:

@@ -165,6 +165,16 @@ groups:
           summary: "the {{ $labels.directory }} disk of {{ $labels.instance }} has room for {{ $value | humanize1024 }}B of writes"
           remedy: "free space on that disk or enlarge it; trioetcd ctl doctor"
 
+      - alert: EtcdNoSpaceToDefragment
+        expr: |
+          trioetcd_disk_free_bytes{job="etcd", directory="data"} - 2 ^ 23
+            < ignoring (directory) etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has no disk space for a defragmentation or a snapshot from the leader"
+          remedy: "free space on its disk or enlarge it, until a second copy of the database fits"
+
       - alert: EtcdDiskFillingUp
         expr: predict_linear(trioetcd_disk_room_bytes{job="etcd"}[1h], 4 * 3600) < 0
         for: 30m

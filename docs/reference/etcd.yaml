@@ -21,7 +21,7 @@
 #listen-client-http-urls: ''  # URLs to listen on for HTTP requests only.
 #quota-backend-bytes: 0  # Size at which the NOSPACE alarm is raised (0: 2 GiB).
 #auto-reclaim: false  # Compact and defragment before old revisions fill the quota.
-#reserve-defrag-space: true  # Keep disk space free for a copy of the database.
+#reserve-defrag-space: false  # Refuse writes that leave no space to defragment.
 #backend-batch-interval: 0  # Maximum time between backend commits (0: 1s).
 #backend-batch-limit: 0  # Maximum changes between backend commits (0: 10000).
 #max-txn-ops: 128  # Maximum number of operations in a transaction.

@@ -137,6 +137,7 @@ OUTAGES = [
     (up(1, 1, 0), 6, {"EtcdMemberDown": "warning"}),
     (HEALTHY, 70, {}),
 ]
+FREE_90_MB = series("trioetcd_disk_free_bytes", "90000000+0", 'directory="data"')
 ASIDE = series("trioetcd_disk_aside", "1+0")
 # The same, for a member that answers.
 FAULTS = [
@@ -171,6 +172,8 @@ FAULTS = [
     (disk(1e12, 1e9), 3, {"EtcdDiskNearlyFull": "critical"}),
     (disk(256e6, 20e6), 3, {"EtcdDiskNearlyFull": "critical"}),
     (disk(256e6, 80e6), 3, {}),
+    (database(1e8, 1e8) | FREE_90_MB, 16, {"EtcdNoSpaceToDefragment": "warning"}),
+    (database(1e8, 8e7) | FREE_90_MB, 16, {}),
     (disk(1e11, 2e10, -(10**8)), 40, {"EtcdDiskFillingUp": "warning"}),
     (database(7e8, 2e8), 61, {"EtcdDatabaseMostlyFree": "info"}),
     (series("etcd_server_proposals_failed_total", "0+1"), 30, {"EtcdFailedProposals": "warning"}),

@@ -336,3 +336,21 @@ def test_entries_that_replace_omitted_ones_keep_their_data(
     write(log, entry(2, 2, b"new"), state=HardState(2, 2, 2))
     contents = read_log(disk, DIRECTORY, SnapshotRecord(0, 0), 10)
     assert (contents.omitted, contents.entries[1:]) == (1, [entry(2, 2, b"new")])
+
+
+def test_a_segment_that_does_not_fit_grows_until_it_can_be_allocated(disk: SimulatedDisk):
+    mib = 1 << 20
+    log = new_log(disk, 8 * mib)
+    write(log, entry(1, 1, bytes(8 * mib)))
+    disk.room_bytes = 4 * mib
+    log.cut()
+    assert (disk.room_bytes, log.unallocated_bytes) == (3 * mib, 7 * mib)
+    write(log, entry(2, 1, bytes(2 * mib)))
+    disk.crash()
+    log = LogWriter.resume(disk, DIRECTORY, read(disk), 8 * mib)
+    write(log, entry(3))
+    assert log.segment_left == 0
+    disk.room_bytes = 100 * mib
+    write(log, entry(4))
+    assert (log.segment_left // mib, log.unallocated_bytes) == (5, 0)
+    assert [one.index for one in read(disk).entries] == [1, 2, 3, 4]

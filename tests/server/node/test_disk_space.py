@@ -80,7 +80,7 @@ async def fill(client, writers=16):
 
 async def test_fast_writers_are_stopped_in_time_and_reclaim_lets_them_continue(tmp_path):
     disk = SmallDisk(tmp_path, 256 * MIB)
-    async with opened(disk) as (node, terminal, client):
+    async with opened(disk, reserve_defrag_space=True) as (node, terminal, client):
         assert "nearly full" not in (await terminal.run("doctor")).out
         await fill(client)
         assert 60 < await client.count("") < 100
@@ -98,7 +98,7 @@ async def test_fast_writers_are_stopped_in_time_and_reclaim_lets_them_continue(t
         disk.others = await slack(node) - 30 * MIB
         assert "warning: the disk of default is nearly full" in (await terminal.run("doctor")).out
     disk.others += disk.space("").free - 25 * MIB  # too little for a copy
-    async with opened(disk) as (node, terminal, client):
+    async with opened(disk, reserve_defrag_space=True) as (node, terminal, client):
         await client.put("after a restart", "works")
         assert "no space for a copy" in (await terminal.run("reclaim")).out
 
@@ -106,7 +106,7 @@ async def test_fast_writers_are_stopped_in_time_and_reclaim_lets_them_continue(t
 @pytest.mark.parametrize("name", ["incoming.lmdb", "db.lmdb.damaged", "other"])
 async def test_a_second_database_may_use_the_space_of_the_copy(tmp_path, name):
     disk = SmallDisk(tmp_path, 256 * MIB)
-    async with opened(disk) as (node, _, client):
+    async with opened(disk, reserve_defrag_space=True) as (node, _, client):
         for number in range(8):
             await client.put(str(number), VALUE)
         disk.others = await slack(node) - 22 * MIB  # a little more than the margin
@@ -136,18 +136,20 @@ async def test_a_rebuild_without_room_stops_early_and_leaves_no_file(tmp_path):
         assert disk.least > 4 * MIB
 
 
-async def test_without_the_reserve_for_a_copy_the_database_may_fill_more_than_half(tmp_path):
+async def test_by_default_the_database_fills_the_disk_and_a_compaction_ends_the_refusal(tmp_path):
     disk = SmallDisk(tmp_path, 256 * MIB)
-    async with opened(disk, reserve_defrag_space=False) as (node, _, client):
+    async with opened(disk) as (node, _, client):
         await fill(client)
-        assert await client.count("") > 100
+        assert await client.count("") > 150
         await client.delete_prefix("0/")
         await client.compact(node.parts.store.revision, physical=True)
         await node.parts.backend.flush()
         with trio.fail_after(20):
             while node.parts.alarms.no_space:  # noqa: ASYNC110
                 await trio.sleep(0.01)
-        await client.put("into free pages", VALUE)
+        for number in range(40):
+            await client.put(f"into free pages/{number}", VALUE)
+        assert disk.least > 0
 
 
 @pytest.mark.parametrize("quota", [0, -1])
@@ -156,7 +158,7 @@ async def test_a_disk_that_another_program_fills_costs_no_history(tmp_path, quot
     async with opened(disk, quota_bytes=quota) as (node, terminal, client):
         for value in "12":
             await client.put("a", value)
-        disk.others = disk.space("").free - 10 * MIB
+        disk.others = disk.space("").free - 5 * MIB
         node.parts.quota.refresh()
         with pytest.raises(NoSpace):
             await client.put("b", "1")
@@ -176,7 +178,7 @@ async def test_a_disk_that_another_program_fills_costs_no_history(tmp_path, quot
 async def test_a_disk_that_cannot_be_measured_keeps_its_last_figures_and_is_reported(tmp_path):
     disk = SmallDisk(tmp_path, 400 * MIB)
     async with opened(disk) as (node, terminal, _):
-        disk.others = disk.space("").free - 10 * MIB
+        disk.others = disk.space("").free - 5 * MIB
         assert node.parts.disk_space.room() <= 0
         disk.is_broken = True
         assert node.parts.disk_space.room() <= 0
@@ -198,7 +200,7 @@ async def test_a_segment_that_is_being_created_is_not_needed_once_more(tmp_path)
 
         disk.create = create_and_measure
         await fill(client, writers=1)
-        assert exhausted == [False]
+        assert exhausted == [False, False]
         assert node.parts.monitor.steps_aside == 0
 
 

@@ -7,7 +7,7 @@ import trio
 
 from tests.server.peer.cluster import Cluster, Member, three_members
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.errors import EtcdError, NoSpace
+from trioetcd.errors import EtcdError, NoSpace, UnhealthyCluster
 from trioetcd.server.node.node import Node
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb as pb
@@ -115,7 +115,7 @@ async def test_the_alarm_ends_without_the_member_that_was_short(fate, autojump_c
 
 @pytest.mark.parametrize("asks_leader", [False, True])
 async def test_a_removed_leader_hands_over_to_a_member_with_room(asks_leader, autojump_clock):
-    async with three_members() as cluster:
+    async with three_members(strict_reconfig_check=False) as cluster:
         leader, *others = await with_limits(cluster)
         short, other = sorted(others, key=lambda one: node_of(one).member_id)
         await set_free([short], MIB)
@@ -182,3 +182,30 @@ async def test_a_learner_without_room_is_not_promoted(autojump_clock):
                 await client.cluster.promote(added.id)
             await set_free([learner], PLENTY)
             await client.cluster.promote(added.id)
+
+
+async def test_a_member_with_little_space_keeps_the_majority_writing(autojump_clock):
+    async with three_members() as cluster:
+        leader, other, tight = await with_limits(cluster)
+        for _ in range(8):
+            await put(leader, bytes(MIB))
+        await set_free([tight], 12 * MIB)  # too little for a copy or another segment
+        await other.kill()
+        await trio.sleep(SECONDS)
+        await put(tight)
+        assert node_of(tight).parts.monitor.steps_aside == 0
+
+
+@pytest.mark.parametrize("place", [0, 1], ids=["leader", "follower"])
+async def test_a_member_that_does_not_append_is_down_for_membership_changes(place, autojump_clock):
+    async with three_members() as cluster:
+        *others, short = await with_limits(cluster)
+        await set_free([short], MIB)
+        async with node_of(others[place]).client() as client:
+            with pytest.raises(UnhealthyCluster):
+                await client.cluster.add("http://d:2380")
+            with pytest.raises(UnhealthyCluster):
+                await client.cluster.remove(node_of(others[1 - place]).member_id)
+            await client.cluster.remove(node_of(short).member_id)
+            await client.cluster.add("http://d:2380")
+            await client.put("a", "1")

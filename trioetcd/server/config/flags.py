@@ -55,7 +55,7 @@ MEMBER = section(
     urls("listen-client-http-urls", "", "URLs to listen on for HTTP requests only."),
     integer("quota-backend-bytes", 0, "Size at which the NOSPACE alarm is raised (0: 2 GiB)."),
     switch("auto-reclaim", False, "Compact and defragment before old revisions fill the quota."),
-    switch("reserve-defrag-space", True, "Keep disk space free for a copy of the database."),
+    switch("reserve-defrag-space", False, "Refuse writes that leave no space to defragment."),
     ignored(
         "backend-bbolt-freelist-type",
         parse_text,

@@ -111,7 +111,7 @@ class NodeSettings:
     batch_rows: int = 10_000  # changes after which the backend commits earlier
     quota_bytes: int = 0  # 0: etcd's default; negative: none
     auto_reclaim: bool = False  # compact and defragment before old revisions fill the quota
-    reserve_defrag_space: bool = True  # keep disk space free for a copy of the database
+    reserve_defrag_space: bool = False  # refuse writes that leave no disk space to defragment
     retention: Retention = field(default_factory=Retention)  # of log entries and snapshots
 
     backup_to: str | Path | None = None  # a directory, or s3://BUCKET/PREFIX

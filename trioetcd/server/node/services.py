@@ -197,6 +197,7 @@ def _make_cluster(parts: Components) -> ClusterService:
         timeout=settings.request_timeout,
         strict=settings.strict_reconfig_check,
         max_learners=settings.max_learners,
+        not_appending=parts.disk_space.policy.members_behind,
         formats=parts.formats,
         require_fit=partial(require_fit_to_vote, parts.links, parts.peer_filter.standing),
     )

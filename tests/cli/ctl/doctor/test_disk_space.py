@@ -82,7 +82,8 @@ def test_old_revisions_are_left_alone_where_only_free_space_is_given_back():
         (110, 8, 100, 0.01, False),  # live keys
         (0, 62, 100, 0.9, False),  # another program has left no space for a defragmentation
         (88, 1, 0, 0.2, True),  # none is kept, but new rows go to the freed pages
-        (40, 49, 0, 0.6, False),
+        (0, 16, 0, 0.6, True),
+        (0, 49, 0, 0.4, False),
     ],
 )
 def test_a_short_disk_is_compacted_only_if_it_then_has_room(free, missing, copy, share, helps):
@@ -165,3 +166,9 @@ def test_nothing_is_advised_that_gives_the_disk_no_room(one: MemberFacts, useles
     share = 0.99 if useless == "reclaim" else 0.0
     [finding] = disk_space.nearly_full(replace(cluster(one), history_share=share))
     assert useless not in " ".join(finding.fix)
+
+
+@pytest.mark.parametrize(("free", "warns"), [(90, True), (110, False)])
+def test_missing_space_for_a_defragmentation_is_a_warning(free: int, warns: bool):
+    found = said_of(cluster(on_disk(holding(3, 100, 100, compacted=500), free)))
+    assert ("WARNING the disk of m3 has no space for a defragmentation" in found) == warns

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import product
 
 import pytest
@@ -16,34 +17,52 @@ from trioetcd.server.node.storage.disk_policy import (
     Usage,
     lack_of_room_to_join,
 )
+from trioetcd.server.node.storage.disk_space import FreePages
 
 MIB = 1 << 20
 ROOMY, SHORT = Report(Standing.ROOMY, 500 * MIB), Report(Standing.SHORT, 0)
 
 
 @pytest.mark.parametrize(
-    ("data", "wal", "copy", "left", "obsolete", "room"),
+    ("data", "wal", "copy", "left", "surplus", "room"),
     [
-        ((192, 256), None, 2, 64, 0, 87),  # a new member on a small disk
-        ((104, 256), None, 88, 40, 0, 0),  # only the copy and the margin are free
-        ((68, 256), None, 60, 60, 64, 28),  # just after a new segment, whose predecessor goes
-        ((36, 100), None, 2, 64, 0, 13),  # no second segment fits, and none is needed yet
-        ((36, 100), None, 2, 16, 0, 0),
-        ((100, 100_000), None, 2, 64, 0, -28),  # another program has filled a large disk
-        ((9000, 10_000), (36, 100), 500, 30, 0, 14),  # the log has a disk of its own
-        ((9000, 10_000), (100, 256), 500, 10, 64, 55),
-        ((600, 10_000), (9000, 10_000), 500, 64, 256, -14),
+        ((90, 100_000), None, 0, 64, 0, 74),  # a large disk needs no larger margin
+        ((51, 1024), None, 0, 0, 0, 35),  # the next segment takes the place of this one
+        ((114, 1024), None, 0, 1, -63, 35),  # and has yet to be allocated
+        ((40, 1024), None, 0, 64, 64, 88),  # just after a new segment, whose predecessor goes
+        ((36, 128), None, 0, 64, 0, 28),
+        ((10, 1024), None, 0, 64, 0, -6),
+        ((192, 256), None, 2, 64, 0, 87),  # with a reserved copy, each byte counts twice
+        ((104, 256), None, 88, 40, 0, 0),
+        ((9000, 10_000), (36, 100), 0, 30, 0, 62),  # the log has a disk of its own
+        ((9000, 10_000), (0, 100), 0, 4, 0, 0),
+        ((500, 10_000), (9000, 10_000), 500, 64, 256, -8),
     ],
 )
-def test_room_is_kept_for_a_margin_a_copy_and_a_segment(data, wal, copy, left, obsolete, room):
+def test_room_is_the_free_space_less_a_margin_and_any_copy(data, wal, copy, left, surplus, room):
     shared = Space(data[0] * MIB, data[1] * MIB, 1)
     own = Space(wal[0] * MIB, wal[1] * MIB, 2) if wal else shared
-    usage = Usage(shared, own, copy * MIB, 0, left * MIB, obsolete * MIB)
+    usage = Usage(shared, own, copy * MIB, 0, left * MIB, surplus * MIB)
     assert min(usage.room()) // MIB == room
 
 
+def test_free_pages_add_to_the_room_and_pending_writes_take_from_it():
+    usage = disk(10, unwritten=3)._replace(copy=0, free_pages=40 * MIB, tombstones=MIB)
+    assert min(usage.room()) == 30 * MIB
+
+
+def test_free_pages_stop_counting_if_the_file_grows_into_the_margin_despite_them():
+    usable = partial(FreePages().usable, margin=16)
+    assert usable(100, in_use=50, free=30) == 50
+    assert usable(114, in_use=64, free=16) == 50
+    assert usable(122, in_use=72, free=8) == 50
+    assert usable(123, in_use=73, free=7) == 0
+    assert usable(124, in_use=20, free=6) == 104, "after a compaction"
+    assert usable(124, in_use=90, free=0) == 34, "another program has taken the margin"
+
+
 def disk(free: float, *, database: int = 10, segment_left: int = 60, unwritten: int = 0) -> Usage:
-    """A disk of 400 MiB, whose margin is 25 MiB; figures in MiB."""
+    """A disk of 400 MiB, whose margin is 16 MiB; figures in MiB."""
     space = Space(int(free * MIB), 400 * MIB, 1)
     size = database * MIB
     return Usage(space, space, size, unwritten * MIB, segment_left * MIB, 0, size)
@@ -96,7 +115,7 @@ def test_a_member_does_not_step_aside_on_reports_from_before_its_shortage():
 
 def test_a_short_member_resumes_only_with_some_room_to_spare():
     member = Member()
-    aside = [member.step(disk(free), ROOMY, ROOMY).is_aside for free in (41, 38, 41, 44, 41)]
+    aside = [member.step(disk(free), ROOMY, ROOMY).is_aside for free in (32, 29, 32, 35, 32)]
     assert aside == [False, True, True, False, False]
 
 
@@ -108,18 +127,18 @@ def test_a_short_learner_always_steps_aside():
 
 def test_a_member_that_is_behind_helps_the_quorum_but_does_not_fill_its_disk():
     member = Member()
-    assert member.step(disk(30), ROOMY, ROOMY).is_aside
-    assert not member.step(disk(30), ROOMY, SHORT).is_aside, "it may have missed little"
+    assert member.step(disk(21), ROOMY, ROOMY).is_aside
+    assert not member.step(disk(21), ROOMY, SHORT).is_aside, "it may have missed little"
     member.written = 10 * MIB
     assert member.step(disk(20), ROOMY, SHORT).is_aside, "the others can delete without it"
     member.peers = member.peers._replace(connected={2})
     assert not member.step(disk(20), ROOMY).is_aside
-    assert member.step(disk(12), ROOMY).is_aside
+    assert member.step(disk(8), ROOMY).is_aside
 
 
 def test_a_full_disk_takes_deletions_until_the_segment_or_the_memory_is_used_up():
     assert not Member().step(disk(0), SHORT, SHORT).is_aside
-    assert Member().step(disk(0, segment_left=1), SHORT, SHORT).is_aside
+    assert Member().step(disk(0, segment_left=0), SHORT, SHORT).is_aside
     assert Member().step(disk(0, unwritten=100), SHORT, SHORT).is_aside
 
 
@@ -149,13 +168,13 @@ def test_a_follower_owns_the_alarm_only_under_a_leader_that_makes_no_reports():
 def test_a_member_is_short_while_the_snapshot_that_it_needs_does_not_fit():
     member = Member()
     member.policy.snapshot_announced(7, 200 * MIB, room=100 * MIB)
-    decision = member.step(disk(112.5), ROOMY, ROOMY)
+    decision = member.step(disk(108), ROOMY, ROOMY)
     assert (decision.is_aside, decision.snapshot_room) == (True, 100 * MIB)
-    assert member.step(disk(112.5), SHORT, SHORT).is_aside, "it cannot help the quorum either"
+    assert member.step(disk(108), SHORT, SHORT).is_aside, "it cannot help the quorum either"
     assert not member.step(disk(300), ROOMY, ROOMY).is_aside
 
 
-@pytest.mark.parametrize(("free", "database"), [(150, 150), (100, 80), (40, 100), (10, 10)])
+@pytest.mark.parametrize(("free", "database"), [(150, 150), (91, 80), (40, 100), (10, 10)])
 def test_the_snapshot_that_a_member_asks_for_gives_it_room(free: int, database: int):
     member = Member()
     asked = member.step(disk(free, database=database), ROOMY, ROOMY).snapshot_room // MIB

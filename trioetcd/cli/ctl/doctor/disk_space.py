@@ -28,7 +28,7 @@ from trioetcd.cli.ctl.doctor.findings import (
     name_of,
 )
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.server.node.storage.disk_policy import margin, reusable, second_database_room
+from trioetcd.server.node.storage.disk_policy import margin, second_database_room
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged, MemberDiskFull
 
 FRAGMENTED_BYTES, FRAGMENTED_SHARE = 100 << 20, 0.5
@@ -241,6 +241,20 @@ def nearly_full(facts: ClusterFacts) -> Iterator[Finding]:
         )
 
 
+def _no_space_to_defragment(facts: ClusterFacts) -> Iterator[Finding]:
+    for one, _ in answering_members(facts):
+        if not (has_room_for_copy(one) or is_aside(one)):
+            disk = disks_of(one)[0]
+            lack = used_of(one) - second_database_room(disk.space)
+            yield Finding.about(
+                Severity.WARNING,
+                ("the disk of ", name_of(one), " has no space for a defragmentation"),
+                f"a second copy of the database, which a snapshot from the leader also needs, "
+                f"takes {format_mib(lack)} more; {disk}",
+                (FULL_DISK,),
+            )
+
+
 def unmeasured(facts: ClusterFacts) -> Iterator[Finding]:
     for one in facts.members:
         if one.metrics is not None and one.metrics.number("trioetcd_disk_check_failed"):
@@ -286,6 +300,8 @@ def has_room_for_copy(one: MemberFacts) -> bool:
 
 
 def fragmented(facts: ClusterFacts) -> Iterator[Finding]:
+    """Defragmentations that would not fit, and those that would free much."""
+    yield from _no_space_to_defragment(facts)
     loose = [one for one, _ in answering_members(facts) if _is_mostly_free(one)]
     loose = list(filter(has_room_for_copy, loose))
     if loose:
@@ -341,8 +357,7 @@ def _frees(disk: DiskFacts, one: MemberFacts, history: float) -> bool:
     if used_of(one) - history <= second_database_room(space):  # the file can then shrink
         return history + free_pages > disk.missing
     keeps_copy = one.metrics is None or one.metrics.get("trioetcd_disk_copy_bytes") != 0
-    gained = reusable(space, int(history) + free_pages) - reusable(space, free_pages)
-    return not keeps_copy and gained > disk.missing
+    return not keeps_copy and history > disk.missing  # new rows go to the freed pages
 
 
 def _history_share(facts: ClusterFacts) -> float:

@@ -98,11 +98,13 @@ class ClusterService:
         timeout: float,
         strict: bool,
         max_learners: int,
+        not_appending: Callable[[], set[NodeID]],
         formats: Formats,
         require_fit: Callable[[Member], Awaitable[None]],
     ) -> None:
         """`strict`: refuse changes that would lose the quorum (`--strict-reconfig-check`).
 
+        `not_appending` returns the members that count as down in that check.
         `require_fit` raises EtcdError for a replica that must not become a voter.
         """
         self._require_fit = require_fit
@@ -120,6 +122,7 @@ class ClusterService:
         self._timeout = timeout
         self._strict = strict
         self._max_learners = max_learners
+        self._not_appending = not_appending
         self._formats = formats
         self._adding_replica = trio.Lock()
         self.promotions = 0
@@ -215,7 +218,8 @@ class ClusterService:
     def check_removal(self, member: NodeID) -> None:
         """Raise EtcdError if the others would have no quorum."""
         if self._strict:
-            connected = self._connected()
+            # The check subtracts the leaving member from the connected ones.
+            connected = self._connected() | (self._not_appending() & {member})
             is_down = (
                 self._raft.status.node_id != member and self._links.active_since(member) is None
             )
@@ -360,11 +364,11 @@ class ClusterService:
             raise
 
     def _connected(self) -> set[NodeID]:
-        """This member, and those to which its connection has been stable for a while."""
+        """This member and those with a stable connection to it, provided that they append."""
         since = {member: self._links.active_since(member) for member in self._membership.members}
         long_ago = trio.current_time() - HEALTH_INTERVAL
         reached = {member for member, at in since.items() if at is not None and at <= long_ago}
-        return reached | {self._raft.status.node_id}
+        return (reached | {self._raft.status.node_id}) - self._not_appending()
 
     async def _change(self, change: ConfChange) -> None:
         """Propose a change and wait until it is applied.  Raises EtcdError."""

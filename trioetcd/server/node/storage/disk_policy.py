@@ -2,19 +2,13 @@
 
 Pure: `disk_space.py` passes in the measurements, and `duties/monitor.py` carries out the decision.
 
-A member's *room* is what clients can write while its disks still hold what it takes to delete,
-compact and defragment:
-
-    a margin          for deletions, and for writes that are under way at other members
-    a second copy     of the pages that the database uses, which a defragmentation writes
-    the next segment  of the log, once the present one is nearly full
-
-The copy and the segment may share their space: the rest of the present segment lasts for the
-deletions and the defragmentation.  A member without room is *short*:
+A member's *room* is what clients can write before only a margin is left, which it needs to delete
+and compact.  Free pages in the database count as room, so a compaction ends a shortage.  With
+--reserve-defrag-space, a copy of the database has to fit, too.  A member without room is *short*:
 
     the other voters with room    a short member                       clients' writes
     are a majority                steps aside: it writes nothing       continue at the others
-    are no majority               writes deletions into its reserve    are refused, with NOSPACE
+    are no majority               writes deletions into its margin     are refused, with NOSPACE
 
 Stepping aside is safe whatever the members believe of each other: to raft it is a lost message.
 """
@@ -30,9 +24,10 @@ from trioetcd.actors.wal.disk import Space
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
 from trioetcd.wire.go import show_size
 
-MARGIN_PART, MAX_MARGIN_BYTES = 16, 128 << 20  # the margin is this part of a disk, up to the limit
-LOG_MARGIN_BYTES = 16 << 20  # of the last segment that fits
-LOG_FLOOR_BYTES = 4 << 20  # of that segment, below which nothing more is appended
+MARGIN_PART, MAX_MARGIN_BYTES = 16, 16 << 20  # the margin is this part of a disk, up to the limit
+LOG_MARGIN_BYTES = 4 << 20  # of the log's space, kept for deletions
+LOG_FLOOR_BYTES = 1 << 20  # of that space, below which nothing more is appended
+CATCH_UP_BYTES = 8 << 20  # of its margin, what a member that is behind spends to catch up
 SHORT_BYTES = 2 << 20  # a member with less room is short; no request is larger by default
 RESUME_BYTES = 4 << 20  # and stays short until it has this much
 TIGHT_BYTES = 128 << 20  # with less room, members exchange reports: a second or two of writes
@@ -45,14 +40,13 @@ class Usage(NamedTuple):
 
     data: Space
     wal: Space
-    copy: int  # that a defragmentation needs
-    unwritten: int  # changes that the database will get with its next commits
-    segment_left: int
-    obsolete: int  # segments that can be removed
+    copy: int  # kept free for a defragmentation
+    unwritten: int  # entries and applied changes that the database has yet to get
+    segment_left: int  # preallocated for the log
+    log_surplus: int  # obsolete segments, less what the last segment has yet to allocate
     size: int = 0  # of the database's file
-    free_pages: int = 0  # in that file
-    unapplied: int = 0  # entries in the log that the database has yet to get
-    spare: int = 0  # kept free next to the margin, in place of the copy
+    free_pages: int = 0  # in that file, if new rows can use them
+    tombstones: int = 0  # that deleting all keys would write
 
     @property
     def is_shared(self) -> bool:
@@ -60,27 +54,14 @@ class Usage(NamedTuple):
 
     @property
     def copy_slack(self) -> int:
-        """What is free on the database's disk next to a copy; negative if none fits."""
-        return self.data.free + self.obsolete * self.is_shared - self.copy - self.spare
-
-    def without_copy(self) -> Usage:
-        """No space is kept for a copy, so the next segment needs its own."""
-        return self._replace(copy=0, spare=SEGMENT_BYTES * self.is_shared)
+        """What is free for the database next to a copy and one segment; negative if none fits."""
+        return self.data.free + self.log_surplus * self.is_shared - self.copy
 
     def room(self) -> tuple[int, int]:
         """What may still be written by the disk of the database, and by that of the log."""
-        kept = margin(self.data) - reusable(self.data, self.free_pages)
-        data = self.data.free - kept
-        in_segment = self.segment_left - LOG_MARGIN_BYTES
-        if self.is_shared:  # the database grows with the log
-            wal = min(data, max(in_segment, data - self.unwritten - SEGMENT_BYTES))
-        elif (wal := self.wal.free - margin(self.wal)) + self.obsolete >= 0:
-            wal = in_segment + self.wal.free // SEGMENT_BYTES * SEGMENT_BYTES
-        if self.copy:  # each byte is written twice
-            data = min(data, (self.copy_slack - margin(self.data)) // 2)
-        elif self.spare:
-            data = min(data, self.copy_slack - kept)
-        return data - self.unwritten - self.unapplied, wal
+        data = self.copy_slack - margin(self.data) - self.tombstones
+        data = data // 2 if self.copy else data + self.free_pages  # the copy grows, too
+        return data - self.unwritten, self.wal.free + self.segment_left - LOG_MARGIN_BYTES
 
     def disks(self) -> list[tuple[str, Space, int]]:
         """Each file system with its room, named after the first directory that it holds."""
@@ -90,31 +71,18 @@ class Usage(NamedTuple):
         return [("data", self.data, data), ("wal", self.wal, wal)]
 
     @property
-    def needs_obsolete(self) -> bool:
-        """Whether the log's disk soon needs the space of obsolete segments."""
-        copy = self.copy + self.spare if self.is_shared else 0
-        return self.obsolete > 0 and self.wal.free - margin(self.wal) - copy < 2 * SEGMENT_BYTES
-
-    @property
     def is_exhausted(self) -> bool:
         """Whether not even deletions can be stored.
 
         A disk without a free byte is not exhausted at once: the segment is preallocated, and the
         database's changes wait in memory.
         """
-        waiting = self.unwritten + self.unapplied
-        has_segment = self.wal.free - waiting * self.is_shared > SEGMENT_BYTES
-        is_log_full = self.segment_left < LOG_FLOOR_BYTES and not has_segment
-        return is_log_full or waiting - self.data.free > MAX_WAITING_BYTES
+        is_log_full = self.wal.free + self.segment_left < LOG_FLOOR_BYTES
+        return is_log_full or self.unwritten - self.data.free - self.free_pages > MAX_WAITING_BYTES
 
 
 def margin(space: Space) -> int:
     return min(space.size // MARGIN_PART, MAX_MARGIN_BYTES)
-
-
-def reusable(data: Space, free_pages: int) -> int:
-    """What a database's free pages add to the room: little, as a long value may fit into none."""
-    return min(free_pages, margin(data) // 2)
 
 
 def second_database_room(data: Space) -> int:
@@ -137,11 +105,10 @@ def lack_of_room_to_join(
 ) -> int:
     """The bytes that a new member lacks to hold a database of `size` and have room; 0 if none."""
     segment = 0 if has_log else SEGMENT_BYTES
-    wal = wal._replace(free=wal.free - segment)
-    data = data._replace(free=data.free - size - segment * (data.device == wal.device))
-    usage = Usage(data, data if data.device == wal.device else wal, size, 0, SEGMENT_BYTES, 0)
-    usage = usage if keeps_copy else usage.without_copy()
-    return max(RESUME_BYTES - min(usage.room()), 0) * (2 if usage.copy else 1)
+    needed = size * (2 if keeps_copy else 1) + margin(data) + 2 * RESUME_BYTES
+    if data.device == wal.device:
+        return max(needed + segment - data.free, 0)
+    return max(needed - data.free, 0) + max(segment - wal.free, 0)
 
 
 class Standing(IntEnum):
@@ -180,28 +147,19 @@ class Decision(NamedTuple):
 class DiskPolicy:
     """The decisions of one member.  Its clock is `written`, the bytes appended to its log."""
 
-    def __init__(self, own: NodeID, *, keeps_copy: bool = True) -> None:
-        """Without `keeps_copy`, no space is kept for a defragmentation."""
+    def __init__(self, own: NodeID) -> None:
         self._own = own
-        self._keeps_copy = keeps_copy
-        # A member that starts on a disk without space for its reserve has nothing to protect.
-        self._has_reserve_fitted = False
         self._reports: dict[NodeID, tuple[Report, int]] = {}  # with `written` at their arrival
         self._has_asked = False
         self._aside_at: int | None = None  # `written` when it first stepped aside in this shortage
         self._awaited = 0, 0  # log index and size of a snapshot that did not fit
         self.report = Report()
 
-    def reserve(self, usage: Usage, *, has_second_database: bool = False) -> Usage:
-        """Return `usage` with the reserve that this member keeps.
-
-        A second database takes the space of the copy, and will give it back.
-        """
-        usage = usage if self._keeps_copy else usage.without_copy()
-        self._has_reserve_fitted |= usage.copy_slack >= 0
-        if has_second_database or not self._has_reserve_fitted:
-            return usage._replace(copy=0, spare=0)
-        return usage
+    def members_behind(self) -> set[NodeID]:
+        """The members, this one included, that cannot be relied on to append entries."""
+        reports = {peer: report for peer, (report, _) in self._reports.items()}
+        reports[self._own] = self.report
+        return {member for member, one in reports.items() if one.standing is Standing.BEHIND}
 
     def heard(self, peer: NodeID, report: Report | None, written: int) -> None:
         """Record another member's report; None if it runs a program that makes none."""
@@ -219,7 +177,7 @@ class DiskPolicy:
         self._awaited = (index, size) if size > room else (0, 0)
 
     def step(self, usage: Usage | None, peers: Peers, written: int, applied: int) -> Decision:
-        """Decide.  `usage` comes from `reserve`, and is None if the disks have no limit."""
+        """Decide.  `usage` is None if the disks have no limit."""
         awaited = self._awaited[1] if applied < self._awaited[0] else 0
         is_stuck = usage is not None and awaited > second_database_room(usage.data)
         own = self._own_report(usage, is_stuck)
@@ -274,13 +232,11 @@ class DiskPolicy:
             return True
         if sum(one.standing is Standing.ROOMY for one in others) >= quorum:
             return self._has_asked  # the others may have filled up in the same moment
-        if self._aside_at is None or written - self._aside_at <= _catch_up_bytes(usage.data):
+        if self._aside_at is None or written - self._aside_at <= CATCH_UP_BYTES:
             return False
         # It has missed more than it can make up.  It goes on only if nothing commits without it.
         is_needed = sum(one.standing is not Standing.BEHIND for one in others) < quorum
-        return (
-            not is_needed or second_database_room(usage.data) <= usage.unwritten + usage.unapplied
-        )
+        return not is_needed or second_database_room(usage.data) <= usage.unwritten
 
     def _owns_alarm(self, peers: Peers) -> bool:
         """The leader raises and clears the alarm, unless it runs a program that does not."""
@@ -288,11 +244,6 @@ class DiskPolicy:
             return self._has_asked or not peers.connected
         is_unaware = peers.leader in peers.connected and peers.leader not in self._reports
         return self._has_asked and is_unaware
-
-
-def _catch_up_bytes(data: Space) -> int:
-    """Of its reserve, what a member that is behind spends to catch up."""
-    return max(margin(data) // 4, RESUME_BYTES)
 
 
 def _curing_snapshot(usage: Usage, *, is_awaited: bool) -> int:

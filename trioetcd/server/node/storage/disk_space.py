@@ -23,6 +23,7 @@ from trioetcd.server.node.storage.disk_policy import (
     Report,
     Usage,
     lack_of_room,
+    margin,
     second_database_room,
 )
 from trioetcd.server.node.storage.recovery import Storage
@@ -30,6 +31,27 @@ from trioetcd.wire.support.log import Log
 
 MEASURED_BYTES = 1 << 20  # that a follower appends between two measurements
 FULL_BYTES = 1 << 20  # a write that has failed with less than this to spare has met a full disk
+TOMBSTONE_BYTES = 64  # a typical row that records a deletion
+# With the margin, this is what etcd spends on the spare segment that it preallocates.
+MAX_TOMBSTONES_BYTES = 48 << 20
+
+
+class FreePages:
+    """Estimates how much of a database's free pages new rows can use.
+
+    A long value needs adjacent pages, so the file may grow although it has free ones.  If that
+    takes half of the disk's margin, they stop counting until a compaction frees more.
+    """
+
+    def __init__(self) -> None:
+        self._in_use = self._max_size = UNLIMITED
+
+    def usable(self, size: int, in_use: int, free: int, margin: int) -> int:
+        """`size` and `in_use` describe the file, `free` and `margin` its disk."""
+        limit = size + max(free, 0) // 2
+        is_reset = free >= margin or in_use < self._in_use
+        self._in_use, self._max_size = in_use, limit if is_reset else min(limit, self._max_size)
+        return max(size - in_use, 0) if size <= self._max_size else 0
 
 
 class DiskSpace:
@@ -45,12 +67,15 @@ class DiskSpace:
         policy: DiskPolicy,
         log: Log,
         *,
+        keeps_copy: bool,
+        count_keys: Callable[[], int],
         peers: Callable[[], Peers],
         proposed_bytes: Callable[[], int],
         on_change: Callable[[], None],
     ) -> None:
         """`proposed_bytes` returns the size of the writes that wait for their results.
 
+        With `keeps_copy`, space is kept free for a defragmentation.
         `on_change` is called when there is something to do or to report; it must only notify.
         """
         self._disk = disk
@@ -60,6 +85,10 @@ class DiskSpace:
         self._snapshotter = snapshotter
         self._raft_log = raft_log
         self._log = log
+        self._keeps_copy = keeps_copy
+        self._has_copy_fitted = False
+        self._count_keys = count_keys
+        self._free_pages = FreePages()
         self._peers = peers
         self._proposed_bytes = proposed_bytes
         self._on_change = on_change
@@ -109,7 +138,7 @@ class DiskSpace:
     def fits_next_to_reserve(self, size: int) -> bool:
         """Whether the member would still have room for writes with `size` bytes less."""
         usage = self.usage()
-        return usage is None or size < usage.room()[0]
+        return usage is None or size < usage._replace(free_pages=0).room()[0]
 
     def _second_database_room(self) -> int:
         data = self._data_space()
@@ -135,25 +164,40 @@ class DiskSpace:
         return self._usage
 
     def _usage_of(self, spaces: tuple[Space, Space]) -> Usage:
-        rows, log = self._backend.backend, self._raft_log
+        rows, log, (data, wal) = self._backend.backend, self._raft_log, spaces
         size, in_use = rows.engine.size(), rows.engine.size_in_use()
         obsolete = len(self._wal.segments) - 1 if self._snapshotter.retention.max_wals else 0
-        stable = max(log.stable, log.offset)
-        measured = Usage(
+        unapplied = log.size_bytes(max(log.applied, log.offset), log.last_index)
+        unstable = log.size_bytes(max(log.stable, log.offset), log.last_index)
+        usage = Usage(
             *spaces,
-            copy=in_use,
-            unwritten=rows.pending_bytes,
-            segment_left=self._wal.segment_left - log.size_bytes(stable, log.last_index),
-            obsolete=obsolete * SEGMENT_BYTES,
+            copy=0,
+            unwritten=rows.pending_bytes + unapplied,
+            segment_left=self._wal.segment_left - unstable,
+            log_surplus=obsolete * SEGMENT_BYTES - self._wal.unallocated_bytes,
             size=size,
-            free_pages=max(size - in_use, 0),
-            unapplied=log.size_bytes(max(log.applied, log.offset), log.last_index),
+            tombstones=min(self._count_keys() * TOMBSTONE_BYTES, MAX_TOMBSTONES_BYTES),
         )
-        usage = self.policy.reserve(measured)
-        self._snapshotter.frees_log = usage.needs_obsolete
-        if usage.room()[0] < TIGHT_BYTES and self._has_second_database():
-            return self.policy.reserve(measured, has_second_database=True)
-        return usage
+        # Old segments make way for a defragmentation, whether or not its space is reserved.
+        left = wal.free - margin(wal) - in_use * usage.is_shared
+        self._snapshotter.frees_log = obsolete > 0 and left < 2 * SEGMENT_BYTES
+        if self._backend.is_stalled:  # no free page has helped, and no snapshot can free the log
+            usage = usage._replace(log_surplus=min(usage.log_surplus, 0))
+        else:
+            usable = self._free_pages.usable(size, in_use, usage.copy_slack, margin(data))
+            usage = usage._replace(free_pages=usable)
+        return self._with_copy(usage, in_use) if self._keeps_copy else usage
+
+    def _with_copy(self, usage: Usage, size: int) -> Usage:
+        """Reserve space for a defragmentation.
+
+        A member that has started without that space has nothing to protect.  A second database may
+        take the space, because it will give it back.
+        """
+        reserved = usage._replace(copy=size)
+        self._has_copy_fitted |= reserved.copy_slack >= 0
+        is_lent = reserved.room()[0] < TIGHT_BYTES and self._has_second_database()
+        return reserved if self._has_copy_fitted and not is_lent else usage
 
     def _measure(self) -> tuple[Space, Space] | None:
         """The space for the database and for the log.  After an error the last figures count."""
