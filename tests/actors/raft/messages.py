@@ -36,3 +36,26 @@ def give_log(cluster: Cluster, node: int, terms: str, *, commit: int = 0) -> Non
 
 def add(node: int) -> ConfChange:
     return ConfChange(ConfChangeType.ADD_NODE, node)
+
+
+def remove(node: int) -> ConfChange:
+    return ConfChange(ConfChangeType.REMOVE_NODE, node)
+
+
+def step(cluster: Cluster, message: Message) -> None:
+    """Hand a message to its receiver, bypassing the network."""
+    cluster.act(message.to, lambda raft: raft.step(message, cluster.now))
+
+
+def led_by_1(voters: int = 3, **settings) -> Cluster:
+    """Return a new cluster that has elected member 1."""
+    cluster = Cluster(voters, **settings)
+    cluster.elect(1)
+    return cluster
+
+
+def commit(cluster: Cluster, *datas: bytes) -> int:
+    """Propose entries at the leader, deliver all messages, and return the last entry's index."""
+    first = cluster.propose(cluster.leader, *datas)
+    cluster.settle()
+    return first + len(datas) - 1

@@ -7,7 +7,8 @@ from dataclasses import replace
 import pytest
 
 from tests.actors.raft.cluster import Cluster
-from trioetcd.actors.raft.types import HEALING, Message, MessageType, Role
+from tests.actors.raft.messages import add, step
+from trioetcd.actors.raft.types import HEALING, NO_NODE, Message, MessageType, Role
 
 
 @pytest.fixture
@@ -32,10 +33,6 @@ def healing(cluster: Cluster) -> Message:
     )
 
 
-def step(cluster: Cluster, message: Message) -> None:
-    cluster.act(message.to, lambda raft: raft.step(message, cluster.now))
-
-
 def test_an_abstainer_counts_for_no_commit_and_no_election(cluster):
     cluster.crash(2)
     index = cluster.propose(1, b"c")
@@ -50,7 +47,7 @@ def test_an_abstainer_does_not_campaign_even_if_told(cluster):
     assert cluster[3].role is Role.ABSTAINER
 
 
-@pytest.mark.parametrize("change", [{"index": 1}, {"context": 0}])
+@pytest.mark.parametrize("change", [{"index": 1}, {"context": 0}, {"snapshot": None}])
 def test_only_the_requested_snapshot_heals(cluster, change):
     step(cluster, replace(healing(cluster), **change))
     assert cluster[3].role is Role.ABSTAINER
@@ -76,3 +73,25 @@ def test_a_follower_abstains_if_the_leader_has_its_word_for_more_entries(cluster
     beyond = cluster[2].log.last_index + 1
     step(cluster, Message(MessageType.HEARTBEAT, 2, 1, cluster[1].term, commit=beyond))
     assert f"has acknowledged entry {beyond}" in cluster[2].abstainer.reason
+
+
+def test_healing_replaces_the_log_and_keeps_a_vote_that_is_remembered(cluster):
+    raft, message = cluster[3], healing(cluster)
+    raft.vote = 2
+    raft.step(message, cluster.now)
+    write = raft.ready().write
+    assert (write.snapshot, write.hard_state.vote) == (message.snapshot, 2)
+
+
+def test_a_snapshot_without_a_new_entry_does_not_heal(cluster):
+    message = healing(cluster)
+    step(cluster, replace(message, snapshot=cluster.members[3].machine.snapshot()))
+    assert cluster[3].role is Role.ABSTAINER
+
+
+def test_an_abstainer_knows_no_leader_and_refuses_requests(cluster):
+    assert cluster[3].leader == NO_NODE
+    assert cluster.refused(lambda: cluster.propose(3, b"c"))
+    assert cluster.refused(lambda: cluster.propose_conf_change(3, add(4)))
+    assert cluster.refused(lambda: cluster.read(3))
+    assert cluster.refused(lambda: cluster.transfer(3, 2))

@@ -289,3 +289,16 @@ def test_any_sequence_of_changes_agrees_with_the_model(seed: int):
         assert everything(log) == model.entries[log.offset :]
         stable = model.entries[: log.stable]
         assert stable == model.disk[: log.stable], "what is called stable is on the disk"
+
+
+def test_unwritten_entries_before_a_conflict_are_still_written():
+    log = log_of("1")
+    log.extend(entries("1 1", 2))
+    assert log.merge(2, 1, entries("2", 3))
+    assert log.begin_write(1) == entries("1 2", 2)
+
+
+def test_compacting_before_the_beginning_changes_nothing():
+    log = log_of("3 3 4", start=(7, 2))
+    log.compact(5)
+    assert (log.offset, everything(log)) == (7, entries("3 3 4", 8))

@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.actors.raft.cluster import Cluster
+from tests.actors.raft.messages import T, led_by_1
 from tests.actors.raft.simulation import Schedule
+from trioetcd.actors.raft.core.errors import NoLeader
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType
 from trioetcd.wire.replica_ids import replica_id
 
@@ -31,7 +33,30 @@ def is_answered(cluster: Cluster) -> bool:
 def test_the_leader_is_not_asked_while_the_followers_respond():
     cluster = warmed_up()
     cluster.partition([2, 3, REPLICA])
+    for _ in range(2):
+        assert is_answered(cluster)
+
+
+@pytest.mark.parametrize(("voters", "asked"), [(1, {1}), (2, {1}), (3, {1, 2, 3})])
+def test_the_first_request_goes_to_the_leader_and_to_followers_that_are_a_quorum(voters, asked):
+    cluster = led_by_1(voters, learners=[REPLICA])
+    cluster.read(REPLICA)
+    assert {message.to for message in cluster.network} == asked
+
+
+def test_the_leader_is_asked_next_if_a_follower_becomes_unreachable_between_reads():
+    cluster = warmed_up()
+    cluster.crash(3)
+    cluster.act(REPLICA, lambda raft: raft.report_unreachable(3))
     assert is_answered(cluster)
+
+
+def test_a_partitioned_replica_forgets_the_leader_and_refuses_reads():
+    cluster = warmed_up()
+    cluster.partition([1, 2, 3])
+    cluster.run(2 * T)
+    with pytest.raises(NoLeader):
+        cluster.read(REPLICA)
 
 
 def test_the_leader_is_asked_after_a_request_without_a_result():
