@@ -29,8 +29,9 @@ ALLOWED, DENIED = "allowed", PermissionDenied.text
 
 # -- Users and key ranges
 
-USERS = {"reader": READ, "writer": WRITE, "editor": READWRITE}  # their type of permission
-GRANTED = [(b"b", b""), (b"d", b"f"), (b"f", b"h"), (b"j", b"l"), (b"x", b"\0")]  # to each user
+# Each user has this type of permission for GRANTED only, and the other type, if any, for all keys.
+USERS = {"limited reads": READ, "limited writes": WRITE, "both limited": READWRITE}
+GRANTED = [(b"b", b""), (b"d", b"f"), (b"f", b"h"), (b"j", b"l"), (b"x", b"\0")]
 PUBLIC = b"p"  # every user may read and write this key
 LEASE = 7
 
@@ -150,7 +151,7 @@ SHAPES = {
         for position, wrap in POSITIONS.items()
     },
     **{
-        f"Txn with a comparison {position}": shape_of(READ, pb.Compare).within(wrap)
+        f"Txn with a comparison {position}": shape_of(READ, pb.Compare, version=0).within(wrap)
         for position, wrap in COMPARISONS.items()
     },
 }
@@ -171,7 +172,7 @@ LEASE_SHAPES = {
 
 
 @pytest.fixture
-async def callers(autojump_clock):
+async def callers():
     """Root and each of USERS, logged in to a new member."""
     settings = NodeSettings(bcrypt_cost=4, max_txn_ops=2 * SLICE_OPERATIONS)
     async with open_node(settings, password_worker=InlineWorker()) as node:
@@ -184,12 +185,14 @@ async def callers(autojump_clock):
             await grant(admin, name, READWRITE, PUBLIC)
             for key, range_end in GRANTED:
                 await grant(admin, name, kind, key, range_end)
+        await grant(admin, "limited reads", WRITE, b"\0", b"\0")
+        await grant(admin, "limited writes", READ, b"\0", b"\0")
         await done(admin, "AuthEnable")
         yield {name: await log_in(node, name, "secret") for name in ("root", *USERS)}
 
 
 @pytest.mark.parametrize("name", SHAPES)
-async def test_a_request_needs_a_permission_for_its_whole_range(callers, name: str):
+async def test_a_request_needs_a_permission_for_its_whole_range(callers, name: str, autojump_clock):
     shape = SHAPES[name]
     for kind, keys in RANGES.items():
         if keys.range_end and not shape.takes_ranges:
@@ -202,7 +205,7 @@ async def test_a_request_needs_a_permission_for_its_whole_range(callers, name: s
 
 
 @pytest.mark.parametrize("name", LEASE_SHAPES)
-async def test_a_lease_needs_a_permission_for_each_of_its_keys(callers, name: str):
+async def test_a_lease_needs_a_permission_for_each_of_its_keys(callers, name: str, autojump_clock):
     (needs, request), root = LEASE_SHAPES[name], callers["root"]
     for kind, keys in RANGES.items():
         if keys.range_end:
@@ -217,7 +220,8 @@ async def test_a_lease_needs_a_permission_for_each_of_its_keys(callers, name: st
 
 
 def expected(user: str, needs: int, keys: Keys) -> str:
-    return ALLOWED if keys.is_granted and USERS[user] in (needs, READWRITE) else DENIED
+    is_unlimited = {needs, USERS[user]} == {READ, WRITE}
+    return ALLOWED if keys.is_granted or is_unlimited else DENIED
 
 
 async def outcome(caller: Caller, name: str, request: Message) -> str:
