@@ -1,0 +1,102 @@
+"""The rules that make it safe to recover a log from the leader; ARCHITECTURE.md has the argument.
+
+Each rule is checked by itself here.  `tests/sim` has whole scenarios with damaged disks.
+"""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from trioetcd.server.node.node import Node
+from trioetcd.server.peer.protocol import ForeignReplica, Introduction
+from trioetcd.testing.nodes import open_cluster
+from trioetcd.wire.errors import EtcdError, NotLeader, Refused
+from trioetcd.wire.replica_ids import replica_id
+
+
+@pytest.fixture
+async def nodes():
+    """The leader, and two followers."""
+    async with open_cluster(3) as cluster:
+        leader = await cluster.wait_leader()
+        await trio.sleep(0.2)
+        yield leader, *(node for node in cluster if node is not leader)
+
+
+def introduction(sender: Node, to: Node, **changes: object) -> Introduction:
+    """Return what `sender` sends with a new stream, with some fields of its standing changed."""
+    standing = sender.parts.peer_filter.standing()._replace(**changes)
+    ids = sender.parts.cluster_id, sender.parts.core.id, to.parts.core.id
+    return Introduction(*ids, standing=standing.encode())
+
+
+async def test_all_members_refuse_the_earlier_process_of_a_healed_member(nodes, autojump_clock):
+    leader, follower, healed = nodes
+    others, committed = (leader, follower), leader.parts.core.log.committed
+    earlier = [await to.parts.peer_filter.admit(introduction(healed, to)) for to in others]
+    healed.parts.raft.abstain("its log is cut short")
+    await trio.sleep(1)
+    assert healed.parts.healer.healings == 1
+    assert healed.parts.core.log.offset > committed, "its snapshot includes a new entry, the fence"
+    for to, check_earlier in zip(others, earlier, strict=True):
+        check_present = await to.parts.peer_filter.admit(introduction(healed, to))
+        check_present()
+        with pytest.raises(Refused, match="another process was healed"):
+            check_earlier()
+
+
+async def test_a_member_abstains_if_its_log_is_older_than_its_last_healing(nodes, autojump_clock):
+    parts = nodes[1].parts
+    for ahead in (0, 1):
+        await parts.peer_filter.note_healed({parts.core.id: parts.core.log.committed + ahead})
+        await trio.sleep(0.5)
+        assert parts.healer.healings == ahead
+
+
+async def test_only_the_leader_heals_and_only_the_process_at_the_peer_url(nodes, autojump_clock):
+    leader, follower, healthy = nodes
+    for token in (0, 7):
+        request = b"%x %x" % (healthy.parts.core.id, token)
+        with pytest.raises(NotLeader):
+            await follower.parts.healer.heal(request)
+        with pytest.raises(Refused, match="another process runs under this member's name"):
+            await leader.parts.healer.heal(request)
+    assert leader.parts.peer_filter.standing().healed_at == {}
+
+
+async def test_streams_of_members_with_an_incomplete_or_foreign_log_are_refused(nodes, autojump_clock):
+    leader, caller, _ = nodes
+    peer_filter = leader.parts.peer_filter
+    origin = peer_filter.standing().origin
+
+    check = await peer_filter.admit(introduction(caller, leader, token=7))
+    with pytest.raises(Refused, match="abstains"):
+        check()
+
+    empty = origin._replace(first=0, is_settled=False)
+    with pytest.raises(Refused, match="has no data of this cluster"):
+        await peer_filter.admit(introduction(caller, leader, origin=empty))
+
+    foreign = origin._replace(first=origin.first ^ 4)
+    with pytest.raises(Refused, match="different histories"):
+        await peer_filter.require_same_history(introduction(caller, leader, origin=foreign))
+
+
+async def test_a_voter_refuses_a_replica_whose_entries_it_lacks(nodes, autojump_clock):
+    voter = nodes[0]
+    own = voter.parts.peer_filter.standing()
+    index, digest = own.last_request
+
+    async def call_as_replica(**changes: object) -> None:
+        caller = introduction(voter, voter, is_replica=True, **changes)
+        await voter.parts.peer_filter.require_same_history(caller._replace(sender=replica_id(1)))
+
+    await call_as_replica()
+    for changes in (
+        {"commit": own.commit + 1},
+        {"last_request": (index, digest ^ 4)},
+        {"origin": own.origin._replace(first=own.origin.first ^ 4)},
+    ):
+        with pytest.raises(ForeignReplica):
+            await call_as_replica(**changes)
