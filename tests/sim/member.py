@@ -40,6 +40,8 @@ class FaultyMember(Member):
         self._lmdb: MountedLMDB | None = None
         self.next_boot_loses_power_after: int | None = None  # operations on the disk
         self.may_exit_on_disk_errors = False  # if it names the error
+        self.may_exit_as_removed = False
+        self.sync_seconds = 0.0
         self.power_losses = 0
         self._errors_at_boot = 0
         self._nodes: list[Node] = []  # of all boots that have served
@@ -54,10 +56,6 @@ class FaultyMember(Member):
     @property
     def is_paused(self) -> bool:
         return self._process.is_paused
-
-    @property
-    def sync_seconds(self) -> float:
-        return self._mount.sync_seconds
 
     @property
     def recoveries(self) -> int:
@@ -81,6 +79,8 @@ class FaultyMember(Member):
         super().lose_power()
 
     def is_explained(self, error: Exception) -> bool:
+        if self.may_exit_as_removed and "permanently removed" in describe(error):
+            return True
         may_exit = self.may_exit_on_disk_errors and self.disk.errors > self._errors_at_boot
         names_cause = any(words in describe(error).lower() for words in DISK_ERRORS)
         return (may_exit and names_cause) or super().is_explained(error)
@@ -103,6 +103,7 @@ class FaultyMember(Member):
         return MirroredDisk(self._rng, self._directory)
 
     def open_engine(self, mount: Mount, directory: Path) -> Engine:
+        mount.sync_seconds = self.sync_seconds
         if self.next_boot_loses_power_after is not None:
             mount.operations_left = self.next_boot_loses_power_after
             self.next_boot_loses_power_after = None
@@ -146,7 +147,8 @@ class FaultyMember(Member):
             self._mount.hangs_until = trio.current_time() + seconds
 
     def slow_disk(self, sync_seconds: float) -> None:
-        """Let each sync take so long until the next boot."""
+        """Let each sync take so long."""
+        self.sync_seconds = sync_seconds
         if self._mount is not None:
             self._note(f"has a disk that takes {sync_seconds:.3f} s")
             self._mount.sync_seconds = sync_seconds
@@ -155,7 +157,7 @@ class FaultyMember(Member):
         """Take back faults that have not struck; wait for the end of one that has, or of a stop."""
         if self._mount is not None:
             self._mount.operations_left = None
-            self._mount.sync_seconds = 0.0
+            self._mount.sync_seconds = self.sync_seconds = 0.0
             await trio.sleep_until(self._mount.hangs_until)
         await self._process.resumed()
         if self.may_fail or self._leave.is_set() or self._scope.cancel_called:

@@ -8,6 +8,8 @@ Faults of a member's first startup are left out:
 - late member: faults begin when all members have served, and a member that is being added is never
   part of the majority that has to serve;
 - second cluster: only one member at a time loses its volume;
+- outdated answer: an empty founder takes its old id from a member that has not yet applied its
+  removal, and may exit before its next startup joins;
 - restored or copied directories, and `--force-new-cluster`.
 """
 

@@ -71,7 +71,9 @@ class MemberReplacer:
             await member.ended()
         if member.settings.founders:  # it joins and is promoted by itself
             member.replace_disk(member.settings)
+            member.may_exit_as_removed = True  # see "outdated answer" in scenario.py
             await self._until_serving(member)
+            member.may_exit_as_removed = False
             serves()
             return
         self._trace.note("operator", f"adds {member.name} again")
