@@ -18,8 +18,9 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 import trio
-import trio.testing
 
+from tests.sim.clock import SimulatedClock
+from tests.sim.cluster import rare_collections
 from trioetcd import EtcdError, NoAnswer, NodeSettings, NodeStopped, StartError, op, open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.node import seams
@@ -220,10 +221,12 @@ class World:
 
 
 def run(seed: int, trace=None) -> World:
+    clock = SimulatedClock()
+
     async def main():
         async with background_tasks() as nursery:
             world = World(seed, nursery, Trace(trace))
-            await nursery.start(world.network.run)
+            clock.network = world.network
             await world.disturb()
             await world.settle()
             world.check()
@@ -234,8 +237,9 @@ def run(seed: int, trace=None) -> World:
         patch.object(seams, "time", wall_clock),
         patch.object(seams.CPULoad, "is_busy", lambda _: False),
         repeatable(seed),
+        rare_collections(),
     ):
-        return trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+        return trio.run(main, clock=clock)
 
 
 if __name__ == "__main__":
