@@ -469,9 +469,9 @@ def test_entries_from_disk_do_not_wait_for_a_slow_replica(far_has_data: bool):
         with trio.fail_after(60):  # its 6 MB take 48 s
             assert await outcome(far) == ""
 
-    # A MiB must cross the link within a request timeout, or the leader sends it again.
+    # Entries that take longer than a request timeout to arrive would be sent twice.
     retention = replace(SHORT_LOG, max_wals=0)
-    run_scenario(play, members=1, data_dir=Path("data"), retention=retention, election_timeout=3)
+    run_scenario(play, members=1, data_dir=Path("data"), retention=retention, election_timeout=15)
 
 
 @pytest.mark.slow
