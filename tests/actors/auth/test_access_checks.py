@@ -9,6 +9,7 @@ from tests.actors.auth.world import Rows
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.permissions import KeyRanges
 from trioetcd.actors.lease.table import LeaseTable
+from trioetcd.actors.mvcc.flat_txn import decode_txn
 from trioetcd.wire.errors import AuthOldRevision, PermissionDenied
 from trioetcd.wire.pb import authpb, etcdserverpb
 
@@ -56,6 +57,17 @@ def test_a_lease_with_many_keys_is_checked_a_few_times_per_transaction(leases, m
         checks.lease_write(who, 7)
     with pytest.raises(PermissionDenied):
         checks.lease_write(now(store, "ann"), 7)
+
+
+def test_both_forms_of_a_transaction_can_skip_the_check_of_leases(leases):
+    """etcd 3.5 does not check them, and all members must reach the same result."""
+    store = enabled()
+    checks, alice = AccessChecks(store, leases), now(store, "alice")
+    txn = etcdserverpb.TxnRequest(success=[{"request_put": {"key": b"b", "lease": 7}}])
+    for check, form in ((checks.txn, txn), (checks.flat_txn, decode_txn(txn.SerializeToString()))):
+        check(alice, form, leases=False)
+        with pytest.raises(PermissionDenied):
+            check(alice, form)
 
 
 def test_keys_in_several_permissions_are_checked_one_by_one():

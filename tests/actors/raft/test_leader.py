@@ -63,6 +63,25 @@ def test_a_suspended_leader_gets_one_more_round_of_heartbeats_to_reach_a_quorum(
         assert bool(sent(cluster, MessageType.HEARTBEAT)) == (role is Role.LEADER)
 
 
+def test_the_only_voter_keeps_leading_while_its_disk_is_stuck():
+    cluster = led_by_1(1, learners=[2])
+    cluster.auto = False
+    cluster.propose(1, b"a")
+    cluster.run(3 * T)
+    assert cluster.leader == 1
+
+
+def test_a_removed_leader_stays_until_the_others_know_of_its_removal():
+    cluster = led_by_1(2)
+    index = cluster.propose_conf_change(1, remove(1))
+    assert not cluster[1].accepts_proposals
+    for _ in as_long_as(lambda: cluster[1].log.applied < index):
+        cluster.deliver_all()
+    cluster.partition()
+    cluster.run(3 * T)
+    assert cluster.leader == 1
+
+
 def test_a_transfer_suspends_changes_of_the_membership():
     cluster = led_by_1()
     assert cluster[1].accepts_proposals
@@ -108,6 +127,15 @@ def test_a_joint_configuration_commits_nothing_without_a_quorum_of_the_old_voter
     cluster.crash(2)
     index = commit(cluster, b"a")
     assert cluster[3].log.last_index == index > cluster[1].log.committed
+
+
+def test_the_end_of_a_joint_configuration_is_appended_once():
+    cluster = led_by_1(spares=[4])
+    changes = (ConfChangeSingle(ConfChangeType.ADD_NODE, 4),)
+    cluster.propose_conf_change(1, ConfChangeV2(changes, ConfChangeTransition.JOINT_IMPLICIT))
+    index = commit(cluster, b"applied while the configuration is joint")
+    assert cluster[1].log.last_index == index + 1
+    assert not cluster[1].configuration.joint
 
 
 def test_a_removal_is_refused_if_the_members_that_it_relies_on_have_left():

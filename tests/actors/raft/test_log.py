@@ -302,3 +302,9 @@ def test_compacting_before_the_beginning_changes_nothing():
     log = log_of("3 3 4", start=(7, 2))
     log.compact(5)
     assert (log.offset, everything(log)) == (7, entries("3 3 4", 8))
+
+
+def test_entries_within_a_snapshot_do_not_count_as_unapplied():
+    log = log_of("1")
+    log.restore(SnapshotMetadata(7, 2))
+    assert log.unapplied_bytes == 0

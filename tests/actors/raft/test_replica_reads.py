@@ -131,6 +131,14 @@ def test_late_responses_to_an_earlier_request_do_not_answer_a_read(restarts: boo
     assert cluster.members[REPLICA].answered[token] == index
 
 
+def test_a_promoted_replica_confirms_the_leaders_reads():
+    cluster = led_by_1(1, learners=[REPLICA])
+    cluster.propose_conf_change(1, ConfChange(ConfChangeType.ADD_NODE, REPLICA))
+    token = cluster.read(1)
+    cluster.settle()
+    assert token in cluster.members[1].answered
+
+
 def test_former_voters_give_no_read_index():
     cluster = warmed_up()
     cluster.cut = {(1, REPLICA)}

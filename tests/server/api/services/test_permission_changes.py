@@ -13,13 +13,14 @@ from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import Identity
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
-from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.config.node_settings import JWTSettings, NodeSettings
 from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import AuthOldRevision, PermissionDenied, UserEmpty
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import quotapb
 
+SIGNED_TOKENS = NodeSettings(bcrypt_cost=4, tokens=JWTSettings("HS256", private_key=b"k" * 32))
 LIST_KEYS = "LeaseTimeToLive", pb.LeaseTimeToLiveRequest(ID=LEASE, keys=True)
 RENEW = "LeaseKeepAlive", pb.LeaseKeepAliveRequest(ID=LEASE)
 
@@ -43,6 +44,26 @@ async def test_granting_and_revoking_the_root_role_take_effect_at_once(node: Nod
     assert (await bob.get(b"a")).count == 1
     await done(root, "UserRevokeRole", name="bob", role="root")
     assert await bob.get(b"a") == await auth(bob, "UserList") == DENIED
+
+
+async def test_a_signed_token_from_before_a_new_password_opens_no_snapshot():
+    async with open_node(SIGNED_TOKENS, password_worker=InlineWorker()) as node:
+        await enable(Caller(node))
+        root, snapshot = await log_in(node, "root"), "/etcdserverpb.Maintenance/Snapshot"
+        assert (await root.stream(snapshot, pb.SnapshotRequest())).sent
+        await done(root, "UserChangePassword", name="root", password="another")
+        with pytest.raises(AuthOldRevision):
+            await root.stream(snapshot, pb.SnapshotRequest())
+
+
+async def test_a_signed_token_of_a_deleted_user_grants_no_lease(autojump_clock):
+    async with open_node(SIGNED_TOKENS, password_worker=InlineWorker()) as node:
+        await enable(Caller(node))
+        root, bob = await log_in(node, "root"), await log_in(node, "bob")
+        await done(root, "UserDelete", name="bob")
+        assert (
+            await outcome(bob, "LeaseGrant", pb.LeaseGrantRequest(TTL=60)) == AuthOldRevision.text
+        )
 
 
 async def test_puts_that_arrive_together_are_checked_for_their_user(node: Node, autojump_clock):
