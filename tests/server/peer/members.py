@@ -25,8 +25,14 @@ from trioetcd.actors.raft.types import (
     SnapshotMetadata,
 )
 from trioetcd.actors.snapshot.files import SnapshotBroken
-from trioetcd.server.node.ports import PEER_KEEP_ALIVE, PEER_LIMITS, Answers, make_port
-from trioetcd.server.peer.link import LinkSettings
+from trioetcd.server.node.ports import (
+    PEER_KEEP_ALIVE,
+    PEER_LIMITS,
+    Answers,
+    make_port,
+    tunnel_ports,
+)
+from trioetcd.server.peer.link_settings import LinkSettings
 from trioetcd.server.peer.links import Links, run_links
 from trioetcd.server.peer.server import PeerService
 from trioetcd.wire.grpc.server.service import Registry
@@ -144,6 +150,9 @@ class OpenFilter:
     async def require_same_history(self, caller: object) -> None:
         pass
 
+    def require_current_process(self, caller: object) -> None:
+        pass
+
     async def admit(self, caller: object) -> Callable[[], None]:
         return lambda: None
 
@@ -183,7 +192,7 @@ class Member:
         self.links = Links(
             LinkSettings(
                 own=own,
-                own_urls=(f"http://m{own}:2380",),
+                own_urls=(f"{'https' if server_tls else 'http'}://m{own}:2380",),
                 cluster_id=cluster_id,
                 network=network,
                 rng=self.rng,
@@ -251,7 +260,11 @@ class Member:
         port = make_port(doors, answers, self._server_tls, self.log)
         with trio.CancelScope() as self._closing:
             async with trio.open_nursery() as nursery:
-                await nursery.start(port.run)
+                for one in (
+                    port,
+                    *await tunnel_ports([port], self.links.tunnel_listeners, answers, self.log),
+                ):
+                    await nursery.start(one.run)
                 task_status.started(address_of(listeners[0], address))
 
     async def reached(self, peer: NodeID) -> None:

@@ -18,8 +18,9 @@ from tests.server.peer.members import (
     url_of,
 )
 from trioetcd.actors.raft.types import MessageType
-from trioetcd.server.peer.link import FAILURES_BEFORE_WARNING, MAX_PAUSE
+from trioetcd.server.peer.link_settings import MAX_PAUSE
 from trioetcd.server.peer.protocol import MESSAGES
+from trioetcd.server.peer.reachability import REPORT_FAILURES
 from trioetcd.server.peer.send_queue import DIRECT_BYTES
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -222,7 +223,7 @@ async def test_reconnection_backs_off_up_to_a_limit(autojump_clock: Clock):
         await trio.sleep(A_MINUTE)
         tries = sum(fields.get("stream") == "control" for _, _, fields in one.log.lines)
         assert A_MINUTE / 2 < tries * MAX_PAUSE < 2 * A_MINUTE
-        assert tries > FAILURES_BEFORE_WARNING
+        assert tries > REPORT_FAILURES
 
 
 async def test_messages_for_a_disconnected_member_are_dropped_and_raft_is_notified(

@@ -186,7 +186,7 @@ class Healer:
             raise NotLeader
         if self._confirmed.get(peer) != token:
             await self._reads.current()  # a new leader's commit index may still be too low
-            self._check(peer, token, await ask_standing(self._links, peer))
+            self._check(peer, token, await ask_standing(self._links, peer, may_tunnel=False))
             if core.leading_term != term:
                 raise NotLeader
             self._log.warning("healing a member whose log is incomplete", peer_id=f"{peer:x}")

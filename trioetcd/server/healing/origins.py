@@ -197,7 +197,7 @@ class Origins:
     async def _ask_witnesses(self, caller: Member) -> tuple[bool, list[NodeID]]:
         """Return whether this member has started before, and else who has yet to deny that."""
         own = self._core.id
-        members = await self._links.ask_members(caller.peer_urls) or ()
+        members = await self._links.ask_members(caller.peer_urls, caller.id) or ()
         # A caller whose database is lost or outdated cannot say who the witnesses are.
         if own not in (one.id for one in members) or not any(one.has_published for one in members):
             return False, [caller.id]
@@ -208,7 +208,7 @@ class Origins:
 
         async def ask(voter: Member) -> None:
             nonlocal has_started
-            theirs = await self._links.ask_members(voter.peer_urls) or ()
+            theirs = await self._links.ask_members(voter.peer_urls, voter.id) or ()
             has_started |= _has_started(own, theirs)
             if _has_started(voter.id, theirs):  # else it has lost its data, too, or has none yet
                 missing.remove(voter.id)

@@ -112,6 +112,14 @@ class PeerFilter:
         is_shorter = self._core.log.last_index < replica.commit
         return is_shorter or await self._digests.differs(*replica.last_request)
 
+    def require_current_process(self, caller: Introduction) -> None:
+        """Refuse the tunnel of a process that abstains, or is outdated.  Raises Refused."""
+        theirs = Standing.decode(caller.standing)
+        if theirs.token:
+            raise Refused(Status.UNAVAILABLE, _ABSTAINS)
+        if theirs.commit < self._healed_at.get(caller.sender, 0):
+            raise Refused(Status.FAILED_PRECONDITION, _OUTDATED)
+
     async def admit(self, caller: Introduction) -> Callable[[], None]:
         """Wait until a stream of this caller may begin, and return the check for its messages.
 

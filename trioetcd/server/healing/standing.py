@@ -53,9 +53,10 @@ class Standing(NamedTuple):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None
 
 
-async def ask_standing(links: Links, peer: NodeID) -> Standing:
-    """Ask the process to which a member's peer URL leads now.  Raises EtcdError."""
-    return Standing.decode(await links.call(peer, STANDING, b"", links.timeouts.connect))
+async def ask_standing(links: Links, peer: NodeID, *, may_tunnel: bool = True) -> Standing:
+    """Ask a member; without `may_tunnel`, only the process at its peer URL.  Raises EtcdError."""
+    seconds = links.timeouts.connect
+    return Standing.decode(await links.call(peer, STANDING, b"", seconds, may_tunnel=may_tunnel))
 
 
 async def require_fit_to_vote(links: Links, own: Callable[[], Standing], replica: Member) -> None:

@@ -22,6 +22,7 @@ def families(parts: Components) -> Iterator[Family]:
     """Families with a label for the other member."""
     members = [(f"{peer:x}", traffic) for peer, traffic in parts.links.traffic.members.items()]
     yield from _presence(parts)
+    yield _dial_failures(parts)
     yield from _bytes(members)
     sent = [(name, traffic.snapshots_sent) for name, traffic in members]
     received = [(name, traffic.snapshots_received) for name, traffic in members]
@@ -53,6 +54,16 @@ def _presence(parts: Components) -> Iterator[Family]:
         if peer in links.peers or disconnections:
             active.add(int(links.active_since(peer) is not None), **labels)
     yield from (active, known, lost)
+
+
+def _dial_failures(parts: Components) -> Family:
+    failing = gauge(
+        "trioetcd_peer_dial_failing", "1 while a member's peer URL keeps failing at this step."
+    )
+    for link in map(parts.links.link, parts.links.peers):
+        if link is not None and (step := link.reachability.failing_step):
+            failing.add(1, Remote=f"{link.peer:x}", step=step.value)
+    return failing
 
 
 def _bytes(members: list[tuple[str, Traffic]]) -> Iterator[Family]:

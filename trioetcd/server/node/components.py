@@ -63,7 +63,7 @@ from trioetcd.server.node.storage.repair import Repair
 from trioetcd.server.node.storage.snapshots import BackendSource
 from trioetcd.server.node.storage.state import ReplicatedState
 from trioetcd.server.peer.catch_up import CatchUp
-from trioetcd.server.peer.link import LinkSettings
+from trioetcd.server.peer.link_settings import LinkSettings
 from trioetcd.server.peer.links import Links
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Network
@@ -420,7 +420,9 @@ class Components:
                 needed_format=self.state.needed_format,
                 release=self.settings.release,
                 standing=lambda: self.peer_filter.standing().encode(),
+                initial_urls=self._initial_urls(),
                 is_replica=self.membership.is_replica,
+                name_of=self._name_of,
                 disowned=lambda voter: self.origins.note_disowned(voter),
                 catch_up=catch_up,
             )
@@ -428,6 +430,20 @@ class Components:
         interval = self.settings.heartbeat_interval
         self.cluster_log = ClusterLog(self.membership, self.raft.status, log, interval)
         self._follow_members()
+
+    def _initial_urls(self) -> tuple[str, ...]:
+        """The others' peer URLs, unless `--join` waits to be dialed as a test of this member's."""
+        settings = self.settings
+        if settings.join or self.membership.members:
+            return ()
+        others = (
+            urls for name, urls in settings.bootstrap_cluster.items() if name != settings.name
+        )
+        return tuple(url for urls in others for url in urls)
+
+    def _name_of(self, peer: int) -> str:
+        member = self.membership.members.get(peer)
+        return "" if member is None else member.name
 
     def begin_revision_times(self) -> None:
         """Forget the times of the entries so far, which were applied long after their commit."""

@@ -26,7 +26,14 @@ from trioetcd.server.api.pages.startup_probe import serving_on_thread, starting_
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.tokens import token_settings
 from trioetcd.server.node.memory import keep_freed_memory, return_freed_memory, spare_collector
-from trioetcd.server.node.ports import Answers, PeerTLS, make_port, peer_answers, running
+from trioetcd.server.node.ports import (
+    Answers,
+    PeerTLS,
+    make_port,
+    peer_answers,
+    running,
+    tunnel_ports,
+)
 from trioetcd.server.node.running_node import Node
 from trioetcd.server.node.storage.recovery import StartError, has_log
 from trioetcd.wire.grpc.server.service import Registry
@@ -167,7 +174,9 @@ async def _serve_early(
     for_metrics = Answers(
         node.registry.without_methods(), pages, listen.limits, listen.keep_alive, clock, 0.0
     )
-    peers = _ports(places.peers, peer_answers(node.parts, node.services), tls.peers.server, log)
+    for_peers = peer_answers(node.parts, node.services)
+    peers = _ports(places.peers, for_peers, tls.peers.server, log)
+    peers += await tunnel_ports(peers, node.parts.links.tunnel_listeners, for_peers, log)
     node.transport.start("peer-port", peers)
     node.transport.start("metrics-port", _ports(places.metrics, for_metrics, tls.clients, log))
     for url in listen.peer_urls:

@@ -15,6 +15,7 @@ from trioetcd.server.node.components import Components
 from trioetcd.server.node.services import Services
 from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
+from trioetcd.server.peer.tunnels import TunnelListeners
 from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.grpc.server.service import Registry
@@ -339,12 +340,25 @@ async def running(ports: Sequence[Port]) -> AsyncIterator[None]:
         yield
 
 
-def open_peer_ports(
+@asynccontextmanager
+async def open_peer_ports(
     parts: Components, services: Services, network: Network, tls: ServerTLS | None
-) -> AbstractAsyncContextManager[list[Port]]:
+) -> AsyncIterator[list[Port]]:
     """Bind the peer URLs that the member advertises, until the end of the block."""
-    answers = peer_answers(parts, services)
-    return _bind_peer_urls(parts.settings.peer_urls, network, tls, parts.log_to, answers)
+    answers, log = peer_answers(parts, services), parts.log_to
+    async with _bind_peer_urls(parts.settings.peer_urls, network, tls, log, answers) as ports:
+        yield ports + await tunnel_ports(ports, parts.links.tunnel_listeners, answers, log)
+
+
+async def tunnel_ports(
+    peer_ports: Sequence[Port], tunnels: TunnelListeners, answers: Answers, log: Log
+) -> list[Port]:
+    """The ports for connections that arrive through tunnels, with the TLS of the peer ports."""
+    return [
+        make_port(listeners, answers, tls, log)
+        for tls in dict.fromkeys(port.tls for port in peer_ports)
+        if (listeners := await tunnels.listen(secure=tls is not None))
+    ]
 
 
 @asynccontextmanager

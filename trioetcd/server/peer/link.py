@@ -4,7 +4,7 @@ All APPENDs go through one connection; heartbeats, votes and replies through ano
 never wait behind bulk data.  APPENDs stay in order, because one that overtakes another looks like a
 gap in the log.  A stream that is refused, breaks, or stalls for too long is opened again after a
 growing pause, at the member's next URL.  Snapshots have a connection of their own and a limited
-rate.
+rate.  Each connection uses a tunnel if the member cannot be dialed (`connector.py`).
 
 The control connection alone decides quickly whether the member is alive.  On the others a ping may
 wait behind megabytes, so they have a long timeout, and are closed with the control connection.
@@ -12,43 +12,38 @@ wait behind megabytes, so they have a long timeout, and are closed with the cont
 
 from __future__ import annotations
 
-import random
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from dataclasses import dataclass, field
-from functools import cached_property
-from typing import TYPE_CHECKING, Literal, Protocol
+from collections.abc import Awaitable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Literal
 
 import trio
 
 from trioetcd.actors.apply.operation import change_quotas, make_long_names
-from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS, Formats
+from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS
 from trioetcd.actors.kernel import ActorStopped
-from trioetcd.actors.raft.types import Message, MessageType, NodeID, SnapshotMetadata
-from trioetcd.actors.snapshot.transfer import SnapshotSource
+from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID, SnapshotMetadata
+from trioetcd.server.peer.connector import PeerConnector, failure_of_call
+from trioetcd.server.peer.link_settings import LinkSettings
 from trioetcd.server.peer.protocol import (
     ENTRIES,
-    MAX_MESSAGE_BYTES,
     MESSAGES,
+    PROBE,
     VERSION,
     ClusterMismatch,
     ForcedOut,
     ForeignReplica,
-    Introduction,
     TooOld,
     etcd_name,
     is_removal,
 )
+from trioetcd.server.peer.reachability import DialFailure, Reachability
 from trioetcd.server.peer.send_queue import PeerSendQueue
-from trioetcd.server.peer.snapshot_turns import Pause, SnapshotTurns
+from trioetcd.server.peer.snapshot_turns import Pause
 from trioetcd.server.peer.snapshots import makes_progress, send_snapshot
-from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.peer.traffic import Traffic
-from trioetcd.wire.errors import EtcdError, Refused, Status
-from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import Address, BadURL, Network, parse_url
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.grpc.client.errors import Unreachable
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.tls.factory import ClientTLS
 
 if TYPE_CHECKING:  # a member without others needs no client: imported where it is used
     from trioetcd.wire.grpc.client.calls import ClientStreamingCall
@@ -56,95 +51,12 @@ if TYPE_CHECKING:  # a member without others needs no client: imported where it 
 
 BULK = frozenset({MessageType.APPEND, MessageType.PROPOSE})
 WAITING_PROPOSALS = 1024  # messages that wait for a connection
-MAX_PAUSE = 0.5  # seconds between attempts to reach a member
 STABLE_SECONDS = 2.0  # a stream that has lasted so long resets the pause
 PROBE_SECONDS = 30.0  # between measurements of the round trip; etcd's value
-FAILURES_BEFORE_WARNING = 5  # consecutive failures to reach a member, before a warning is logged
-MAX_REASONS = 5  # for which that warning is logged, until the member is reached
-FAILURES_IN_A_MINUTE = 120  # of pauses; longer than a restart should take
+REDIAL_SECONDS = 1.0  # between attempts at the peer URL of a member that is connected otherwise
 _CANCELLED = "context canceled"  # the link has closed, or its control stream
 
 Role = Literal["reader", "writer"]  # of this member on a stream
-
-
-class Raft(Protocol):
-    """The part of raft's handle that links use."""
-
-    async def wait_leader(self) -> None: ...
-
-    def step(self, messages: Sequence[Message]) -> bool: ...
-
-    def unreachable(self, peer: NodeID) -> None: ...
-
-    def snapshot_sent(self, peer: NodeID, *, arrived: bool) -> None: ...
-
-
-class CatchUp(Protocol):
-    """What is tried before a snapshot to a replica; see `catch_up.py`."""
-
-    async def replaces_snapshot(self, link: PeerLink, term: int, pause: Pause) -> bool: ...
-
-    def is_outdated(self, link: PeerLink, term: int) -> bool: ...
-
-
-@dataclass(frozen=True)
-class LinkSettings:
-    """Settings and callbacks that all links of a member share.  Times in seconds."""
-
-    own: NodeID
-    own_urls: tuple[str, ...]
-    cluster_id: int
-    network: Network
-    rng: random.Random
-    tls: ClientTLS | None
-    raft: Raft
-    snapshots: SnapshotSource
-    log: Log
-    election_timeout: float
-    removed: Callable[[], None]  # called when another member reports that this one was removed
-    formats: Formats  # format versions of the other members
-    needed_format: Callable[[], int]  # the lowest format that can read a snapshot of this member
-    release: str  # reported to etcd members
-    standing: Callable[[], bytes]  # what streams tell about this member's log
-    is_replica: Callable[[NodeID], bool] = lambda _: False
-    disowned: Callable[[NodeID], None] = lambda _: None  # a voter lacks this replica's writes
-    forced_out: Callable[[], None] = lambda: None  # `removed` follows, because of `ForcedOut`
-    catch_up: CatchUp | None = None
-    turns: SnapshotTurns = field(default_factory=SnapshotTurns)
-
-    @cached_property
-    def timeouts(self) -> PeerTimeouts:
-        return PeerTimeouts(self.election_timeout)
-
-    def introduction(self, peer: NodeID) -> Headers:
-        """The metadata of every call to a member."""
-        return Introduction(self.cluster_id, self.own, peer, self.own_urls).headers()
-
-    def stream_introduction(self, peer: NodeID) -> Headers:
-        """The metadata of a stream that is opened now."""
-        ids = self.cluster_id, self.own, peer
-        return Introduction(*ids, self.own_urls, standing=self.standing()).headers()
-
-    def channel(
-        self, address: Address, ping_timeout: float
-    ) -> AbstractAsyncContextManager[Channel]:
-        """Open a channel whose connection closes if a ping has no response for `ping_timeout`."""
-        from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
-        from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
-
-        options = ChannelOptions(
-            connect_seconds=self.timeouts.connect,
-            receive_bytes=MAX_MESSAGE_BYTES,
-            keep_alive=ClientKeepAlive(self.timeouts.ping, ping_timeout, without_calls=True),
-        )
-        tls = self.tls if address.secure else None
-        return open_channel(self.network, address, self.rng, tls=tls, options=options)
-
-    def pause(self, failures: int) -> float:
-        """Seconds to wait before the next attempt, after so many consecutive failures."""
-        from trioetcd.wire.grpc.client.channel import Backoff
-
-        return Backoff(first=0.1, factor=1.5, most=MAX_PAUSE).pause(failures, self.rng)
 
 
 def log_stream(
@@ -178,6 +90,7 @@ class MemberLink:
         self.timeouts = settings.timeouts
         self._settings = settings
         self._log = settings.log.bind(peer_id=f"{peer:x}")
+        self.reachability = Reachability(self._log, lambda: settings.name_of(peer), self.urls)
         self._connected = trio.Event()
         self._url_index = 0  # index of the URL to use
 
@@ -207,6 +120,10 @@ class MemberLink:
         self.active_since = None
         self.traffic.disconnections += 1
         self._log.warning("peer became inactive (message send to peer failed)", **fields)
+
+    def _note_failure(self, failure: DialFailure) -> None:
+        if not self.is_retiring:
+            self.reachability.note(failure, is_connected=self.active_since is not None)
 
     def _stream_opened(self, role: Role, *, for_entries: bool) -> None:
         log_stream(self._settings.log, self.peer, role, for_entries=for_entries)
@@ -264,6 +181,9 @@ class PeerLink(MemberLink):
         super().__init__(peer, urls, settings, traffic)
         self.control = PeerSendQueue("control", traffic, self._log_dropped)
         self.bulk = PeerSendQueue("entries", traffic, self._log_dropped)
+        self.connector = PeerConnector(peer, settings)
+        self._tunneled: dict[PeerSendQueue, Channel] = {}  # of the open streams that use a tunnel
+        self._is_leaving_tunnels = False
         self._headers = settings.introduction(peer)
         self._is_introduced = True  # the stream for entries has the latest introduction
         self._control_scope = trio.CancelScope()
@@ -275,9 +195,12 @@ class PeerLink(MemberLink):
 
     def send(self, message: Message) -> None:
         """Never waits; may drop the message."""
-        if not self.bulk.is_open and message.type is MessageType.PROPOSE:
+        if message.type is MessageType.PROPOSE and (
+            self._is_leaving_tunnels or not self.bulk.is_open
+        ):
             # Raft does not resend proposals, so use the control stream, or wait for a connection.
-            if not self.control.put(message) and len(self._proposals) < WAITING_PROPOSALS:
+            is_sent = not self._is_leaving_tunnels and self.control.put(message)
+            if not is_sent and len(self._proposals) < WAITING_PROPOSALS:
                 self._proposals.append((trio.current_time(), message))
         elif message.type in BULK:
             if not self._is_introduced and self.bulk.is_open and message.type is MessageType.APPEND:
@@ -294,6 +217,7 @@ class PeerLink(MemberLink):
 
     def reconnect(self) -> None:
         """Close all connections, and open new ones."""
+        self.connector.renew_offers()
         self._control_scope.cancel()
         self._close_data_channels()
 
@@ -341,35 +265,31 @@ class PeerLink(MemberLink):
                     nursery.start_soon(self._keep_stream_open, self.bulk)
                     nursery.start_soon(self._send_snapshots)
                     nursery.start_soon(self._probe)
+                    nursery.start_soon(self._retry_peer_url)
+                    nursery.start_soon(self.connector.offer_tunnels)
         except BaseException:
             ended, self.scope = self.scope, trio.CancelScope(deadline=self.scope.deadline)
             if ended.cancel_called:
                 self.scope.cancel()
             raise
         finally:
+            self.connector.renew_offers()
             # Raft sends this member nothing before it knows the outcome.
             if self._snapshot is not None:
                 self._snapshot = None
                 self._settings.raft.snapshot_sent(self.peer, arrived=False)
 
-    @property
-    def _address(self) -> Address:
-        """The address of the current URL.  Raises BadURL: `member update` accepts any text."""
-        return parse_url(self._url)
-
-    @asynccontextmanager
-    async def _channel(self, address: Address, *, is_control: bool) -> AsyncIterator[Channel]:
-        """Open a channel.  The block of a data channel is cancelled with the control stream."""
-        timeouts, scope = self._settings.timeouts, trio.CancelScope()
+    @contextmanager
+    def _connection_scope(self, *, is_control: bool) -> Iterator[None]:
+        """The scope of one connection.  That of a data connection ends with the control stream."""
+        scope = trio.CancelScope()
         if is_control:
             self._control_scope = scope
         else:
             self._data_scopes.append(scope)
         try:
             with scope:
-                ping_timeout = timeouts.ping if is_control else timeouts.stall
-                async with self._settings.channel(address, ping_timeout) as channel:
-                    yield channel
+                yield
         finally:
             if not is_control:
                 self._data_scopes.remove(scope)
@@ -378,34 +298,23 @@ class PeerLink(MemberLink):
 
     async def _keep_stream_open(self, queue: PeerSendQueue) -> None:
         """Keep a stream open and send queued messages, until cancelled."""
-        failures = 0
-        logged: list[str] = []  # a member that was down may come back, and refuse this one
+        failures, is_control = 0, queue is self.control
+        ping_timeout = self.timeouts.ping if is_control else self.timeouts.stall
         while True:
-            began, url_index = trio.current_time(), self._url_index
-            try:
-                address = self._address
-            except BadURL as error:
-                reason = str(error)
-            else:
-                reason = _CANCELLED
-                async with self._channel(address, is_control=queue is self.control) as channel:
-                    reason = await self._run_stream(channel, queue)
+            began, url_index, reason = trio.current_time(), self._url_index, _CANCELLED
+            with self._connection_scope(is_control=is_control):
+                try:
+                    async with self.connector.channel(self._url, ping_timeout) as channel:
+                        reason = await self._run_stream(channel, queue)
+                except Unreachable as error:
+                    reason = str(error)
+                    if is_control and self.connector.failure is not None:
+                        self._note_failure(self.connector.failure)
             was_stable = trio.current_time() - began > STABLE_SECONDS
             failures = 1 if was_stable else failures + 1
             if self._url_index == url_index:  # unless the other stream has moved on to the next URL
                 self._url_index += 1
             self._log.debug("lost stream to peer", stream=queue.name, error=reason)
-            if failures < FAILURES_BEFORE_WARNING:
-                logged.clear()
-            elif queue is self.control and reason not in logged and len(logged) < MAX_REASONS:
-                logged.append(reason)
-                self._log.warning("prober detected unhealthy status", error=reason)
-            if queue is self.control and failures == FAILURES_IN_A_MINUTE:
-                self._log.warning(
-                    "a member has been unreachable for a long time",
-                    error=reason,
-                    urls=list(self.urls),
-                )
             with trio.move_on_after(self._settings.pause(failures)):
                 # The other stream has a connection, so try again at once.
                 await self._connected.wait()
@@ -421,10 +330,13 @@ class PeerLink(MemberLink):
                     if await stream.receive() is not None:  # the other side has accepted the stream
                         self._opened(queue, channel, stream)
                 if not queue.is_open:
-                    return "the peer did not accept the stream in time"
+                    raise Unreachable("the peer did not accept the stream in time", maybe_sent=True)
                 reason = await self._send_batches(stream, queue)
         except EtcdError as error:
             reason = str(error)
+            if queue is self.control:
+                at_url = self.connector.failure if channel in self.connector.tunneled else None
+                self._note_failure(at_url or failure_of_call(error))
             if reason == ForcedOut.text:
                 self._settings.forced_out()
             if is_removal(error):
@@ -469,9 +381,15 @@ class PeerLink(MemberLink):
     def _opened(self, queue: PeerSendQueue, channel: Channel, stream: ClientStreamingCall) -> None:
         queue.open(stream)
         self._stream_opened("writer", for_entries=queue is self.bulk)
+        if channel in self.connector.tunneled:
+            self._tunneled[queue] = channel
         if queue is self.control:
-            self._rpc_channel = channel
+            self._rpc_channel, self._is_leaving_tunnels = channel, False
             self._became_active()
+            if queue in self._tunneled:
+                self._log.info("cannot dial the peer; using connections that it has opened")
+            else:
+                self.reachability.clear()
         self._wake_waiting()
         proposals, self._proposals = self._proposals, []
         for since, message in proposals:
@@ -482,10 +400,12 @@ class PeerLink(MemberLink):
         if not queue.is_open:
             return
         queue.close()
+        self._tunneled.pop(queue, None)
         self._stream_lost("writer", reason, for_entries=queue is self.bulk)
         self._settings.raft.unreachable(self.peer)
         if queue is self.control:
             self._rpc_channel = None
+            self.connector.renew_offers()
             self._close_data_channels()
             self._became_inactive(error=reason)
 
@@ -500,18 +420,45 @@ class PeerLink(MemberLink):
                     self.traffic.round_trips.note(trio.current_time() - began)
             await trio.sleep(PROBE_SECONDS)
 
-    async def call(self, path: str, request: bytes, seconds: float | None) -> bytes:
-        """Make an RPC over a connection of its own.  Raises EtcdError."""
-        try:
-            address = self._address
-        except BadURL as error:
-            raise Refused(Status.UNAVAILABLE, str(error)) from error
-        async with self._settings.channel(address, self._settings.timeouts.ping) as channel:
-            try:
-                return await channel.unary(path, request, metadata=self._headers, timeout=seconds)
-            except EtcdError as error:
-                failure = error
-        raise failure  # outside the channel's nursery, which would wrap it in a group
+    async def call(
+        self, path: str, request: bytes, seconds: float | None, *, may_tunnel: bool = True
+    ) -> bytes:
+        """Make an RPC over a new connection, within `seconds` from then.  Raises EtcdError."""
+        opening = self.connector.channel(self._url, self.timeouts.ping, may_tunnel=may_tunnel)
+        async with opening as channel:
+            return await channel.unary(path, request, metadata=self._headers, timeout=seconds)
+
+    # -- Returning from tunnels to the peer URL
+
+    async def _retry_peer_url(self) -> None:
+        """While the member is connected although its peer URL has failed, try that URL again."""
+        connector = self.connector
+        while True:
+            await trio.sleep(REDIAL_SECONDS)
+            await self.until_active()
+            if not (self._tunneled or connector.failure or self.reachability.failing_step):
+                continue
+            with suppress(Unreachable):
+                async with connector.channel(self._url, self.timeouts.ping, may_tunnel=False):
+                    self.reachability.clear()
+            if connector.failure is not None:
+                self._note_failure(connector.failure)
+                self._url_index += 1
+            elif self._tunneled and not self.traffic.snapshots_sent.under_way:
+                await self._leave_tunnels()
+
+    async def _leave_tunnels(self) -> None:
+        """Reconnect once the member has received all proposals, which raft would not resend."""
+        self._log.info("the peer can be dialed again; reconnecting")
+        self._is_leaving_tunnels = True
+        with suppress(EtcdError), trio.move_on_after(self.timeouts.ping):
+            for queue, channel in list(self._tunneled.items()):
+                was_sent = False
+                while not was_sent:
+                    was_sent = queue.is_flushed
+                    # The response shows that all earlier bytes of this connection have arrived.
+                    await channel.unary(PROBE, b"", metadata=self._headers)
+        self.reconnect()
 
     # -- Snapshots
 
@@ -543,9 +490,16 @@ class PeerLink(MemberLink):
         async with settings.turns.turn(is_replica=is_replica) as pause:
             if catch_up and catch_up.is_outdated(self, message.term):  # after the wait for the turn
                 return True
-            with suppress(BadURL):
-                async with self._channel(self._address, is_control=False) as channel:
-                    arrived = await self._send_snapshot(channel, message, pause)
+            # Of two processes under one name, only the one at the peer URL may be healed.
+            may_tunnel = message.context != HEALING
+            opening = self.connector.channel(self._url, self.timeouts.stall, may_tunnel=may_tunnel)
+            with self._connection_scope(is_control=False):
+                try:
+                    async with opening as channel:
+                        arrived = await self._send_snapshot(channel, message, pause)
+                except Unreachable as error:
+                    self.traffic.snapshots_sent.failed += 1
+                    self._log.warning("failed to send database snapshot", error=str(error))
         return arrived
 
     async def _send_snapshot(self, channel: Channel, message: Message, pause: Pause | None) -> bool:

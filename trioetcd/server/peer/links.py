@@ -12,6 +12,7 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import product
 from typing import TYPE_CHECKING, TypeAlias
 
 import trio
@@ -21,13 +22,16 @@ from trioetcd.actors.cluster.versions import FORMAT, parse_version
 from trioetcd.actors.kernel import Child, Restart
 from trioetcd.actors.raft.types import Message, MessageType, NodeID
 from trioetcd.server.peer.join import ONLY_HTTP1, ask_members, passes_only_http1
-from trioetcd.server.peer.link import LinkSettings, PeerLink
+from trioetcd.server.peer.link import PeerLink
+from trioetcd.server.peer.link_settings import LinkSettings
 from trioetcd.server.peer.protocol import MemberRPCs
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
+from trioetcd.server.peer.tunnels import TunnelCall
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import BadURL
 from trioetcd.wire.replica_ids import has_replica_mark
+from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:
     from trioetcd.server.peer.rafthttp.client import Dialer
@@ -49,6 +53,7 @@ class Links:
         self._settings = settings
         self.timeouts = settings.timeouts
         self.traffic = TrafficBook()
+        self.tunnel_listeners = settings.tunnel_listeners
         self._kinds = MemberKinds(settings)
         self._links: dict[NodeID, AnyLink] = {}
         self._wanted: dict[NodeID, tuple[str, ...]] = {}
@@ -147,7 +152,13 @@ class Links:
         return self._settings.introduction(peer)
 
     async def call(
-        self, peer: NodeID, path: str, request: bytes, seconds: float | None = None
+        self,
+        peer: NodeID,
+        path: str,
+        request: bytes,
+        seconds: float | None = None,
+        *,
+        may_tunnel: bool = True,
     ) -> bytes:
         """Make an RPC to a trioetcd member, connected or not.  Raises EtcdError."""
         link = self._links.get(peer)
@@ -155,24 +166,49 @@ class Links:
             raise Refused(Status.UNAVAILABLE, "its address is not known")
         if not isinstance(link, PeerLink):
             raise Refused(Status.UNIMPLEMENTED, "it runs etcd")
-        return await link.call(path, request, seconds)
+        return await link.call(path, request, seconds, may_tunnel=may_tunnel)
 
-    async def ask_members(self, urls: Sequence[str]) -> list[Member] | None:
-        """The member list at these peer URLs; None unless this cluster responds there."""
-        settings = self._settings
-        for url in urls:
-            seams = settings.network, settings.tls, settings.rng
-            response = await ask_members(*seams, url, self.timeouts.connect)
-            if response is not None and response.header.cluster_id == settings.cluster_id:
-                return [Member.from_message(one) for one in response.members]
+    async def serve_tunnel(self, peer: NodeID, call: TunnelCall) -> None:
+        """Handle a member's `Tunnel` call.  Raises EtcdError."""
+        link = self._links.get(peer)
+        if not isinstance(link, PeerLink):
+            raise Refused(Status.UNAVAILABLE, "there is no link to the caller yet")
+        await link.connector.tunnels.serve(call)
+
+    async def ask_members(self, urls: Sequence[str], peer: NodeID = 0) -> list[Member] | None:
+        """The member list of `peer`, which has these URLs; None unless this cluster responds."""
+        settings, link = self._settings, self._links.get(peer)
+        networks = [settings.network]
+        if isinstance(link, PeerLink) and link.connector.failure and link.connector.has_tunnel:
+            networks.insert(0, link.connector.tunnels)
+        for network, url in product(networks, urls):
+            with trio.move_on_after(self.timeouts.request):  # callers repeat, and lookups continue
+                seams = network, settings.tls, settings.rng
+                response = await ask_members(*seams, url, self.timeouts.connect)
+                if response is not None and response.header.cluster_id == settings.cluster_id:
+                    return [Member.from_message(one) for one in response.members]
         return None
 
     async def add_members_of(self, peer: NodeID) -> None:
         """Create links to the members that another one lists, while the membership is not known."""
         if not self._wanted and peer in self._callers:
-            for member in await self.ask_members(self._callers[peer]) or ():
-                if member.id != self._settings.own and not member.is_replica:
-                    self.add_caller(member.id, member.peer_urls)
+            self._add_listed(await self.ask_members(self._callers[peer], peer))
+
+    def _add_listed(self, members: list[Member] | None) -> None:
+        for member in members or ():
+            if member.id != self._settings.own and not member.is_replica:
+                self.add_caller(member.id, member.peer_urls)
+
+    async def _find_members(self) -> None:
+        """Call the others first if this member is new: they may be unable to dial it."""
+        members, urls = None, self._settings.initial_urls
+        while urls and not members:
+            await trio.sleep(PROBE_SECONDS)
+            if self._wanted:
+                return
+            members = await self.ask_members(urls)
+        if not self._wanted:
+            self._add_listed(members)
 
     def retry(self) -> None:
         """Open the missing connections without the usual pause."""
@@ -279,9 +315,10 @@ class Links:
         try:
             self._reconcile(start_child)
             task_status.started(self)
-            while True:
-                await self._changed.wait()
-                self._reconcile(start_child)
+            async with background_tasks(self._find_members):
+                while True:
+                    await self._changed.wait()
+                    self._reconcile(start_child)
         finally:
             for link in self._links.values():
                 link.scope.cancel()

@@ -4,6 +4,7 @@ etcd members use rafthttp instead (see `rafthttp/`).  This protocol is gRPC on t
 
     Messages       raft messages, one batch in each gRPC message; two streams each way (`link.py`)
     Snapshot       raft's SNAPSHOT message, the database in chunks, and its SHA-256
+    Tunnel         the bytes of a connection in the opposite direction (`tunnels.py`)
     Members …      unary RPCs, with etcd's own request and response messages
 
 Pure.
@@ -44,6 +45,8 @@ VOTER_FORMATS = f"{_SERVICE}/VoterFormats"  # see `voter_formats.py`; since 0.4
 DISK_SPACE = f"{_SERVICE}/DiskSpace"  # exchanges reports; this and the next two since trioetcd 0.4
 DATABASE_SIZE = f"{_SERVICE}/DatabaseSize"
 DEFRAGMENT = f"{_SERVICE}/Defragment"
+TUNNEL = f"{_SERVICE}/Tunnel"  # 0.4.0 lacks this call and the next
+PROBE = f"{_SERVICE}/Probe"  # succeeds if the addressee is the member that the caller means
 
 CHUNK, END = b"\0", b"\1"  # first byte of the messages in a snapshot's stream
 BATCH_BYTES = 1 << 20  # of raft messages in one batch; a larger one is sent alone

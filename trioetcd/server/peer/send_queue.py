@@ -55,6 +55,11 @@ class PeerSendQueue:
     def __len__(self) -> int:
         return len(self._messages) + (self._heartbeat is not None)
 
+    @property
+    def is_flushed(self) -> bool:
+        """Whether all messages have been passed to the connection."""
+        return not len(self) and (self._stream is None or not self._stream.unsent)
+
     def put(self, message: Message) -> bool:
         """Never waits; False if the message was dropped."""
         stream, previous, self._previous = self._stream, self._previous, message

@@ -21,7 +21,9 @@ from trioetcd.server.peer.link import log_stream
 from trioetcd.server.peer.protocol import (
     ENTRIES,
     MESSAGES,
+    PROBE,
     SNAPSHOT,
+    TUNNEL,
     ClusterMismatch,
     Introduction,
     Removed,
@@ -61,11 +63,17 @@ class Links(Protocol):
         """Record a member's release of etcd, empty for trioetcd."""
         ...
 
+    async def serve_tunnel(self, peer: NodeID, call: ServerStream) -> None: ...
+
 
 class Filter(Protocol):
     """Decides from a caller's log whether it may reach raft.  Its methods raise EtcdError."""
 
     async def require_same_history(self, caller: Introduction) -> None: ...
+
+    def require_current_process(self, caller: Introduction) -> None:
+        """Check that the caller may receive what is meant for its member."""
+        ...
 
     async def admit(self, caller: Introduction) -> Callable[[], None]:
         """Wait until a stream may begin, and return the check for each batch of messages."""
@@ -115,6 +123,8 @@ class PeerService:
         """`rpcs` are unary calls, by path: request bytes to response bytes."""
         registry.stream(MESSAGES, self.messages, "client_stream")
         registry.stream(SNAPSHOT, self.snapshot, "client_stream")
+        registry.stream(TUNNEL, self.tunnel, "bidi_stream")
+        registry.unary(PROBE, self.probe)
         for path, handler in rpcs.items():
             registry.unary(path, self._checked(handler))
 
@@ -161,6 +171,19 @@ class PeerService:
             return await handler(call.payload)
 
         return handle
+
+    async def probe(self, call: UnaryCall) -> bytes:
+        """Confirm that this is the member that the caller means."""
+        caller = Introduction.of(call.context.metadata)
+        if (caller.cluster_id, caller.to) != (self._cluster_id, self._own):
+            raise ClusterMismatch(f"member {caller.to:x} is not here")
+        return b""
+
+    async def tunnel(self, stream: ServerStream) -> None:
+        """Keep a tunnel that the caller offers, in case this member cannot dial the caller."""
+        caller = await self.validate_caller(stream.context)
+        self._filter.require_current_process(caller)
+        await self._links.serve_tunnel(caller.sender, stream)
 
     async def messages(self, stream: ServerStream) -> None:
         """Receive batches of raft messages.

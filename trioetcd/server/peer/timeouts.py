@@ -22,6 +22,11 @@ class PeerTimeouts:
         return 1.0 + 2 * self.election
 
     @property
+    def redial(self) -> float:
+        """Replaces `connect` at a peer URL that has failed before, if a tunnel is available."""
+        return self.ping / 2
+
+    @property
     def request(self) -> float:
         """For one RPC; the same as a client's request timeout."""
         return 5.0 + 2 * self.election

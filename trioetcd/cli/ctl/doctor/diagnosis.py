@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from trioetcd.cli.ctl.doctor import backup, disk_space, histories, replicas
+from trioetcd.cli.ctl.doctor import backup, disk_space, histories, peers, replicas
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.doctor.mixed_cluster import mixed
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
@@ -511,6 +511,7 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     histories.findings,
     _unreachable,
     _no_leader,
+    peers.findings,
     disk_space.full,
     disk_space.stepped_aside,
     _corrupt,

@@ -5,7 +5,7 @@ Source: etcd server/etcdserver/api/rafthttp/util.go, http.go.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
@@ -14,7 +14,7 @@ import trio
 
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.wire.http2.headers import Headers
-from trioetcd.wire.net.network import Address, Network, parse_url
+from trioetcd.wire.net.network import Address, DialStep, Network, look_up, parse_url
 from trioetcd.wire.tls.factory import ClientTLS
 from trioetcd.wire.tls.stream import TLSStream
 
@@ -71,10 +71,15 @@ class Dialer:
         self._tls = tls
 
     @asynccontextmanager
-    async def connection(self, url: str) -> AsyncIterator[Exchange]:
-        """Raises BadURL, or one of BROKEN."""
+    async def connection(
+        self, url: str, on_step: Callable[[DialStep], None] = lambda _: None
+    ) -> AsyncIterator[Exchange]:
+        """`on_step` is told which step a failure belongs to.  Raises BadURL, or one of BROKEN."""
         address = parse_url(url)
+        await look_up(self._network, address)
+        on_step(DialStep.CONNECTION)
         stream = await self._network.connect(address)
+        on_step(DialStep.RESPONSE)
         if address.secure and self._tls is not None:
             name = self._tls.settings.server_name or address.host or "localhost"
             stream = TLSStream(stream, self._tls.engine(name, alpn="http/1.1"))
@@ -82,6 +87,10 @@ class Dialer:
             if isinstance(stream, TLSStream):
                 await stream.do_handshake()
             yield Exchange(stream, address)
+        except trio.BrokenResourceError:
+            if address.secure:  # servers reject a certificate after the handshake
+                on_step(DialStep.TLS)
+            raise
         finally:
             await trio.aclose_forcefully(stream)
 

@@ -9,7 +9,7 @@ Source: etcd server/etcdserver/api/rafthttp/peer.go, stream.go, pipeline.go.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 import trio
@@ -18,7 +18,8 @@ from trioetcd.actors.apply.operation import change_quotas
 from trioetcd.actors.cluster.versions import QUOTAS, is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import DeclineReason, Message, MessageType, NodeID
-from trioetcd.server.peer.link import LinkSettings, MemberLink
+from trioetcd.server.peer.link import MemberLink
+from trioetcd.server.peer.link_settings import LinkSettings
 from trioetcd.server.peer.rafthttp.client import BROKEN, Caller, Dialer
 from trioetcd.server.peer.rafthttp.messages import (
     BadMessage,
@@ -36,10 +37,12 @@ from trioetcd.server.peer.rafthttp.streams import (
     MessageReader,
     MessageWriter,
 )
+from trioetcd.server.peer.reachability import DialFailure
 from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import BodySender
-from trioetcd.wire.net.network import BadURL
+from trioetcd.wire.net.network import BadURL, DialStep
+from trioetcd.wire.tls.errors import handshake_words
 
 RETRY_SECONDS = 0.1  # between attempts to open a stream; etcd's value
 SNAPSHOT_PAUSE = 1.0  # seconds after a failed snapshot
@@ -71,6 +74,7 @@ class EtcdLink(MemberLink):
         self._caller = caller
         self._dialer = dialer
         self._streams: dict[str, OutgoingStream] = {}
+        self._readers = 0  # streams that this member has opened
         self._commits = KnownCommits()
         self._proposals = ForeignProposals(settings.timeouts.proposal)
         self._posts_in, self._posts = trio.open_memory_channel[Message](WAITING_POSTS)
@@ -141,9 +145,7 @@ class EtcdLink(MemberLink):
         if before is not None:
             before.scope.cancel()
         self._stream_opened("writer", for_entries=kind == APPENDS)
-        if self.active_since is None:
-            self._became_active(protocol="rafthttp")
-            self._wake_waiting()
+        self._update_activity()
         try:
             await stream.run(sender)
         finally:
@@ -151,8 +153,16 @@ class EtcdLink(MemberLink):
                 del self._streams[kind]
                 self._stream_lost("writer", "EOF", for_entries=kind == APPENDS)
                 self._settings.raft.unreachable(self.peer)
-                if not self._streams:
-                    self._became_inactive()
+                self._update_activity()
+
+    def _update_activity(self) -> None:
+        """A stream in either direction is enough, since the dialing side can also POST messages."""
+        is_connected = bool(self._streams or self._readers)
+        if is_connected and self.active_since is None:
+            self._became_active(protocol="rafthttp")
+            self._wake_waiting()
+        elif not is_connected and self.active_since is not None:
+            self._became_inactive()
 
     async def _forward_proposals(self) -> None:
         own, raft = self._settings.own, self._settings.raft
@@ -190,22 +200,25 @@ class EtcdLink(MemberLink):
 
     async def _keep_receiving(self, kind: str) -> None:
         while True:
+            steps = [DialStep.LOOKUP]
             try:
-                await self._receive(kind)
+                await self._receive(kind, steps.append)
             except FAILURES as error:
                 self._failed(kind, error)
+                if kind == MESSAGE:
+                    self._note_failure(DialFailure(steps[-1], _error_text(error)))
             await trio.sleep(RETRY_SECONDS)
 
     def _failed(self, what: str, error: Exception) -> None:
         self._url_index += 1
         self._log.debug("lost stream to peer", stream=what, error=repr(error))
 
-    async def _receive(self, kind: str) -> None:
+    async def _receive(self, kind: str, on_step: Callable[[DialStep], None]) -> None:
         """Open one stream and receive messages until it closes."""
         own, timeouts = self._settings.own, self._settings.timeouts
         reader = AppendReader(self.peer, own) if kind == APPENDS else MessageReader()
         with trio.fail_after(timeouts.request) as scope:
-            async with self._dialer.connection(self._url) as exchange:
+            async with self._dialer.connection(self._url, on_step) as exchange:
                 path = f"/raft/stream/{kind}/{own:x}"
                 await exchange.begin("GET", path, self._caller.introduction(self.peer))
                 await exchange.end()
@@ -216,8 +229,15 @@ class EtcdLink(MemberLink):
                     self._log.debug(
                         "the peer refused a stream", stream=kind, status=response.status
                     )
+                    if kind == MESSAGE:
+                        self._note_failure(
+                            DialFailure(DialStep.ADMISSION, f"HTTP status {response.status}")
+                        )
                     return
                 self._stream_opened("reader", for_entries=kind == APPENDS)
+                self.reachability.clear()
+                self._readers += 1
+                self._update_activity()
                 try:
                     async for data in exchange.body():
                         scope.deadline = trio.current_time() + timeouts.etcd_stream
@@ -225,6 +245,8 @@ class EtcdLink(MemberLink):
                 finally:
                     reason = "i/o timeout" if scope.cancel_called else "EOF"
                     self._stream_lost("reader", reason, for_entries=kind == APPENDS)
+                    self._readers -= 1
+                    self._update_activity()
 
     def _deliver(self, reader: AppendReader | MessageReader, data: bytes) -> None:
         self.traffic.received_bytes += len(data)
@@ -263,6 +285,12 @@ class EtcdLink(MemberLink):
             self._settings.timeouts.stall,
         )
         return await self._deliver_snapshot(sending, (*FAILURES, ActorStopped, EtcdError))
+
+
+def _error_text(error: Exception) -> str:
+    if isinstance(error, trio.BrokenResourceError):
+        return handshake_words(error)
+    return "i/o timeout" if isinstance(error, trio.TooSlowError) else str(error)
 
 
 class OutgoingStream:

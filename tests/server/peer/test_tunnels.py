@@ -1,0 +1,142 @@
+"""Links to a member that cannot be dialed: tunnels, their TLS checks, and the failing step."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import trio
+
+from tests.server.peer.members import Member, Scene, append, indexes, scene, snapshot, url_of
+from tests.wire.ca_files import Authority
+from trioetcd.actors.raft.types import HEALING
+from trioetcd.server.peer.protocol import PROBE
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.net.network import Address, DialStep, LookupFailed
+from trioetcd.wire.support.log import NullLog
+from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
+
+pytestmark = pytest.mark.usefixtures("autojump_clock")
+
+FAULTS = {
+    "unknown name": DialStep.LOOKUP,
+    "silent DNS": DialStep.LOOKUP,
+    "refused": DialStep.CONNECTION,
+    "dropped": DialStep.CONNECTION,
+    "silent port": DialStep.RESPONSE,
+    "other member": DialStep.ADMISSION,
+}
+
+
+class FaultyNetwork(MemoryNetwork):
+    """Connections to member 2 fail in one of the ways of FAULTS, while `fault` is set."""
+
+    def __init__(self, fault: str) -> None:
+        super().__init__()
+        self.fault = fault
+
+    async def look_up(self, address: Address) -> None:
+        if (address.host, self.fault) == ("m2", "unknown name"):
+            raise LookupFailed(None, "lookup m2: no such host")
+        if (address.host, self.fault) == ("m2", "silent DNS"):
+            await trio.sleep_forever()
+
+    async def connect(self, address: Address):
+        match self.fault if address.host == "m2" else "":
+            case "dropped":
+                await trio.sleep_forever()
+            case "refused":
+                address = Address("nowhere", 1)
+            case "other member":
+                address = Address("m1", 2380)
+            case "silent port":
+                address = (await self.listen(Address("silent")))[0].address
+        return await super().connect(address)
+
+
+async def linked(play: Scene) -> tuple[Member, Member]:
+    one, two = await play.add(1), await play.add(2)
+    one.links.follow({2: [url_of(2)]})
+    two.links.follow({1: [url_of(1)]})
+    await one.reached(2)
+    return one, two
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_tunnels_carry_everything_until_the_peer_url_works(fault: str):
+    async with scene(network := FaultyNetwork(fault)) as play:
+        one, two = await linked(play)
+        link = one.links.link(2)
+        assert trio.current_time() < 4
+        one.links.send([append(1, bytes(3 << 20)), snapshot()])
+        assert await one.links.call(2, PROBE, b"", 1) == b""
+        await trio.sleep(10)
+        assert indexes(each for each in two.raft.messages if each.entries) == [1]
+        assert one.raft.snapshots == [(2, True)]
+        assert (link.reachability.failing_step, link.traffic.disconnections) == (FAULTS[fault], 0)
+        network.fault = ""
+        await trio.sleep(5)
+        assert one.is_connected(2)
+        assert (link.connector.tunneled, link.reachability.failing_step) == (set(), None)
+
+
+@pytest.mark.parametrize("etcd_release", ["", "3.6.0"])
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_the_log_names_the_peer_and_the_failing_step(fault: str, etcd_release: str):
+    async with scene(FaultyNetwork(fault)) as play:
+        one = await play.add(1)
+        one.links.note_kind(2, etcd_release=etcd_release)
+        one.links.follow({2: [url_of(2)]})
+        await trio.sleep(15)
+        fields = next(fields for _, text, fields in one.log.lines if text.startswith("prober"))
+        assert (fields["step"], fields["urls"]) == (FAULTS[fault], [url_of(2)])
+
+
+async def test_a_member_that_returns_at_another_address_is_reached_within_a_second():
+    async with scene(FaultyNetwork("dropped")) as play:
+        one = await play.add(1)
+        one.links.follow({2: [url_of(2)]})
+        await trio.sleep(3.5)
+        (await play.add(2)).links.follow({1: [url_of(1)]})
+        await trio.sleep(1)
+        assert one.is_connected(2)
+
+
+async def test_healing_uses_no_tunnel():
+    async with scene(FaultyNetwork("refused")) as play:
+        one, two = await linked(play)
+        with pytest.raises(EtcdError, match="connection refused"):
+            await one.links.call(2, PROBE, b"", may_tunnel=False)
+        assert not await one.links.link(2).transfer(replace(snapshot(), context=HEALING))
+        assert two.raft.messages == []
+
+
+@pytest.mark.parametrize("fault", ["refused", ""])
+@pytest.mark.parametrize("flaw", ["", "host name", "caller's name", "no TLS"])
+async def test_a_tunnel_has_the_tls_checks_of_a_dialed_connection(tmp_path: Path, flaw, fault):
+    authority = Authority(tmp_path)
+
+    def tls(host: str, **of_server) -> dict[str, object]:
+        pair = authority.issue(host, common_name=host, hosts=(host,))
+        settings = TLSSettings(
+            cert_file=pair.cert_file,
+            key_file=pair.key_file,
+            trusted_ca_file=authority.ca_file,
+            client_cert_auth=True,
+        )
+        server = ServerTLS(replace(settings, **of_server), NullLog())
+        return {"client_tls": ClientTLS(settings, NullLog()), "server_tls": server}
+
+    async with scene(FaultyNetwork(fault)) as play:
+        one = await play.add(1, **tls("m1"))
+        allowed = ("m9" if flaw == "caller's name" else "m1",)
+        two = await play.add(2, **tls("m9" if flaw == "host name" else "m2", allowed_cn=allowed))
+        one.links.follow({2: [url_of(2) if flaw == "no TLS" else "https://m2:2380"]})
+        two.links.follow({1: ["https://m1:2380"]})
+        await trio.sleep(2)
+        assert two.is_connected(1)
+        assert one.is_connected(2) == (not flaw)
+        if "name" in flaw and not fault:
+            assert one.links.link(2).reachability.failing_step is DialStep.TLS

@@ -1,0 +1,68 @@
+"""Findings about members that other members cannot reach at their peer URLs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import product
+
+from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
+from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.wire.net.network import DialStep
+
+# For each step, what has happened and what to check.
+_STEPS = {
+    DialStep.LOOKUP: (
+        "the DNS lookup fails",
+        "check the DNS record of the peer URL, and /etc/resolv.conf of the members that dial it",
+    ),
+    DialStep.CONNECTION: (
+        "the connection fails",
+        "check that the member runs, that DNS has its current address, and the firewall",
+    ),
+    DialStep.TLS: (
+        "the TLS handshake fails",
+        "check the peer certificates and CAs on both sides; the members' logs have the error",
+    ),
+    DialStep.RESPONSE: (
+        "there is no response",
+        "check whether the member is frozen or overloaded, or another program has its port",
+    ),
+    DialStep.ADMISSION: (
+        "the process there rejects the call",
+        "the log of the dialing member has the reason, in `prober detected unhealthy status`",
+    ),
+}
+
+
+def findings(facts: ClusterFacts) -> Iterator[Finding]:
+    """One finding for each unreachable member and failing step."""
+    running = [*facts.members, *facts.replicas]
+    unstarted = [
+        MemberFacts(f"{one.ID:x}", one.ID, one.name, one.isLearner, tuple(one.peerURLs))
+        for one in facts.unstarted
+    ]
+    for peer, step in product([*running, *unstarted], _STEPS):
+        callers = [
+            one for one in running if _reports(one, "trioetcd_peer_dial_failing", peer, step=step)
+        ]
+        if not callers:
+            continue
+        evidence, advice = _STEPS[step]
+        if peer.peer_urls:
+            evidence = f"{', '.join(peer.peer_urls)}: {evidence}"
+        if all(_reports(one, "etcd_network_active_peers", peer) for one in callers):
+            evidence += f"; messages use connections that {name_of(peer)} has opened"
+        names = ", ".join(sorted(map(name_of, callers)))
+        is_expected = peer.is_learner and peer in unstarted
+        yield Finding(
+            Severity.ADVICE if is_expected else Severity.WARNING,
+            f"{names} cannot reach {name_of(peer)} at its peer URL",
+            evidence,
+            (f"# {advice}",),
+        )
+
+
+def _reports(member: MemberFacts, gauge: str, peer: MemberFacts, **labels: str) -> bool:
+    """Whether a member's gauge for this peer is set."""
+    metrics = member.metrics
+    return metrics is not None and metrics.number(gauge, Remote=f"{peer.member_id:x}", **labels) > 0

@@ -1,0 +1,187 @@
+"""Opens connections to one trioetcd member: at its peer URL, or else through a tunnel.
+
+Every connection tries the peer URL first.  If that has failed before and a tunnel is available, the
+attempt is short.  While the peer URL works, this member offers tunnels in return (`tunnels.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.actors.raft.types import NodeID
+from trioetcd.server.peer.link_settings import LinkSettings
+from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES, PROBE, TUNNEL
+from trioetcd.server.peer.reachability import DialFailure
+from trioetcd.server.peer.tunnels import TunnelNetwork
+from trioetcd.wire.errors import EtcdError, NoAnswer, Status
+from trioetcd.wire.grpc.client.errors import TimedOut, Unreachable
+from trioetcd.wire.net.network import (
+    Address,
+    BadURL,
+    DialStep,
+    LookupFailed,
+    Network,
+    look_up,
+    parse_url,
+)
+from trioetcd.wire.support.tasks import background_tasks
+
+if TYPE_CHECKING:  # a member without others needs no client: imported where it is used
+    from trioetcd.wire.grpc.client.channel import Channel
+
+
+class PeerConnector:
+    """Opens the channels of one link."""
+
+    def __init__(self, peer: NodeID, settings: LinkSettings) -> None:
+        self.tunnels = TunnelNetwork()
+        self.tunneled: set[Channel] = set()  # the open channels that use a tunnel
+        self.failure: DialFailure | None = None  # of the latest attempt at a peer URL
+        self._peer = peer
+        self._settings = settings
+        self._timeouts = settings.timeouts
+        self._reached = trio.Event()  # a peer URL has worked since the last offer failed
+        self._reached_at = Address()
+        self._idle_offer = trio.CancelScope()
+
+    @property
+    def has_tunnel(self) -> bool:
+        """Whether the member offers tunnels.  After one was used, the next offer is on its way."""
+        return self.tunnels.has_offer or bool(self.tunneled)
+
+    @asynccontextmanager
+    async def channel(
+        self, url: str, ping_timeout: float, *, may_tunnel: bool = True
+    ) -> AsyncIterator[Channel]:
+        """Open a channel whose connection closes if a ping has no response for `ping_timeout`.
+
+        Raises:
+            Unreachable: the peer URL does not work, and there is no tunnel.
+        """
+        try:
+            address = parse_url(url)
+        except BadURL as error:  # `member update` accepts any text
+            self.failure = DialFailure(DialStep.LOOKUP, str(error))
+            raise Unreachable(str(error), maybe_sent=False) from error
+        pings = self._timeouts.ping, ping_timeout
+        async with self._open(self._settings.network, address, *pings) as channel:
+            failure = await self._dial(channel, may_tunnel=may_tunnel)
+            if failure is None:
+                yield channel
+                return
+        if not (may_tunnel and self.has_tunnel):
+            raise Unreachable(failure.error, maybe_sent=False)
+        async with self._open(self.tunnels, address, *pings) as channel:
+            self.tunneled.add(channel)
+            try:
+                yield channel
+            finally:
+                self.tunneled.remove(channel)
+
+    @asynccontextmanager
+    async def _open(
+        self, network: Network, address: Address, ping_interval: float, ping_timeout: float
+    ) -> AsyncIterator[Channel]:
+        """Like `open_channel`, but an error of the block is not wrapped in a group."""
+        from trioetcd.wire.grpc.client.channel import Channel, ChannelOptions
+        from trioetcd.wire.grpc.client.keepalive import ClientKeepAlive
+
+        options = ChannelOptions(
+            connect_seconds=self._timeouts.connect,
+            receive_bytes=MAX_MESSAGE_BYTES,
+            keep_alive=ClientKeepAlive(ping_interval, ping_timeout, without_calls=True),
+        )
+        tls = self._settings.tls if address.secure else None
+        channel = Channel(network, address, self._settings.rng, tls, options)
+        async with background_tasks(channel.run):
+            try:
+                yield channel
+            finally:
+                channel.close()
+
+    # -- The peer URL
+
+    async def _dial(self, channel: Channel, *, may_tunnel: bool) -> DialFailure | None:
+        """Connect at the peer URL, and record the outcome."""
+
+        async def give_up_for_tunnel(scope: trio.CancelScope) -> None:
+            if not self.has_tunnel:
+                await self.tunnels.wait_for_offer()
+            scope.deadline = trio.current_time() + self._timeouts.redial
+
+        failure = self.failure
+        async with background_tasks() as nursery:
+            if may_tunnel and failure is not None:
+                nursery.start_soon(give_up_for_tunnel, nursery.cancel_scope)
+            failure = self.failure = await self._connect(channel)
+        if failure is None:
+            self._reached_at = channel.address
+            self._reached.set()
+        return failure
+
+    async def _connect(self, channel: Channel) -> DialFailure | None:
+        seconds = self._timeouts.connect
+        try:
+            await look_up(self._settings.network, channel.address, seconds)
+            await channel.connected()
+        except (LookupFailed, EtcdError) as error:
+            return DialFailure(channel.step, str(error))
+        if self.has_tunnel:  # a stale address may belong to another member by now
+            headers = self._settings.introduction(self._peer)
+            try:
+                await channel.unary(PROBE, b"", metadata=headers, timeout=seconds)
+            except EtcdError as error:
+                return failure_of_call(error)
+        return None
+
+    # -- Tunnels for the other member
+
+    def renew_offers(self) -> None:
+        """Replace the idle tunnels of both directions, which may lead to a process that is gone."""
+        self.tunnels.discard_offer()
+        self._idle_offer.cancel()
+
+    async def offer_tunnels(self) -> None:
+        """Keep one idle tunnel open while the peer URL works, until cancelled."""
+        failures = 0
+        async with trio.open_nursery() as nursery:
+            while True:
+                await self._reached.wait()
+                began = trio.current_time()
+                status = await nursery.start(self._offer)
+                if status is Status.OK:
+                    continue
+                # Earlier releases have no tunnels.  The member is asked again after a reconnection.
+                if status is Status.UNIMPLEMENTED or self.failure is not None:
+                    self._reached = trio.Event()
+                failures = (
+                    1 if trio.current_time() - began > self._timeouts.request else failures + 1
+                )
+                await trio.sleep(self._settings.pause(failures))
+
+    async def _offer(self, *, task_status: trio.TaskStatus[Status]) -> None:
+        """Make one `Tunnel` call.  Reports OK when the member begins to use it, or why it ended."""
+        settings, timeouts, status = self._settings, self._timeouts, Status.UNAVAILABLE
+        opening = self._open(settings.network, self._reached_at, timeouts.server, timeouts.stall)
+        with trio.CancelScope() as self._idle_offer:
+            try:
+                headers = settings.stream_introduction(self._peer)
+                async with opening as channel, channel.stream(TUNNEL, metadata=headers) as call:
+                    if (scheme := await call.receive()) is not None:
+                        self._idle_offer, status = trio.CancelScope(), Status.OK
+                        task_status.started(status)
+                        await settings.tunnel_listeners.serve(call, scheme, channel.remote_address)
+            except EtcdError as error:
+                status = error.status
+        if status is not Status.OK:
+            task_status.started(status)
+
+
+def failure_of_call(error: EtcdError) -> DialFailure:
+    """Classify the error of a call on an established connection."""
+    is_silent = isinstance(error, NoAnswer | TimedOut)
+    return DialFailure(DialStep.RESPONSE if is_silent else DialStep.ADMISSION, str(error))

@@ -1,0 +1,101 @@
+"""What all links of a member share: its identity, its seams, and callbacks to other parts."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING, Protocol
+
+from trioetcd.actors.cluster.versions import Formats
+from trioetcd.actors.raft.types import Message, NodeID
+from trioetcd.actors.snapshot.transfer import SnapshotSource
+from trioetcd.server.peer.protocol import (
+    Introduction,
+)
+from trioetcd.server.peer.snapshot_turns import Pause, SnapshotTurns
+from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.peer.tunnels import TunnelListeners
+from trioetcd.wire.http2.headers import Headers
+from trioetcd.wire.net.network import Network
+from trioetcd.wire.support.log import Log
+from trioetcd.wire.tls.factory import ClientTLS
+
+if TYPE_CHECKING:
+    from trioetcd.server.peer.link import PeerLink
+
+MAX_PAUSE = 0.5  # seconds between attempts to reach a member
+
+
+class Raft(Protocol):
+    """The part of raft's handle that links use."""
+
+    async def wait_leader(self) -> None: ...
+
+    def step(self, messages: Sequence[Message]) -> bool: ...
+
+    def unreachable(self, peer: NodeID) -> None: ...
+
+    def snapshot_sent(self, peer: NodeID, *, arrived: bool) -> None: ...
+
+
+class CatchUp(Protocol):
+    """What is tried before a snapshot to a replica; see `catch_up.py`."""
+
+    async def replaces_snapshot(self, link: PeerLink, term: int, pause: Pause) -> bool: ...
+
+    def is_outdated(self, link: PeerLink, term: int) -> bool: ...
+
+
+@dataclass(frozen=True)
+class LinkSettings:
+    """Settings and callbacks that all links of a member share.  Times in seconds."""
+
+    own: NodeID
+    own_urls: tuple[str, ...]
+    cluster_id: int
+    network: Network
+    rng: random.Random
+    tls: ClientTLS | None
+    raft: Raft
+    snapshots: SnapshotSource
+    log: Log
+    election_timeout: float
+    removed: Callable[[], None]  # called when another member reports that this one was removed
+    formats: Formats  # format versions of the other members
+    needed_format: Callable[[], int]  # the lowest format that can read a snapshot of this member
+    release: str  # reported to etcd members
+    standing: Callable[[], bytes]  # what streams tell about this member's log
+    initial_urls: tuple[
+        str, ...
+    ] = ()  # of the other members, as the flags of a new member list them
+    is_replica: Callable[[NodeID], bool] = lambda _: False
+    name_of: Callable[[NodeID], str] = lambda _: ""  # for the log
+    disowned: Callable[[NodeID], None] = lambda _: None  # a voter lacks this replica's writes
+    forced_out: Callable[[], None] = lambda: None  # `removed` follows, because of `ForcedOut`
+    catch_up: CatchUp | None = None
+    turns: SnapshotTurns = field(default_factory=SnapshotTurns)
+
+    @cached_property
+    def timeouts(self) -> PeerTimeouts:
+        return PeerTimeouts(self.election_timeout)
+
+    @cached_property
+    def tunnel_listeners(self) -> TunnelListeners:
+        return TunnelListeners(self.own_urls)
+
+    def introduction(self, peer: NodeID) -> Headers:
+        """The metadata of every call to a member."""
+        return Introduction(self.cluster_id, self.own, peer, self.own_urls).headers()
+
+    def stream_introduction(self, peer: NodeID) -> Headers:
+        """The metadata of a stream that is opened now."""
+        ids = self.cluster_id, self.own, peer
+        return Introduction(*ids, self.own_urls, standing=self.standing()).headers()
+
+    def pause(self, failures: int) -> float:
+        """Seconds to wait before the next attempt, after so many consecutive failures."""
+        from trioetcd.wire.grpc.client.channel import Backoff
+
+        return Backoff(first=0.1, factor=1.5, most=MAX_PAUSE).pause(failures, self.rng)

@@ -1,0 +1,131 @@
+"""Tunnels: connections to a member that run inside a connection which that member has opened.
+
+Each member keeps one idle `Tunnel` call open to every peer that it can dial.  A peer that cannot
+dial back responds with the scheme of the member's URL.  From then on the call's messages are the
+bytes of a connection from the peer to the member's peer port, and the member opens its next call.
+
+A tunnel replaces only TCP.  The TLS handshake and gRPC run inside it, so both sides check
+certificates and callers exactly as on a connection that was dialed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Protocol
+
+import trio
+
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.net.memory_network import MemoryNetwork, memory_stream_pair
+from trioetcd.wire.net.network import Address, NetworkError, parse_url
+
+_PLAIN, _TLS = b"http", b"https"  # the peer's first message
+_CLOSED = (EtcdError, trio.BrokenResourceError, trio.ClosedResourceError)
+
+
+class TunnelCall(Protocol):
+    """Either side of a `Tunnel` call."""
+
+    async def send(self, message: bytes) -> None: ...
+
+    async def receive(self) -> bytes | None: ...
+
+
+@dataclass
+class _Offer:
+    """An idle `Tunnel` call.  It ends unused if `decided` is set without a `stream`."""
+
+    decided: trio.Event = field(default_factory=trio.Event)
+    stream: trio.abc.Stream | None = None
+    scheme: bytes = _PLAIN
+
+
+class TunnelNetwork:
+    """A `Network` whose connections lead to one member, through the tunnels that it offers."""
+
+    def __init__(self) -> None:
+        self._offer: _Offer | None = None
+        self._offered = trio.lowlevel.ParkingLot()
+
+    @property
+    def has_offer(self) -> bool:
+        return self._offer is not None
+
+    async def wait_for_offer(self) -> None:
+        while self._offer is None:
+            await self._offered.park()
+
+    async def serve(self, call: TunnelCall) -> None:
+        """Handle a `Tunnel` call.  It replaces an earlier idle call, whose process may be gone."""
+        self.discard_offer()
+        offer = self._offer = _Offer()
+        self._offered.unpark_all()
+        try:
+            await offer.decided.wait()
+            if offer.stream is not None:
+                await call.send(offer.scheme)
+                await _relay(call, offer.stream)
+        finally:
+            if self._offer is offer:
+                self._offer = None
+            if offer.stream is not None:
+                await trio.aclose_forcefully(offer.stream)
+
+    def discard_offer(self) -> None:
+        """End the idle call.  A member that is still running opens a new one."""
+        if self._offer is not None:
+            self._offer.decided.set()
+            self._offer = None
+
+    async def connect(self, address: Address) -> trio.abc.Stream:
+        await self.wait_for_offer()
+        offer, self._offer = self._offer, None
+        assert offer is not None
+        stream, offer.stream = memory_stream_pair()
+        offer.scheme = _TLS if address.secure else _PLAIN
+        offer.decided.set()
+        return stream
+
+    async def listen(self, address: Address) -> list[trio.abc.Listener[trio.abc.Stream]]:
+        raise NetworkError(None, f"listen tcp {address}: a tunnel only makes connections")
+
+
+class TunnelListeners:
+    """The listeners at which the tunnels that this member has offered reach its peer port."""
+
+    def __init__(self, own_urls: Sequence[str]) -> None:
+        self._own_urls = own_urls
+        self._network = MemoryNetwork()
+
+    async def listen(self, *, secure: bool) -> list[trio.abc.Listener[trio.abc.Stream]]:
+        """Listen for tunnels with or without TLS, if this member advertises such a peer URL."""
+        if not any(parse_url(url).secure == secure for url in self._own_urls):
+            return []
+        return await self._network.listen(Address(path=(_TLS if secure else _PLAIN).decode()))
+
+    async def serve(self, call: TunnelCall, scheme: bytes, remote_address: str) -> None:
+        """Pass a tunnel to the listener for its scheme, as a connection from `remote_address`."""
+        if scheme in (_PLAIN, _TLS):
+            with suppress(NetworkError):  # the peer sees that its connection closes
+                remote = self._network.host(remote_address)
+                async with await remote.connect(Address(path=scheme.decode())) as stream:
+                    await _relay(call, stream)
+
+
+async def _relay(call: TunnelCall, stream: trio.abc.Stream) -> None:
+    """Copy bytes in both directions, until either side closes."""
+
+    async def send() -> None:
+        with suppress(*_CLOSED):
+            async for data in stream:
+                await call.send(bytes(data))
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(send)
+        with suppress(*_CLOSED):
+            while (data := await call.receive()) is not None:
+                await stream.send_all(data)
+        nursery.cancel_scope.cancel()
