@@ -106,6 +106,7 @@ async def test_authentication_may_be_switched_on_and_off_under_way(process):
         await client.auth.disable()
         await nobody.put("a", "3")
         await client.put("a", "4")
+        assert (await client.get("a")).version == 4
 
 
 async def test_a_call_is_repeated_while_users_change_also_without_a_token():

@@ -132,6 +132,7 @@ async def test_a_port_is_free_again_after_closing(network: Network):
     address = Address("127.0.0.1", port_of(listener))
     await listener.aclose()
     (again,) = await network.listen(address)
+    assert port_of(again) == address.port
     await again.aclose()
 
 
@@ -190,6 +191,7 @@ async def test_two_listeners_may_share_a_port_if_both_say_so():
     sharing = RealNetwork(reuse_port=True)
     (one,) = await sharing.listen(Address("127.0.0.1", 0))
     (two,) = await sharing.listen(Address("127.0.0.1", port_of(one)))
+    assert port_of(two) == port_of(one)
     await one.aclose()
     await two.aclose()
 

@@ -379,8 +379,10 @@ async def test_an_idle_connection_ends_after_the_clients_goaway(autojump_clock):
         await peer.hello()
         await peer.settled()
         await peer.send(raw(7, 0, 0, bytes(8)))
+        sent_at = trio.current_time()
         while await peer.read():
             pass
+        assert trio.current_time() - sent_at < 2
 
 
 async def test_a_fault_says_why_and_names_the_last_stream(autojump_clock):

@@ -353,3 +353,5 @@ async def test_no_connection_waits_for_a_turn_while_draining():
             nursery.start_soon(lifecycle.turn)
         await trio.lowlevel.checkpoint()
         lifecycle.drain()
+        await trio.testing.wait_all_tasks_blocked()
+        assert not nursery.child_tasks
