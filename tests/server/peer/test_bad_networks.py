@@ -145,6 +145,20 @@ def test_an_added_member_starts_although_no_member_can_dial_it():
 
 
 @pytest.mark.slow
+def test_an_added_member_skips_a_member_that_has_missed_the_addition():
+    async def play(cluster: Cluster) -> None:
+        cluster.network.cut(["m1"], ["m2", "m3"])
+        await trio.sleep(6)
+        await ctl(cluster, cluster.members[1], "member", "add", "m4", "--peer-urls=http://m4:2380")
+        added = cluster.add(replace(simple_settings(4)[3], joins=True))
+        added.boot()
+        await cluster.until_serving(15)
+        assert await ctl(cluster, added, "put", "key", "value") == "OK\n"
+
+    run_scenario(1, play, strict_reconfig_check=False)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("direction", ["in", "out"])
 def test_a_replica_needs_only_one_direction_once_it_has_joined(direction: str):
     async def play(cluster: Cluster) -> None:

@@ -78,11 +78,15 @@ async def find_cluster(
     """
     urls = sorted(url for other, some in configured.items() if other != name for url in some)
     timeouts = PeerTimeouts(election_timeout)
+    refusal = None
     for url in urls:
         response = await ask_members(network, tls, rng, url, timeouts.connect + timeouts.request)
         if response is not None:
-            return _assign(response, name, configured)
-    raise CannotJoin(
+            try:
+                return _assign(response, name, configured)
+            except CannotJoin as error:  # that member may not have applied the addition yet
+                refusal = refusal or error
+    raise refusal or CannotJoin(
         "cannot fetch cluster info from peer urls: could not retrieve cluster information from "
         "the given URLs"
     )
