@@ -18,8 +18,6 @@ from trioetcd.wire.net.network import Address, DialStep, LookupFailed
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
-
 FAULTS = {
     "unknown name": DialStep.LOOKUP,
     "silent DNS": DialStep.LOOKUP,
@@ -65,7 +63,7 @@ async def linked(play: Scene) -> tuple[Member, Member]:
 
 
 @pytest.mark.parametrize("fault", FAULTS)
-async def test_tunnels_carry_everything_until_the_peer_url_works(fault: str):
+async def test_tunnels_carry_everything_until_the_peer_url_works(fault: str, autojump_clock):
     async with scene(network := FaultyNetwork(fault)) as play:
         one, two = await linked(play)
         link = one.links.link(2)
@@ -84,7 +82,9 @@ async def test_tunnels_carry_everything_until_the_peer_url_works(fault: str):
 
 @pytest.mark.parametrize("etcd_release", ["", "3.6.0"])
 @pytest.mark.parametrize("fault", FAULTS)
-async def test_the_log_names_the_peer_and_the_failing_step(fault: str, etcd_release: str):
+async def test_the_log_names_the_peer_and_the_failing_step(
+    fault: str, etcd_release: str, autojump_clock
+):
     async with scene(FaultyNetwork(fault)) as play:
         one = await play.add(1)
         one.links.note_kind(2, etcd_release=etcd_release)
@@ -94,7 +94,7 @@ async def test_the_log_names_the_peer_and_the_failing_step(fault: str, etcd_rele
         assert (fields["step"], fields["urls"]) == (FAULTS[fault], [url_of(2)])
 
 
-async def test_a_member_that_returns_at_another_address_is_reached_within_a_second():
+async def test_a_member_that_returns_at_another_address_is_reached_within_a_second(autojump_clock):
     async with scene(FaultyNetwork("dropped")) as play:
         one = await play.add(1)
         one.links.follow({2: [url_of(2)]})
@@ -104,7 +104,7 @@ async def test_a_member_that_returns_at_another_address_is_reached_within_a_seco
         assert one.is_connected(2)
 
 
-async def test_healing_uses_no_tunnel():
+async def test_healing_uses_no_tunnel(autojump_clock):
     async with scene(FaultyNetwork("refused")) as play:
         one, two = await linked(play)
         with pytest.raises(EtcdError, match="connection refused"):
@@ -115,7 +115,9 @@ async def test_healing_uses_no_tunnel():
 
 @pytest.mark.parametrize("fault", ["refused", ""])
 @pytest.mark.parametrize("flaw", ["", "host name", "caller's name", "no TLS"])
-async def test_a_tunnel_has_the_tls_checks_of_a_dialed_connection(tmp_path: Path, flaw, fault):
+async def test_a_tunnel_has_the_tls_checks_of_a_dialed_connection(
+    tmp_path: Path, flaw, fault, autojump_clock
+):
     authority = Authority(tmp_path)
 
     def tls(host: str, **of_server) -> dict[str, object]:
