@@ -130,6 +130,13 @@ class PeerService:
 
     async def validate_caller(self, context: Context) -> Introduction:
         """Check a call's metadata, and record the caller.  Raises EtcdError."""
+        caller = await self._identify(context)
+        self._links.note_kind(caller.sender, etcd_release="")
+        self._links.add_caller(caller.sender, caller.urls)
+        return caller
+
+    async def _identify(self, context: Context) -> Introduction:
+        """Like `validate_caller`, without creating a link to the caller."""
         caller = Introduction.of(context.metadata)
         if caller.cluster_id != self._cluster_id:
             self._log.warning(
@@ -161,8 +168,6 @@ class PeerService:
                 error=str(refusal),
             )
             raise refusal
-        self._links.note_kind(caller.sender, etcd_release="")
-        self._links.add_caller(caller.sender, caller.urls)
         return caller
 
     def _checked(self, handler: RPCHandler) -> Callable[[UnaryCall], Awaitable[bytes]]:
@@ -181,7 +186,7 @@ class PeerService:
 
     async def tunnel(self, stream: ServerStream) -> None:
         """Keep a tunnel that the caller offers, in case this member cannot dial the caller."""
-        caller = await self.validate_caller(stream.context)
+        caller = await self._identify(stream.context)
         self._filter.require_current_process(caller)
         await self._links.serve_tunnel(caller.sender, stream)
 
