@@ -32,7 +32,7 @@ from trioetcd.server.node.ports import (
     make_port,
     tunnel_ports,
 )
-from trioetcd.server.peer.link_settings import LinkSettings
+from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.links import Links, run_links
 from trioetcd.server.peer.server import PeerService
 from trioetcd.wire.grpc.server.service import Registry

@@ -18,9 +18,9 @@ from tests.server.peer.members import (
     url_of,
 )
 from trioetcd.actors.raft.types import MessageType
-from trioetcd.server.peer.link_settings import MAX_PAUSE
+from trioetcd.server.peer.dialing.link_settings import MAX_PAUSE
+from trioetcd.server.peer.dialing.reachability import REPORT_FAILURES
 from trioetcd.server.peer.protocol import MESSAGES
-from trioetcd.server.peer.reachability import REPORT_FAILURES
 from trioetcd.server.peer.send_queue import DIRECT_BYTES
 from trioetcd.wire.net.memory_network import MemoryNetwork
 

@@ -63,7 +63,7 @@ from trioetcd.server.node.storage.repair import Repair
 from trioetcd.server.node.storage.snapshots import BackendSource
 from trioetcd.server.node.storage.state import ReplicatedState
 from trioetcd.server.peer.catch_up import CatchUp
-from trioetcd.server.peer.link_settings import LinkSettings
+from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.links import Links
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Network
@@ -424,8 +424,8 @@ class Components:
                 is_replica=self.membership.is_replica,
                 name_of=self._name_of,
                 disowned=lambda voter: self.origins.note_disowned(voter),
-                catch_up=catch_up,
-            )
+            ),
+            catch_up,
         )
         interval = self.settings.heartbeat_interval
         self.cluster_log = ClusterLog(self.membership, self.raft.status, log, interval)

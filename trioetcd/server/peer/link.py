@@ -4,7 +4,7 @@ All APPENDs go through one connection; heartbeats, votes and replies through ano
 never wait behind bulk data.  APPENDs stay in order, because one that overtakes another looks like a
 gap in the log.  A stream that is refused, breaks, or stalls for too long is opened again after a
 growing pause, at the member's next URL.  Snapshots have a connection of their own and a limited
-rate.  Each connection uses a tunnel if the member cannot be dialed (`connector.py`).
+rate.  Each connection uses a tunnel if the member cannot be dialed (see `dialing`).
 
 The control connection alone decides quickly whether the member is alive.  On the others a ping may
 wait behind megabytes, so they have a long timeout, and are closed with the control connection.
@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, Protocol
 
 import trio
 
@@ -22,8 +22,9 @@ from trioetcd.actors.apply.operation import change_quotas, make_long_names
 from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID, SnapshotMetadata
-from trioetcd.server.peer.connector import PeerConnector, failure_of_call
-from trioetcd.server.peer.link_settings import LinkSettings
+from trioetcd.server.peer.dialing.connector import PeerConnector, failure_of_call
+from trioetcd.server.peer.dialing.link_settings import LinkSettings
+from trioetcd.server.peer.dialing.reachability import DialFailure, Reachability
 from trioetcd.server.peer.protocol import (
     ENTRIES,
     MESSAGES,
@@ -36,7 +37,6 @@ from trioetcd.server.peer.protocol import (
     etcd_name,
     is_removal,
 )
-from trioetcd.server.peer.reachability import DialFailure, Reachability
 from trioetcd.server.peer.send_queue import PeerSendQueue
 from trioetcd.server.peer.snapshot_turns import Pause
 from trioetcd.server.peer.snapshots import makes_progress, send_snapshot
@@ -57,6 +57,14 @@ REDIAL_SECONDS = 1.0  # between attempts at the peer URL of a member that is con
 _CANCELLED = "context canceled"  # the link has closed, or its control stream
 
 Role = Literal["reader", "writer"]  # of this member on a stream
+
+
+class CatchUp(Protocol):
+    """What is tried before a snapshot to a replica; see `catch_up.py`."""
+
+    async def replaces_snapshot(self, link: PeerLink, term: int, pause: Pause) -> bool: ...
+
+    def is_outdated(self, link: PeerLink, term: int) -> bool: ...
 
 
 def log_stream(
@@ -177,8 +185,10 @@ class PeerLink(MemberLink):
         urls: Sequence[str],
         settings: LinkSettings,
         traffic: Traffic,
+        catch_up: CatchUp | None = None,
     ) -> None:
         super().__init__(peer, urls, settings, traffic)
+        self._catch_up = catch_up
         self.control = PeerSendQueue("control", traffic, self._log_dropped)
         self.bulk = PeerSendQueue("entries", traffic, self._log_dropped)
         self.connector = PeerConnector(peer, settings)
@@ -484,7 +494,7 @@ class PeerLink(MemberLink):
         arrived, settings = False, self._settings
         is_replica = settings.is_replica(self.peer)
         # A repair or a healing, which has a context, needs the database.
-        catch_up = settings.catch_up if is_replica and not message.context else None
+        catch_up = self._catch_up if is_replica and not message.context else None
         if catch_up and await catch_up.replaces_snapshot(self, message.term, settings.turns.pause):
             return True
         async with settings.turns.turn(is_replica=is_replica) as pause:

@@ -21,12 +21,12 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.versions import FORMAT, parse_version
 from trioetcd.actors.kernel import Child, Restart
 from trioetcd.actors.raft.types import Message, MessageType, NodeID
+from trioetcd.server.peer.dialing.link_settings import LinkSettings
+from trioetcd.server.peer.dialing.tunnels import TunnelCall
 from trioetcd.server.peer.join import ONLY_HTTP1, ask_members, passes_only_http1
-from trioetcd.server.peer.link import PeerLink
-from trioetcd.server.peer.link_settings import LinkSettings
+from trioetcd.server.peer.link import CatchUp, PeerLink
 from trioetcd.server.peer.protocol import MemberRPCs
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
-from trioetcd.server.peer.tunnels import TunnelCall
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import BadURL
@@ -49,7 +49,8 @@ AnyLink: TypeAlias = "PeerLink | EtcdLink"
 class Links:
     """The links to all other members; implements raft's `Peers`."""
 
-    def __init__(self, settings: LinkSettings) -> None:
+    def __init__(self, settings: LinkSettings, catch_up: CatchUp | None = None) -> None:
+        self._catch_up = catch_up
         self._settings = settings
         self.timeouts = settings.timeouts
         self.traffic = TrafficBook()
@@ -266,7 +267,7 @@ class Links:
         traffic = self.traffic.of(peer)
         if self._kinds.etcd_release(peer):
             return self._kinds.link(peer, urls, traffic)
-        return PeerLink(peer, urls, self._settings, traffic)
+        return PeerLink(peer, urls, self._settings, traffic, self._catch_up)
 
     async def _probe_kind(self, link: AnyLink) -> None:
         """While the member is not connected, probe whether it runs the other program."""

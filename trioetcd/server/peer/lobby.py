@@ -18,8 +18,8 @@ from itertools import combinations
 import trio
 
 from trioetcd.actors.cluster.member import Member, cluster_id
+from trioetcd.server.peer.dialing.link_settings import MAX_PAUSE
 from trioetcd.server.peer.join import ask_members, ask_reports
-from trioetcd.server.peer.link_settings import MAX_PAUSE
 from trioetcd.server.peer.links import MAX_CALLERS
 from trioetcd.server.peer.protocol import MEMBERS, MESSAGES, Introduction
 from trioetcd.server.peer.timeouts import PeerTimeouts

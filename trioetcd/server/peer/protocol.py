@@ -4,7 +4,7 @@ etcd members use rafthttp instead (see `rafthttp/`).  This protocol is gRPC on t
 
     Messages       raft messages, one batch in each gRPC message; two streams each way (`link.py`)
     Snapshot       raft's SNAPSHOT message, the database in chunks, and its SHA-256
-    Tunnel         the bytes of a connection in the opposite direction (`tunnels.py`)
+    Tunnel         the bytes of a connection in the opposite direction (`dialing/tunnels.py`)
     Members …      unary RPCs, with etcd's own request and response messages
 
 Pure.

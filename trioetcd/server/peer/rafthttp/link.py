@@ -18,8 +18,9 @@ from trioetcd.actors.apply.operation import change_quotas
 from trioetcd.actors.cluster.versions import QUOTAS, is_below
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.raft.types import DeclineReason, Message, MessageType, NodeID
+from trioetcd.server.peer.dialing.link_settings import LinkSettings
+from trioetcd.server.peer.dialing.reachability import DialFailure
 from trioetcd.server.peer.link import MemberLink
-from trioetcd.server.peer.link_settings import LinkSettings
 from trioetcd.server.peer.rafthttp.client import BROKEN, Caller, Dialer
 from trioetcd.server.peer.rafthttp.messages import (
     BadMessage,
@@ -37,7 +38,6 @@ from trioetcd.server.peer.rafthttp.streams import (
     MessageReader,
     MessageWriter,
 )
-from trioetcd.server.peer.reachability import DialFailure
 from trioetcd.server.peer.traffic import Traffic
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.http import BodySender

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.server.peer.link_settings import LinkSettings
+from trioetcd.server.peer.dialing.link_settings import LinkSettings
+from trioetcd.server.peer.dialing.reachability import DialFailure
+from trioetcd.server.peer.dialing.tunnels import TunnelNetwork
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES, PROBE, TUNNEL
-from trioetcd.server.peer.reachability import DialFailure
-from trioetcd.server.peer.tunnels import TunnelNetwork
 from trioetcd.wire.errors import EtcdError, NoAnswer, Status
 from trioetcd.wire.grpc.client.errors import TimedOut, Unreachable
 from trioetcd.wire.net.network import (

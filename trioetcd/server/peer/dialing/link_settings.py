@@ -6,24 +6,21 @@ import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from trioetcd.actors.cluster.versions import Formats
 from trioetcd.actors.raft.types import Message, NodeID
 from trioetcd.actors.snapshot.transfer import SnapshotSource
+from trioetcd.server.peer.dialing.tunnels import TunnelListeners
 from trioetcd.server.peer.protocol import (
     Introduction,
 )
-from trioetcd.server.peer.snapshot_turns import Pause, SnapshotTurns
+from trioetcd.server.peer.snapshot_turns import SnapshotTurns
 from trioetcd.server.peer.timeouts import PeerTimeouts
-from trioetcd.server.peer.tunnels import TunnelListeners
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.factory import ClientTLS
-
-if TYPE_CHECKING:
-    from trioetcd.server.peer.link import PeerLink
 
 MAX_PAUSE = 0.5  # seconds between attempts to reach a member
 
@@ -38,14 +35,6 @@ class Raft(Protocol):
     def unreachable(self, peer: NodeID) -> None: ...
 
     def snapshot_sent(self, peer: NodeID, *, arrived: bool) -> None: ...
-
-
-class CatchUp(Protocol):
-    """What is tried before a snapshot to a replica; see `catch_up.py`."""
-
-    async def replaces_snapshot(self, link: PeerLink, term: int, pause: Pause) -> bool: ...
-
-    def is_outdated(self, link: PeerLink, term: int) -> bool: ...
 
 
 @dataclass(frozen=True)
@@ -74,7 +63,6 @@ class LinkSettings:
     name_of: Callable[[NodeID], str] = lambda _: ""  # for the log
     disowned: Callable[[NodeID], None] = lambda _: None  # a voter lacks this replica's writes
     forced_out: Callable[[], None] = lambda: None  # `removed` follows, because of `ForcedOut`
-    catch_up: CatchUp | None = None
     turns: SnapshotTurns = field(default_factory=SnapshotTurns)
 
     @cached_property
