@@ -1,0 +1,114 @@
+"""A member on a real ext4, XFS or btrfs file system that another program fills."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from tests.prerequisites import missing, require_program
+from trioetcd import blocking
+from trioetcd.errors import EtcdError, NoSpace
+from trioetcd.wire.support.portability import free_bytes
+
+pytestmark = [pytest.mark.slow, pytest.mark.realtime]
+MIB = 1 << 20
+
+
+@contextmanager
+def mounted(folder: Path, kind: str, options: str = "defaults"):
+    image, volume = folder / "image", folder / "volume"
+    volume.mkdir()
+    with image.open("wb") as file:
+        file.truncate(300 * MIB)  # the smallest XFS
+    subprocess.run([require_program(f"mkfs.{kind}"), "-q", image], check=True)
+    if subprocess.run(["mount", "-o", f"loop,{options}", image, volume], check=False).returncode:
+        missing(f"the right to mount {kind} from a loop device")
+    try:
+        yield volume
+    finally:
+        subprocess.run(["umount", volume], check=True)
+        image.unlink()
+
+
+def fill(volume: Path) -> None:
+    """The syncs make btrfs release old blocks, and need new ones for the next overwrite."""
+    for size in ("1M", "4k"):
+        subprocess.run(["sync", "-f", volume], check=False)
+        append = [f"of={volume}/filler", f"bs={size}", "oflag=append", "conv=notrunc"]
+        subprocess.run(["dd", "if=/dev/zero", *append], check=False)
+
+
+def eventually(function):
+    deadline = time.monotonic() + 40
+    while True:
+        try:
+            return function()
+        except (EtcdError, AssertionError):
+            if time.monotonic() > deadline:
+                raise
+        time.sleep(0.2)
+
+
+@contextmanager
+def serving(volume: Path):
+    """Yield the process and a client.  The process is killed at the end."""
+    url = f"unix://{volume.parent}/client"
+    flags = [f"--{kind}-client-urls={url}" for kind in ("listen", "advertise")]
+    flags += [f"--listen-peer-urls=unix://{volume.parent}/peer", f"--data-dir={volume}/data"]
+    with (
+        open("log", "wb") as log,
+        subprocess.Popen([sys.executable, "-m", "trioetcd", "serve", *flags], stderr=log) as member,
+    ):
+        try:
+            with blocking.open_client(url, timeout=2) as client:
+                yield member, client
+        finally:
+            member.kill()
+
+
+def refuses_puts(client) -> None:
+    try:
+        client.put("probe", "1")
+    except NoSpace:
+        return
+    raise AssertionError("the put was accepted")
+
+
+@pytest.mark.parametrize("kind", ["ext4", "xfs", "btrfs"])
+def test_a_full_disk_neither_kills_a_member_nor_loses_data(kind, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # for the log
+    with mounted(tmp_path, kind) as volume:
+        with serving(volume) as (member, client):
+            eventually(lambda: client.put("kept", "1"))
+            for _ in range(2):
+                fill(volume)
+                eventually(lambda: refuses_puts(client))
+                assert client.text("kept") == "1"
+        assert member.returncode == -signal.SIGKILL
+        fill(volume)
+        with serving(volume) as (member, client):
+            eventually(lambda: member.poll() or client.text("kept"))
+            if member.returncode is not None:  # rewriting the log's end needs space on btrfs
+                assert (kind, member.returncode) == ("btrfs", 1)
+                assert "no space left on device" in Path("log").read_text().lower()
+        (volume / "filler").unlink()
+        subprocess.run(["sync", "-f", volume], check=True)
+        with serving(volume) as (_, client):
+            eventually(lambda: client.put("again", "1"))
+            assert client.text("kept") == "1"
+
+
+@pytest.mark.parametrize("owner", [0, 1234])
+def test_the_reserved_blocks_of_ext4_are_free_only_for_their_owner(owner, tmp_path):
+    with mounted(tmp_path, "ext4", f"resuid={owner}") as volume:
+        status, free = os.statvfs(volume), free_bytes(volume)
+        assert (free > status.f_bavail * status.f_frsize) == (owner == os.geteuid())
+        fill(volume)
+        assert abs((volume / "filler").stat().st_size - free) < MIB or owner != os.geteuid()
