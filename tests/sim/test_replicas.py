@@ -454,6 +454,7 @@ def test_replicas_get_snapshots_one_after_the_other_and_after_a_voter(monkeypatc
 def test_entries_from_disk_do_not_wait_for_a_slow_replica(far_has_data: bool):
     async def play(cluster: Cluster) -> None:
         near, far = await replicas(cluster, "near", "far")
+        await trio.sleep(1)  # until the leader knows how far their logs are
         await kill(far)
         await put(cluster, 40, 150_000)
         await trio.sleep(1)

@@ -10,8 +10,8 @@ from tests.sim.faults.injector import RENEW_SECONDS, Fault, NoVictim
 from tests.sim.member import FaultyMember
 
 SYNC_SECONDS = (0.005, 0.1, 0.3, 0.7, 0.7)  # all below the shortest election timeout
-LARGE_DATABASE_BYTES = 400 << 20
-LOW_BYTES = 300 << 20  # plenty for writes, but too little for a copy of that database
+LARGE_DATABASE_BYTES = 100 << 20
+LOW_BYTES = (30 << 20, 90 << 20)  # plenty for writes, but too little for a copy of that database
 MEASURE_SECONDS = 1.1  # within which a member measures its disk
 
 
@@ -44,7 +44,7 @@ async def run_low(fault: Fault) -> None:
     disk.ballast_bytes = 0 if member.settings.quota_bytes else LARGE_DATABASE_BYTES
     disk.room_bytes = 4 * LARGE_DATABASE_BYTES
     await trio.sleep(MEASURE_SECONDS)
-    disk.room_bytes = LOW_BYTES
+    disk.room_bytes = fault.rng.choice(LOW_BYTES)
     fault.measure(lambda: disk.measurements)
     await fault.last(12)
     disk.ballast_bytes, disk.room_bytes = 0, None
