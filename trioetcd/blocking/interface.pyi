@@ -15,7 +15,7 @@ from trioetcd.client.lease import GrantedLease, TimeToLive
 from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, SavedSnapshot
 from trioetcd.client.recipes.background import JobFunction, ScheduledJob
 from trioetcd.client.recipes.cache import Change
-from trioetcd.client.recipes.queue_failures import DeadLetter
+from trioetcd.client.recipes.queue_store.failures import DeadLetter
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.txn import AnyCondition, Deleted, Operation, Put, Txn

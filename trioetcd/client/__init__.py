@@ -72,7 +72,7 @@ if TYPE_CHECKING:
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue import Job, PriorityQueue, Queue
-    from trioetcd.client.recipes.queue_failures import DeadLetter
+    from trioetcd.client.recipes.queue_store.failures import DeadLetter
     from trioetcd.client.recipes.schedule import Run, Schedule
     from trioetcd.client.recipes.settings import Settings
 
@@ -82,7 +82,7 @@ _HOMES = {
     **dict.fromkeys(("Cache", "Change"), "recipes.cache"),
     **dict.fromkeys(("Cluster", "Member"), "cluster"),
     **dict.fromkeys(("Alarm", "KeysHash", "Maintenance", "MemberStatus"), "maintenance"),
-    "DeadLetter": "recipes.queue_failures",
+    "DeadLetter": "recipes.queue_store.failures",
     "Presence": "recipes.presence",
     **dict.fromkeys(("Job", "PriorityQueue", "Queue"), "recipes.queue"),
     **dict.fromkeys(("Quota", "SavedSnapshot", "SnapshotChunks"), "maintenance"),

@@ -48,7 +48,7 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue import PriorityQueue, Queue
-    from trioetcd.client.recipes.queue_search import OldestItems
+    from trioetcd.client.recipes.queue_store.search import OldestItems
     from trioetcd.client.recipes.schedule import Schedule
     from trioetcd.client.recipes.settings import Settings
 
@@ -330,7 +330,7 @@ class Client(BaseClient):
         are not stored, so give all workers the same ones.
         """
         from trioetcd.client.recipes.queue import Queue
-        from trioetcd.client.recipes.queue_failures import RetryPolicy
+        from trioetcd.client.recipes.queue_store.failures import RetryPolicy
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay)
         return Queue(self, self._locks, name, self._endpoints.rng, policy, self._oldest_items)
@@ -349,7 +349,7 @@ class Client(BaseClient):
         await jobs.put("urgent", priority=1)
         """
         from trioetcd.client.recipes.queue import PriorityQueue
-        from trioetcd.client.recipes.queue_failures import RetryPolicy
+        from trioetcd.client.recipes.queue_store.failures import RetryPolicy
 
         policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay)
         return PriorityQueue(

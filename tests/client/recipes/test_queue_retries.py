@@ -12,7 +12,7 @@ import trio
 from trioetcd import LeaseLost, MaybeApplied, op, open_node
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.client import NotAcquired
-from trioetcd.client.recipes import queue_search
+from trioetcd.client.recipes.queue_store import search
 from trioetcd.wire.errors import RequestTooLarge, Status
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -207,7 +207,7 @@ async def test_the_largest_item_that_fits_is_retried_and_blocks_no_other(local, 
 
 
 async def test_items_with_arbitrary_keys_are_taken_by_age(local, autojump_clock, monkeypatch):
-    monkeypatch.setattr(queue_search, "SORTED_KEYS", 4)
+    monkeypatch.setattr(search, "SORTED_KEYS", 4)
     queue = local.queue("jobs")
     for number in range(12):
         await (local.put(f"jobs/{99 - number}", number) if number % 4 else queue.put(number))

@@ -6,7 +6,7 @@
     value = await jobs.get()                # removed from the queue at once
     async with jobs.take() as job: ...      # removed when the block has ended without an error
 
-Programs that use etcd's recipes in other languages can share the queue (see `queue_keys`).  They
+Programs that use etcd's recipes in other languages can share the queue (see `queue_store`).  They
 do not know `take`, and may remove a value that a worker has taken.
 Source: etcd client/v3/experimental/recipes/queue.go, priority_queue.go, key.go.
 """
@@ -30,15 +30,21 @@ from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
 from trioetcd.client.recipes.lock import Locks, until
-from trioetcd.client.recipes.queue_failures import (
+from trioetcd.client.recipes.queue_store.failures import (
     Attempt,
     DeadLetter,
     Failures,
     RetryPolicy,
     dead_letter_of,
 )
-from trioetcd.client.recipes.queue_keys import SEQUENCE, Item, QueueKeys, attempt_key, claim_key
-from trioetcd.client.recipes.queue_search import Claims, OldestItems, QueueSearch
+from trioetcd.client.recipes.queue_store.keys import (
+    SEQUENCE,
+    Item,
+    QueueKeys,
+    attempt_key,
+    claim_key,
+)
+from trioetcd.client.recipes.queue_store.search import Claims, OldestItems, QueueSearch
 from trioetcd.client.txn import Condition, Operation, delete, get, key, put
 from trioetcd.client.values import Data, Value, prefix_end, to_bytes
 from trioetcd.wire.errors import EtcdError, NoAnswer, RequestTooLarge

@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeAlias
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue_keys import ATTEMPT, CLAIMS, Item, QueueKeys
+from trioetcd.client.recipes.queue_store.keys import ATTEMPT, CLAIMS, Item, QueueKeys
 from trioetcd.client.txn import Operation
 from trioetcd.client.values import KeyValue, Listing, prefix_end
 from trioetcd.wire.pb import etcdserverpb

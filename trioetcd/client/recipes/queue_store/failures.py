@@ -15,8 +15,8 @@ from typing import NamedTuple
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
 from trioetcd.client.recipes.clock import duration_seconds, wall_clock
-from trioetcd.client.recipes.queue_keys import QueueKeys, attempt_key, claim_key
-from trioetcd.client.recipes.queue_search import Claims
+from trioetcd.client.recipes.queue_store.keys import QueueKeys, attempt_key, claim_key
+from trioetcd.client.recipes.queue_store.search import Claims
 from trioetcd.client.txn import Condition, delete, get, key, put
 from trioetcd.client.values import KeyValue
 from trioetcd.wire.errors import RequestTooLarge
