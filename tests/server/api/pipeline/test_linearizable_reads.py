@@ -1,0 +1,73 @@
+"""A linearizable read waits for a read index that was requested after the read arrived."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+from tests.server.node.caller import Caller
+from trioetcd.actors.kernel import Reply
+from trioetcd.actors.raft.reads import ReadIndexes
+from trioetcd.server.node.node import Node, open_node
+from trioetcd.testing.nodes import open_cluster
+from trioetcd.wire.pb import etcdserverpb as pb
+
+
+@pytest.fixture
+def requests(monkeypatch: pytest.MonkeyPatch) -> list[Reply[int]]:
+    """The requests for a read index that reach raft.  The test answers them."""
+    received: list[Reply[int]] = []
+    monkeypatch.setattr(ReadIndexes, "ask", lambda _, readers, now: received.extend(readers))
+    return received
+
+
+async def begin_read(node: Node) -> Reply[None]:
+    read: Reply[None] = Reply()
+    node.parts.reads.ask(read)
+    await wait_all_tasks_blocked()
+    return read
+
+
+async def test_a_read_is_not_served_by_a_request_from_before_it(requests, autojump_clock):
+    async with open_node() as node:
+        first, second = await begin_read(node), await begin_read(node)
+        for is_second_done in (False, True):
+            requests.pop(0).answer(node.parts.rows.applied_index)
+            await wait_all_tasks_blocked()
+            assert (first.done, second.done) == (True, is_second_done)
+
+
+async def test_a_read_waits_until_its_index_is_applied(requests, autojump_clock):
+    async with open_node() as node:
+        await trio.sleep(0.1)
+        read = await begin_read(node)
+        requests.pop().answer(node.parts.rows.applied_index + 2)
+        for is_done in (False, True):
+            await Caller(node).put(b"a")
+            await wait_all_tasks_blocked()
+            assert read.done == is_done
+
+
+async def test_a_partitioned_member_answers_only_serializable_reads(autojump_clock):
+    async def answered_reads(caller: Caller, *, serializable: bool) -> list[bool]:
+        key = pb.RangeRequest(key=b"a", serializable=serializable)
+        stale = pb.RangeRequest(key=b"a", serializable=True)
+        txn = pb.TxnRequest(success=[{"request_range": key}, {"request_range": stale}])
+        answered = []
+        for read in (
+            lambda: caller.get(b"a", serializable=serializable),
+            lambda: caller.get(b"a", b"b", serializable=serializable),
+            lambda: caller.call("/etcdserverpb.KV/Txn", txn, pb.TxnResponse),
+            lambda: caller.stream("/etcdserverpb.KV/RangeStream", key),
+        ):
+            with trio.move_on_after(0.05) as waiting:
+                assert not isinstance(await read(), str)
+            answered.append(not waiting.cancelled_caught)
+        return answered
+
+    async with open_cluster(2) as cluster:
+        cluster.partition(await cluster.wait_leader())
+        for caller in map(Caller, cluster):
+            assert await answered_reads(caller, serializable=True) == [True] * 4
+            assert await answered_reads(caller, serializable=False) == [False] * 4
