@@ -17,6 +17,7 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.varint import encode
 
 INTERVAL = 100.0  # seconds between progress ticks
+MAX_STEPS = 20_000  # of one catch-up, so that a bug cannot hang a test
 
 
 def header(revision: int) -> bytes:
@@ -128,12 +129,13 @@ class World:
 
     def settle(self) -> None:
         """Do the work of the hub's actor until nothing is left."""
-        while True:
+        for _ in range(MAX_STEPS):
             for _ in self.watches.publish():
                 pass
             if not self.watches.behind:
                 return
             self.watches.catch_up()
+        raise AssertionError("the watchers never catch up")
 
     def responses(self, stream: Stream) -> list[etcdserverpb.WatchResponse]:
         self.settle()

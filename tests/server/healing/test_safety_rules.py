@@ -11,17 +11,18 @@ import trio
 from trioetcd.server.node.node import Node
 from trioetcd.server.peer.protocol import ForeignReplica, Introduction
 from trioetcd.testing.nodes import open_cluster
-from trioetcd.wire.errors import EtcdError, NotLeader, Refused
+from trioetcd.wire.errors import NotLeader, Refused
 from trioetcd.wire.replica_ids import replica_id
 
 
 @pytest.fixture
 async def nodes():
     """The leader, and two followers."""
-    async with open_cluster(3) as cluster:
-        leader = await cluster.wait_leader()
-        await trio.sleep(0.2)
-        yield leader, *(node for node in cluster if node is not leader)
+    with trio.fail_after(15):
+        async with open_cluster(3) as cluster:
+            leader = await cluster.wait_leader()
+            await trio.sleep(0.2)
+            yield leader, *(node for node in cluster if node is not leader)
 
 
 def introduction(sender: Node, to: Node, **changes: object) -> Introduction:
@@ -40,6 +41,7 @@ async def test_all_members_refuse_the_earlier_process_of_a_healed_member(nodes, 
     assert healed.parts.healer.healings == 1
     assert healed.parts.core.log.offset > committed, "its snapshot includes a new entry, the fence"
     for to, check_earlier in zip(others, earlier, strict=True):
+        assert to.parts.identity_file.is_saved
         check_present = await to.parts.peer_filter.admit(introduction(healed, to))
         check_present()
         with pytest.raises(Refused, match="another process was healed"):
@@ -65,7 +67,9 @@ async def test_only_the_leader_heals_and_only_the_process_at_the_peer_url(nodes,
     assert leader.parts.peer_filter.standing().healed_at == {}
 
 
-async def test_streams_of_members_with_an_incomplete_or_foreign_log_are_refused(nodes, autojump_clock):
+async def test_streams_of_members_with_an_incomplete_or_foreign_log_are_refused(
+    nodes, autojump_clock
+):
     leader, caller, _ = nodes
     peer_filter = leader.parts.peer_filter
     origin = peer_filter.standing().origin

@@ -66,8 +66,9 @@ async def test_a_partitioned_member_answers_only_serializable_reads(autojump_clo
             answered.append(not waiting.cancelled_caught)
         return answered
 
-    async with open_cluster(2) as cluster:
-        cluster.partition(await cluster.wait_leader())
-        for caller in map(Caller, cluster):
-            assert await answered_reads(caller, serializable=True) == [True] * 4
-            assert await answered_reads(caller, serializable=False) == [False] * 4
+    with trio.fail_after(15):
+        async with open_cluster(2) as cluster:
+            cluster.partition(await cluster.wait_leader())
+            for caller in map(Caller, cluster):
+                assert await answered_reads(caller, serializable=True) == [True] * 4
+                assert await answered_reads(caller, serializable=False) == [False] * 4
