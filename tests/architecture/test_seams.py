@@ -67,6 +67,7 @@ ALLOWED: dict[str, dict[str, str]] = {
     },
     "clock": {
         "actors/backup/s3.py": "pauses between the attempts of a request, on its thread",
+        "trioetcd/client/recipes/settings_parser/scalars.py": "parses dates and durations",
         "wire/certificates/asn1.py": "parses the times in a certificate",
         "wire/certificates/certificate.py": "the type of a time handed in",
         "wire/tls/endpoint.py": "certificates are valid for a period",

@@ -15,9 +15,9 @@ import pydantic_settings
 import pytest
 import trio
 
-from trioetcd import aio, op, open_node
+from trioetcd import NodeSettings, aio, op, open_node
 from trioetcd.client.recipes.settings_parser import parse_settings
-from trioetcd.errors import InvalidSettings
+from trioetcd.errors import InvalidSettings, PermissionDenied
 from trioetcd.testing import serve
 
 
@@ -183,3 +183,27 @@ def test_an_error_of_pydantic_shows_no_value(values):
     with pytest.raises(InvalidSettings, match="token: ") as caught:
         parse_settings(Secrets, values, "c/")
     assert "hunter2" not in "".join(traceback.format_exception(caught.value))
+
+
+@pytest.mark.parametrize("kind", [Config, Model])
+async def test_a_prefix_without_a_slash_follows_the_keys_below_it(kind):
+    async with open_node() as node, node.client() as client, client.settings("c", kind) as config:
+        done = await client.txn(then=[op.put("c/low", 2), op.put("c2/high", "other")])
+        await config.wait_revision(done.revision)
+        assert (config.current, config.error) == (kind(low=2), None)
+
+
+async def test_a_prefix_without_a_slash_needs_only_the_right_to_read_below_it():
+    async with open_node(NodeSettings(bcrypt_cost=4)) as node, node.client() as client:
+        await client.put("c/low", 2)
+        for name in ("root", "app"):
+            await client.auth.add_role(name)
+            await client.auth.add_user(name, "secret")
+            await client.auth.grant_role(name, name)
+        await client.auth.grant("app", access="read", prefix="c/")
+        await client.auth.enable()
+        async with node.client(user="app", password="secret") as app:
+            async with app.settings("c", Config) as config:
+                assert config.current.low == 2
+            with pytest.raises(PermissionDenied):
+                await app.settings("d", Config).__aenter__()

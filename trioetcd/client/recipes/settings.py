@@ -7,7 +7,7 @@ async with client.settings("config/", Config) as config:
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Generic, Self, TypeVar
 
 import trio
@@ -16,7 +16,8 @@ from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import InvalidSettings, log, shown
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.settings_parser import parse_settings, require_model
-from trioetcd.client.values import Data
+from trioetcd.client.values import Data, to_bytes
+from trioetcd.wire.errors import PermissionDenied
 
 T = TypeVar("T")
 
@@ -112,5 +113,14 @@ async def open_settings(
 ) -> AsyncIterator[Settings[T]]:
     """See `Client.settings`.  A forked child begins with what its `parent` has."""
     require_model(kind)
-    async with open_cache(client, prefix, None if parent is None else parent._cache) as cache:
+    inherited = None if parent is None else parent._cache
+    start = to_bytes(prefix) if inherited is None else inherited.prefix
+    async with AsyncExitStack() as stack:
+        try:
+            cache = await stack.enter_async_context(open_cache(client, start, inherited))
+        except PermissionDenied:
+            if not start[-1:].isalnum():
+                raise
+            # The prefix `app` stands for `app/`, which may be all that the user's role can read.
+            cache = await stack.enter_async_context(open_cache(client, start + b"/"))
         yield Settings(cache, kind, None if parent is None else parent._current)

@@ -1,0 +1,168 @@
+"""Describes type hints, and the fields of dataclasses and pydantic models, in the same terms."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+import sys
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import MISSING, dataclass
+from enum import Enum
+from functools import partial
+from types import UnionType
+from typing import (
+    Annotated,
+    Any,
+    Final,
+    NotRequired,
+    TypeVar,
+    Union,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
+
+Location = tuple[str | int, ...]  # names and indexes that lead into nested input
+_INPUT_VALIDATORS = ("BeforeValidator", "WrapValidator", "PlainValidator")
+
+
+@dataclass(frozen=True)
+class Field:
+    """A field of a dataclass or a pydantic model."""
+
+    name: str
+    hint: Any
+    locations: list[Location]  # at which it may be stored; the class accepts the first
+    is_required: bool
+    default: Callable[[], Any]  # returns MISSING if there is none
+    parses_input: bool = False  # a pydantic validator of the program sees it before conversion
+
+
+def require_model(kind: object) -> None:
+    """Raises TypeError for anything but a dataclass or a pydantic model."""
+    if not is_model(kind):
+        raise TypeError(f"settings need a dataclass or a pydantic model as a class, not {kind!r}")
+
+
+def is_subclass(kind: object, bases: Any) -> bool:
+    return isinstance(kind, type) and issubclass(kind, bases)
+
+
+def is_pydantic(kind: object) -> bool:
+    """Whether it is a model or a dataclass of pydantic."""
+    return isinstance(kind, type) and (
+        hasattr(kind, "model_validate") or "__pydantic_validator__" in vars(kind)
+    )
+
+
+def is_model(kind: object) -> bool:
+    return is_pydantic(kind) or (isinstance(kind, type) and dataclasses.is_dataclass(kind))
+
+
+def class_of(hint: Any) -> Any:
+    """The class without its parameters."""
+    return get_origin(hint) or hint
+
+
+def has_parts(hint: Any) -> bool:
+    """Whether values of the type can be stored as a key for each part."""
+    return is_model(class_of(hint)) or is_subclass(class_of(hint), Mapping)
+
+
+def is_structured(hint: Any) -> bool:
+    """Whether values of the type can be stored as JSON."""
+    kind = class_of(hint)
+    is_scalar = is_subclass(kind, (str, bytes, bytearray, Enum))
+    return is_model(kind) or (is_subclass(kind, Collection) and not is_scalar)
+
+
+def alternatives(hint: Any) -> list[Any]:
+    """The members of a union; of any other type, itself."""
+    if get_origin(hint) in (Annotated, Final):
+        return alternatives(get_args(hint)[0])
+    if get_origin(hint) in (Union, UnionType):
+        return [one for member in get_args(hint) for one in alternatives(member)]
+    if hint is object or isinstance(hint, TypeVar | str):
+        return [Any]
+    inner = getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None)
+    return [hint] if inner is None else alternatives(inner)  # a NewType, or a `type` statement
+
+
+def type_name(hint: Any) -> str:
+    """The type as it is written in source code, without the names of modules."""
+    names = (one.__name__ if isinstance(one, type) else str(one) for one in alternatives(hint))
+    return re.sub(r"(?<![\w'.])([A-Za-z_<][\w>]*\.)+|(?<=None)Type", "", " | ".join(names))
+
+
+def fields_of(kind: Any) -> list[Field]:
+    """The fields that the class's constructor accepts."""
+    if is_pydantic(kind):
+        infos = kind.model_fields if hasattr(kind, "model_fields") else kind.__pydantic_fields__
+        return [
+            _pydantic_field(kind, name, info)
+            for name, info in infos.items()
+            if getattr(info, "init", None) is not False
+        ]
+    hints = get_type_hints(kind, include_extras=True)
+    return [_dataclass_field(one, hints[one.name]) for one in dataclasses.fields(kind) if one.init]
+
+
+def _dataclass_field(field: dataclasses.Field[Any], hint: Any) -> Field:
+    def default() -> Any:
+        return field.default if field.default_factory is MISSING else field.default_factory()
+
+    is_required = field.default is MISSING and field.default_factory is MISSING
+    return Field(field.name, hint, [(field.name,)], is_required, default, _has_validator([hint]))
+
+
+def _pydantic_field(kind: Any, name: str, info: Any) -> Field:
+    uses_alias = getattr(kind, "model_config", {}).get("validate_by_alias", True)
+    alias = (info.validation_alias or info.alias) if uses_alias else None
+    choices = getattr(alias, "choices", [alias]) if alias else []  # AliasChoices
+    locations = [tuple(getattr(one, "path", [one])) for one in (*choices, name)]  # AliasPath
+    is_json_text = any(type(one).__name__ == "Json" for one in info.metadata)
+    return Field(
+        name,
+        str if is_json_text else info.annotation,
+        locations,
+        info.is_required(),
+        partial(_pydantic_default, info),
+        _has_validator([info.annotation, *info.metadata]) or _has_validator_method(kind, name),
+    )
+
+
+def _pydantic_default(info: Any) -> Any:
+    if info.is_required() or getattr(info, "default_factory_takes_validated_data", False):
+        return MISSING
+    return info.get_default(call_default_factory=True)
+
+
+def _has_validator(hints: Iterable[Any]) -> bool:
+    return any(
+        type(one).__name__ in _INPUT_VALIDATORS or _has_validator(get_args(one)) for one in hints
+    )
+
+
+def _has_validator_method(kind: Any, name: str) -> bool:
+    found = kind.__pydantic_decorators__
+    groups = found.field_validators, found.model_validators, found.validators, found.root_validators
+    return any(
+        one.info.mode != "after" and {name, "*"} & set(getattr(one.info, "fields", ["*"]))
+        for group in groups
+        for one in group.values()
+    )
+
+
+def is_in_environment(kind: Any, field: Field) -> bool:
+    """Whether pydantic-settings has a value for the field, which then replaces its default."""
+    package = sys.modules.get("pydantic_settings")
+    if package is None or not issubclass(kind, package.BaseSettings):
+        return False
+    sources = package.EnvSettingsSource, package.DotEnvSettingsSource
+    found = {name for source in sources for name in source(kind)()}
+    return any(location[0] in found for location in field.locations)
+
+
+def is_not_required(typed_dict: Any, name: str) -> bool:
+    """Whether an item is `NotRequired`; `__required_keys__` misses that if hints are strings."""
+    return get_origin(get_type_hints(typed_dict, include_extras=True)[name]) is NotRequired

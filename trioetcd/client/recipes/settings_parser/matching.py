@@ -1,0 +1,63 @@
+"""Decides which stored key belongs to which field, or to which item of a dictionary."""
+
+from __future__ import annotations
+
+from itertools import chain
+from typing import Any
+
+from trioetcd.client.recipes.settings_parser import hints
+from trioetcd.client.recipes.settings_parser.entries import Entry, Unreadable
+from trioetcd.client.recipes.settings_parser.hints import Field
+from trioetcd.client.recipes.settings_parser.problems import Source
+
+
+def key_names(kind: Any) -> set[str]:
+    """The names and aliases of a class's fields."""
+    return {str(location[0]) for field in hints.fields_of(kind) for location in field.locations}
+
+
+def folded(name: object) -> str:
+    """The form in which different spellings of a name are equal."""
+    return str(name).strip().casefold().replace("-", "_")
+
+
+def find_entry(
+    field: Field, fields: list[Field], parts: dict[str, Entry], owner: Source
+) -> Entry | None:
+    """The entry of a field: by an alias or its name, or else by another spelling of them."""
+    taken = {other.locations[0] for other in fields} - {field.locations[0]}
+    similar = (
+        (name, *rest)
+        for first, *rest in field.locations
+        for name in parts
+        if folded(name) == folded(first)
+    )
+    for first, *rest in chain(field.locations, similar):
+        entry = None if (first, *rest) in taken else parts.get(str(first))
+        try:
+            for step in rest:
+                entry = entry and entry.find(step)
+        except Unreadable as cause:
+            source = owner.part((first,), f".{field.name}", entry)
+            raise source.unreadable(field.hint, cause) from None
+        if entry is not None and (entry.has_value or _takes_keys_below(field)):
+            return entry
+    return None
+
+
+def _takes_keys_below(field: Field) -> bool:
+    """A key below a single value, such as `limit/comment`, is a key without a field."""
+    kinds = hints.alternatives(field.hint)
+    return field.parses_input or Any in kinds or any(map(hints.is_structured, kinds))
+
+
+def is_whole_item(hint: Any, path: str, entry: Entry) -> bool:
+    """Whether the key `a/b` below a dictionary is the item "a/b", and not a part of "a"."""
+    kinds = list(filter(hints.has_parts, hints.alternatives(hint)))
+    if not kinds:
+        return True
+    if not all(
+        hints.is_model(kind) and path.split("/")[1] not in key_names(kind) for kind in kinds
+    ):
+        return False
+    return str(entry.untyped()).lstrip().startswith("{")
