@@ -15,6 +15,7 @@ from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.api.observe.slow_requests import APPLY_SECONDS, REQUEST_SECONDS
 from trioetcd.server.api.pipeline.proposals import DEFAULT_MAX_REQUEST_BYTES
 from trioetcd.server.config.feature_gates import all_gates
+from trioetcd.wire.support.paths import expand_data_path
 from trioetcd.wire.tls.settings import TLSSettings
 from trioetcd.wire.version import ETCD_VERSION
 
@@ -64,7 +65,7 @@ class _OptionalPath:
     def __set__(self, settings: object, value: str | PathLike[str] | None) -> None:
         if value == "":  # as from a variable that is not set; `Path` would read it as "."
             raise ValueError(f"{self._name} is empty: give a path, or None")
-        vars(settings)[self._name] = None if value is None else Path(value)
+        vars(settings)[self._name] = None if value is None else expand_data_path(value)
 
 
 @dataclass(frozen=True, kw_only=True)
