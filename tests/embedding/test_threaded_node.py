@@ -359,3 +359,35 @@ def test_ctrl_c_interrupts_the_wait_for_other_founders():
                 print("interrupted")
     """
     assert run_program(program) == "interrupted\n" * 2
+
+
+@pytest.mark.slow
+def test_under_gevent_a_data_directory_is_refused(tmp_path):
+    pytest.importorskip("gevent")
+    program = """
+        from gevent import monkey
+        monkey.patch_all()
+        import sys, trioetcd
+        try:
+            trioetcd.blocking.open_node(trioetcd.NodeSettings(data_dir=sys.argv[1]))
+        except RuntimeError as error:
+            print(error)
+    """
+    assert "gevent has replaced" in run_program(program, tmp_path)
+
+
+def test_scheduled_jobs_run_through_the_clients_of_both_kinds_of_node():
+    async def main():
+        async def job():
+            ran.set()
+
+        ran = asyncio.Event()
+        async with aio.open_node() as node, node.client() as client:
+            client.run_on_schedule("job", job, every=3600)
+            return await ran.wait()
+
+    assert run(main())
+    ran = threading.Event()
+    with blocking.open_node() as node:
+        node.client().run_on_schedule("job", ran.set, every=3600)
+        assert ran.wait(PATIENCE)

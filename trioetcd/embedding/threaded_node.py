@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd import gevent_support
 from trioetcd.client.client import OPTIONS, Client, open_client, with_process
 from trioetcd.client.errors import LeaseLost
 from trioetcd.embedding.member_thread import MemberThread, log_stop
@@ -79,6 +80,11 @@ class ThreadedNode:
         self, settings: NodeSettings | None, listen: Sequence[str], tls: TLSSettings | None
     ) -> None:
         """Wait until the member has joined its cluster.  Raises what `open_node` raises."""
+        if settings is not None and settings.data_dir is not None and gevent_support.is_patched():
+            raise RuntimeError(
+                "a member with a data directory needs real threads, which gevent has replaced: "
+                "run `trioetcd serve`, and connect to it with a client"
+            )
         self.node = await self.thread.enter(self._open(settings, listen, tls))
 
     async def leave(self) -> None:

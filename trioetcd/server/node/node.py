@@ -120,7 +120,10 @@ async def open_node(
         ExceptionGroup: a part failed that the member cannot go on without; it is named.
     """
     if not is_in_trio():
-        raise RuntimeError("a node runs in Trio; elsewhere there is trioetcd.testing.serve")
+        raise RuntimeError(
+            "a node runs in Trio; elsewhere there are trioetcd.aio.open_node, "
+            "trioetcd.blocking.open_node and, for tests, trioetcd.testing.serve"
+        )
     settings = settings or NodeSettings()
     if settings.data_dir is None:  # no disk to scrub, and a test's mock clock may jump by years
         settings = replace(settings, scrub_interval=0)
