@@ -295,6 +295,18 @@ def test_a_check_of_a_whole_object_names_its_keys(make):
     assert message.endswith("low is above high")
 
 
+def test_a_hint_that_is_a_string_may_name_the_local_class_of_its_default():
+    @dataclasses.dataclass(frozen=True)
+    class Local:
+        port: int = 0
+
+    @dataclasses.dataclass
+    class Config:
+        db: "Local" = Local()
+
+    assert parse(Config, {"db/port": "1"}).db == Local(1)
+
+
 # -- What only pydantic has
 
 

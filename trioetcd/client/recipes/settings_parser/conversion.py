@@ -113,8 +113,11 @@ class _Conversion:
         kind, types, entries = hints.class_of(hint), get_args(hint), source.entry.elements()
         is_named = hasattr(kind, "_fields")
         if is_named:
-            types = tuple(get_type_hints(kind).get(name, Any) for name in kind._fields)
-            types = types[: max(len(entries), len(types) - len(kind._field_defaults))]
+            types = tuple(
+                get_type_hints(kind).get(one.name, Any)
+                for index, one in enumerate(inspect.signature(kind).parameters.values())
+                if index < len(entries) or one.default is one.empty
+            )
         elif kind is not tuple or not types or types[-1] is ...:
             types = (types[:1] or (Any,)) * len(entries)
         if len(types) != len(entries):

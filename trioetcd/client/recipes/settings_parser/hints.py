@@ -103,8 +103,22 @@ def fields_of(kind: Any) -> list[Field]:
             for name, info in infos.items()
             if getattr(info, "init", None) is not False
         ]
-    hints = get_type_hints(kind, include_extras=True)
+    hints = _resolved_hints(kind)
     return [_dataclass_field(one, hints[one.name]) for one in dataclasses.fields(kind) if one.init]
+
+
+def _resolved_hints(kind: Any) -> dict[str, Any]:
+    """A hint that is a string may name a local class, which only the field's default reveals."""
+    try:
+        return get_type_hints(kind, include_extras=True)
+    except NameError:
+        local = {
+            one.__name__: one
+            for field in dataclasses.fields(kind)
+            for one in (type(field.default), field.default_factory)
+            if isinstance(one, type)
+        }
+        return get_type_hints(kind, localns=local, include_extras=True)
 
 
 def _dataclass_field(field: dataclasses.Field[Any], hint: Any) -> Field:
