@@ -8,6 +8,7 @@ These errors are dropped on purpose:
     after another error   removing a temporary file, cutting off a torn write: the first is reported
     not supported         fallocate, a directory's fsync, mmap, copy_file_range: there is a fallback
     not permitted         chown by a user other than root; the sync of an unreadable directory
+    no space at startup   preallocating the rest of the last segment: it grows with its records
     rotated log files     a failed rotation or compression keeps the lines where they are
     close inside LMDB     it follows a sync of the same file, which has reported any write error
 """
@@ -445,6 +446,16 @@ def test_each_failed_call_fails_the_operation_and_keeps_the_data(name, number, t
 
     for position, call in enumerate(counted.calls):
         root, failing = copies.fresh(), FailingCall(tmp_path, position, number)
+        resumes = operation.run in (append_to_wal, cut_wal, replace_wal)
+        if (
+            resumes
+            and number == errno.ENOSPC
+            and position == counted.calls.index("posix_fallocate")
+        ):
+            with failing.installed():
+                operation.run(root)
+            assert operation.state(root) == new
+            continue
         with failing.installed(), pytest.raises((OSError, Refused)):
             operation.run(root)
         # An operation that fails after its last step may have taken effect, but only as a whole.

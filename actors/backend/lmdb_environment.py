@@ -156,7 +156,7 @@ def allocate(path: Path, size: int) -> None:
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     try:
         # On a full disk, XFS and btrfs refuse even to allocate what the file has already.
-        if portability.allocated_bytes(descriptor) < size:
+        if portability.occupied_bytes(descriptor) < size:
             durable_files.allocate(descriptor, size)
     finally:
         os.close(descriptor)

@@ -173,6 +173,8 @@ class RealDisk:
         file = RealFile(path, descriptor, 0, self._fsync)
         if preallocate:
             try:
+                if portability.is_copy_on_write(path):  # else each block could be written only once
+                    portability.overwrite_in_place(descriptor)
                 file.allocate(preallocate)
             except OSError:
                 file.close()
@@ -302,8 +304,8 @@ class RealFile:
                 durable_files.allocate(self._descriptor, size)
             else:
                 durable_files.truncate(self._descriptor, size)
-            if self._fsync:
-                durable_files.sync_file(self._descriptor)
+        if self._fsync:  # never `DiskFull`, after which the caller may continue
+            durable_files.sync_file(self._descriptor)
         self._size = size
 
     def allocate(self, size: int) -> None:

@@ -91,6 +91,7 @@ def test_a_full_disk_neither_kills_a_member_nor_loses_data(kind, tmp_path, monke
                 fill(volume)
                 eventually(lambda: refuses_puts(client))
                 assert client.text("kept") == "1"
+                client.delete("probe")
         assert member.returncode == -signal.SIGKILL
         fill(volume)
         with serving(volume) as (member, client):

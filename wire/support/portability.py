@@ -17,7 +17,7 @@ import struct
 import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from functools import lru_cache
 from typing import BinaryIO, Protocol
 
@@ -143,7 +143,7 @@ def allocate(descriptor: int, size: int) -> None:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
 
-def allocated_bytes(descriptor: int) -> int:
+def occupied_bytes(descriptor: int) -> int:
     """The disk space that a file has; less than its size if it is sparse."""
     status = os.fstat(descriptor)
     if sys.platform == "win32":
@@ -247,17 +247,27 @@ def is_copy_on_write(path: StrPath) -> bool:
 
 def _mount_of(path: StrPath) -> tuple[str, list[str]]:
     """The type and the options of a path's file system; empty if unknown.  See proc(5)."""
+    real, longest = os.fsencode(os.path.realpath(path)) + b"/", 0
+    kind = options = ""
+    with suppress(OSError), open("/proc/self/mounts", "rb") as mounts:
+        for line in mounts:
+            _, point, *fields = line.split(b" ")
+            point = point.replace(rb"\040", b" ").rstrip(b"/") + b"/"
+            if real.startswith(point) and len(point) >= longest:  # a later mount hides an earlier
+                longest, kind, options = len(point), os.fsdecode(fields[0]), os.fsdecode(fields[1])
+    return kind, options.split(",")
+
+
+def overwrite_in_place(descriptor: int) -> None:
+    """Ask btrfs not to copy an empty file's blocks on write, as `chattr +C` does.
+
+    Other file systems refuse the request, which does no harm.  See ioctl_iflags(2).
+    """
     if sys.platform == "linux":
-        with suppress(OSError), ExitStack() as opened:
-            descriptor = os.open(path, os.O_PATH)
-            opened.callback(os.close, descriptor)
-            facts = opened.enter_context(open(f"/proc/self/fdinfo/{descriptor}", "rb")).read()
-            mount_id = facts.partition(b"mnt_id:")[2].split()[:1]
-            for line in opened.enter_context(open("/proc/self/mountinfo", "rb")):
-                if line.split()[:1] == mount_id:
-                    kind, *_, options = os.fsdecode(line.partition(b" - ")[2]).split()
-                    return kind, options.split(",")
-    return "", []
+        set_flags = 0x40006602 | struct.calcsize("l") << 16  # FS_IOC_SETFLAGS
+        no_copy = 0x00800000  # FS_NOCOW_FL
+        with suppress(OSError):
+            fcntl.ioctl(descriptor, set_flags, struct.pack("ii", no_copy, 0))
 
 
 def open_device_statistics(path: StrPath) -> int:
