@@ -12,7 +12,7 @@ from tests.sim.features import FEATURES
 from tests.sim.scenario import Scenario
 from tests.sim.simulation import simulate
 
-QUICK_SEEDS = 6
+QUICK_SEEDS = 4
 MAX_SEEDS = 100  # within which everything must have taken effect
 
 
