@@ -40,6 +40,7 @@ from trioetcd.actors.mvcc import txn as comparisons
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.cli.util.archive_points import PointRequest, keys_at
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
+from trioetcd.server.healing import origins
 from trioetcd.server.node import components
 from trioetcd.server.node.duties import reclaimer
 from trioetcd.server.node.storage.archive_replay import open_replay
@@ -310,6 +311,13 @@ class AutoReclaim(Feature):
         self._patch(reclaimer, "KEPT_SECONDS", 1.0)
         self._count_log_lines("completed auto reclaim")
         return _changed(members, auto_reclaim=True, quota_bytes=self.QUOTA_BYTES)
+
+    async def prepare(self, cluster: Cluster) -> None:
+        """Let the members record their origin, which they read from the log's first segment.
+
+        The segments here are so small that the puts would release it sooner than any real load.
+        """
+        await trio.sleep(origins.LOOK_SECONDS)
 
     async def work(self, cluster: Cluster) -> None:
         value = b"." * (self.QUOTA_BYTES // self.PUTS)
