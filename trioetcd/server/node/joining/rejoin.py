@@ -1,14 +1,16 @@
 """What an embedded replica with old data does at startup.
 
-It starts with its data, and keeps its place if the leader calls it.  Otherwise it gives up the data
-only when a voter confirms that the cluster has them, and it has the right and the disk space to
-join again.  A cluster that is down, or was restored, forced, set back or founded again, may lack
-what this directory holds.
+It starts with its data, and keeps its place if the leader calls it and its peer URL is unchanged.
+Otherwise it gives up the data only when a voter confirms that the cluster has them, and it has the
+right and the disk space to join again.  A cluster that is down, or was restored, forced, set back
+or founded again, may lack what this directory holds.
 
 The member has started by then, so its ports, files and settings have passed their checks.
 """
 
 from __future__ import annotations
+
+from contextlib import suppress
 
 import trio
 
@@ -41,7 +43,7 @@ async def keeps_place(parts: Components, seams: Seams, log: Log) -> bool:
     if not settings.join:
         known = [*parts.membership.voters, *first_members(settings).values()]
         settings = with_members_to_join(settings, seams, known)
-    while not await _is_called(parts, log):
+    while not await _is_called(parts, log) or await _has_moved(parts):
         try:
             if await _vacate(parts, settings, seams, log):
                 return False
@@ -57,6 +59,24 @@ async def _is_called(parts: Components, log: Log) -> bool:
         async with move_on_when(parts.removed):
             return await finds_leader(parts, log, parts.links.timeouts.connect)
     return False
+
+
+async def _has_moved(parts: Components) -> bool:
+    """Whether the cluster lists this replica at another peer URL.
+
+    The leader's call does not rule that out: it may use a connection that the replica has opened.
+    """
+
+    def is_listed_elsewhere() -> bool:
+        own = parts.membership.members.get(parts.member_id)
+        if own is None or not own.is_replica:
+            return False
+        return not share_url(own.peer_urls, parts.settings.peer_urls)
+
+    if is_listed_elsewhere():
+        with suppress(EtcdError):  # `_vacate` asks the voters before it changes anything
+            await parts.reads.current()  # an operator may have updated the URL
+    return is_listed_elsewhere()
 
 
 async def _vacate(parts: Components, settings: NodeSettings, seams: Seams, log: Log) -> bool:
