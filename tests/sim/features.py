@@ -331,6 +331,8 @@ class AutoReclaim(Feature):
 class Backup(Feature):
     """The archive must catch up and restore what was applied.  A use is a restored revision."""
 
+    UPLOAD_SECONDS = 5.0  # for a snapshot, which may arrive after the entries that follow it
+
     def configure(self, members: Settings) -> Settings:
         self._world = World(self._cleanup.enter_context(data_directories()))
         self._patch(FaultyMember, "backup", (self._world.archive, self._world.worker))
@@ -353,10 +355,9 @@ class Backup(Feature):
         await until(complete_history)
         if (history := complete_history()) is None:
             raise Violation(f"the backup does not reach revision {last}")
-        [chain] = (one for one in self._world.archive.chains() if one.history == history)
-        with open_replay(self._world.archive, chain, lambda *_: None) as replay:
-            if faults := replay.verify().faults:
-                raise Violation(f"the backup is damaged: {faults}")
+        await until(lambda: not self._damage(history), self.UPLOAD_SECONDS)
+        if damage := self._damage(history):
+            raise Violation(f"the backup is damaged: {damage}")
         request = PointRequest(str(self._world.directory), last, history=history.id)
         restored = {kv.key: kv.value for kv in keys_at(request, b"\0", b"\xff", str).keys}
         if restored != {
@@ -364,6 +365,11 @@ class Backup(Feature):
         }:
             raise Violation(f"the backup restores other keys than revision {last} had")
         self.uses += 1
+
+    def _damage(self, history: History) -> list[Exception]:
+        [chain] = (one for one in self._world.archive.chains() if one.history == history)
+        with open_replay(self._world.archive, chain, lambda *_: None) as replay:
+            return replay.verify().faults
 
 
 class CorruptionChecks(Feature):
