@@ -15,9 +15,14 @@ from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backend.reclaim import DatabaseSize
 from trioetcd.actors.mvcc.step_limits import run_to_end
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.errors import NoSpace
+from trioetcd.errors import NoLeader, NoSpace
 from trioetcd.server.node.components import Components
-from trioetcd.server.node.duties.reclaimer import MemberState, compaction_target, to_defragment
+from trioetcd.server.node.duties.reclaimer import (
+    MemberState,
+    Reclaimer,
+    compaction_target,
+    to_defragment,
+)
 from trioetcd.server.node.node import open_node
 from trioetcd.server.node.storage.history import History, measure
 
@@ -98,6 +103,29 @@ async def test_a_burst_raises_the_alarm_which_ends_when_it_is_old(tmp_path, auto
         assert not isinstance(await leader.caller.put(b"a", VALUE), str)
         assert actions(cluster, "disarm") >= 1
         assert all(one.engine.size() < 0.8 * QUOTA for one in cluster.running)
+
+
+@pytest.mark.slow
+async def test_a_failed_defragmentation_is_soon_repeated_while_writes_are_refused(
+    tmp_path, autojump_clock, monkeypatch
+):
+    defragment, failed = Reclaimer.defragment, trio.Event()
+
+    async def fail_once(reclaimer: Reclaimer, request: bytes) -> bytes:
+        if not failed.is_set() and reclaimer._parts.alarms.no_space:
+            failed.set()
+            raise NoLeader
+        return await defragment(reclaimer, request)
+
+    monkeypatch.setattr(Reclaimer, "defragment", fail_once)
+    async with reclaiming(tmp_path) as cluster:
+        leader = await cluster.leader()
+        while await leader.caller.put(b"a", VALUE) != NoSpace.text:  # noqa: ASYNC110
+            await trio.sleep(0.2)
+        with trio.fail_after(400):
+            await failed.wait()
+        await trio.sleep(20)
+        assert not isinstance(await leader.caller.put(b"a", VALUE), str)
 
 
 @pytest.mark.parametrize("obstacle", ["live keys", "etcd"])

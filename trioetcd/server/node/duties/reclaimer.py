@@ -46,6 +46,7 @@ IDLE_ROUNDS = 30  # that are skipped while nothing is applied
 LAGGING_ROUNDS = 10  # for which defragmentations wait until all members have compacted
 REMEASURE_SECONDS = 60.0  # after which history is measured again, though the size has not changed
 RETRY_SECONDS = 60.0  # before a member is defragmented again after a failure
+ALARMED_RETRY_SECONDS = 5.0  # the same while NOSPACE stops all writes
 DEFRAGMENT_SECONDS = 3600.0  # limit for one member; a large database takes minutes
 ACTIONS = ("compaction", "defragmentation", "disarm")
 _STATE = struct.Struct("<5q3?")  # a later release may append fields
@@ -228,8 +229,9 @@ class Reclaimer:
             if self._lagging_rounds <= LAGGING_ROUNDS:
                 return True  # so that the leader is last, and no member is defragmented twice
         self._lagging_rounds = 0
+        pause = ALARMED_RETRY_SECONDS if self._parts.alarms.no_space else RETRY_SECONDS
         for member in to_defragment(states, own):
-            if now - self._failed_at.get(member, -math.inf) >= RETRY_SECONDS:
+            if now - self._failed_at.get(member, -math.inf) >= pause:
                 await self._defragment_member(member, states[member])
                 return True
         return any(one.is_defragmenting for one in states.values())
