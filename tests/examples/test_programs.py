@@ -37,10 +37,11 @@ async def url(request, tmp_path):
         yield found
 
 
-def test_each_is_shorter_than_a_screen():
+def test_each_is_shorter_than_a_screen_except_the_complete_service():
     programs = list(EXAMPLES.glob("*.py"))
-    assert len(programs) == 10
-    assert {one.name for one in programs if len(one.read_text().splitlines()) > SCREEN} == set()
+    assert len(programs) == 11
+    longer = {one.name for one in programs if len(one.read_text().splitlines()) > SCREEN}
+    assert longer == {"fastapi_cluster.py"}
 
 
 # -- Those that end
