@@ -25,7 +25,7 @@ sys.path.insert(0, str(ROOT))
 from tests.free_port import free_port  # noqa: E402
 
 MAX_DEPENDENCIES = 20
-LIMITS_MS = {"trioetcd.client": 150, "trioetcd.server.node.node": 400}
+LIMITS_MS = {"trioetcd.client": 150, "trioetcd.server.startup.start": 400}
 ROUNDS = 7  # the fastest counts: others may be at work on the machine
 TIMED = "import time; t = time.perf_counter(); import {}; print(time.perf_counter() - t)"
 SECONDS = 60.0

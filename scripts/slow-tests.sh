@@ -13,7 +13,7 @@ PROGRAMS=(etcd:etcd-server etcdctl:etcd-client h2load:nghttp2-client chromium:ch
     mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs
     make:build-essential) # the last one compiles LMDB for PyPy
 ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/client/test_kv.py
-    tests/server/node/test_{collector,embedded_node}.py tests/server/api/pipeline/test_gogo_decoding.py
+    tests/server/{test_collector,node/test_embedded_node}.py tests/server/api/pipeline/test_gogo_decoding.py
     tests/actors/backend/test_{actor,cursors,slow_snapshots}.py tests/actors/mvcc/test_store.py
     tests/actors/raft/test_{raft,thesis}.py tests/actors/wal/test_{disk,log}.py
     tests/wire/pb/test_lenient_parser.py tests/wire/tls/test_engine.py)

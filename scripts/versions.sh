@@ -21,7 +21,7 @@ SHORT=(tests/server/api/gateway tests/actors/auth tests/actors/backend tests/ser
     tests/wire/tls/test_{engine,endpoint}.py tests/wire/certificates/test_verification.py
     tests/wire/test_websocket.py tests/wire/grpc/server/test_connection.py)
 LIBRARY=(tests/client tests/blocking/test_{client,handles,programs}.py tests/testing/test_{asyncio_programs,nodes}.py
-    tests/server/node/test_embedded_*.py --ignore=tests/client/transport --ignore=tests/client/test_other_clients.py
+    tests/server/{node,startup}/test_embedded_*.py --ignore=tests/client/transport --ignore=tests/client/test_other_clients.py
     -m "not realtime")
 [ "${1:-}" != library ] || set -- "${LIBRARY[@]}"
 [ "${1:-}" != short ] || set -- "${SHORT[@]}"

@@ -35,8 +35,9 @@ if TYPE_CHECKING:
     )
     from trioetcd.server.config.node_settings import NodeSettings
     from trioetcd.server.node.embedded_node import NodeStopped
-    from trioetcd.server.node.node import Node, open_node
-    from trioetcd.server.node.storage.recovery import StartError
+    from trioetcd.server.node.running_node import Node
+    from trioetcd.server.startup.start import open_node
+    from trioetcd.server.storage.recovery import StartError
 
     __version__: str
 
@@ -48,10 +49,10 @@ _HOMES = {
         ),
         "trioetcd.client",
     ),
-    "Node": "trioetcd.server.node.node",
+    "Node": "trioetcd.server.node.running_node",
     "NodeStopped": "trioetcd.server.node.embedded_node",
-    "open_node": "trioetcd.server.node.node",
-    "StartError": "trioetcd.server.node.storage.recovery",
+    "open_node": "trioetcd.server.startup.start",
+    "StartError": "trioetcd.server.storage.recovery",
     "NodeSettings": "trioetcd.server.config.node_settings",
 }
 _MODULES = {"aio", "blocking", "client", "errors", "op", "testing"}

@@ -5,7 +5,7 @@
              (varints), key, value
 
 Rows of a bucket are adjacent and in order. A chunk holds whole rows. The format does not depend on
-the database engine. `trioetcd/server/node/storage/snapshots.py` implements the interfaces.
+the database engine. `trioetcd/server/storage/snapshots.py` implements the interfaces.
 """
 
 from __future__ import annotations

@@ -82,7 +82,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/client/recipes/schedule.py": "the type of a duration handed in",
         "trioetcd/client/recipes/queue_store/failures.py": "the type of a duration handed in",
         "trioetcd/server/node/seams.py": "hands the wall clock in",
-        "trioetcd/server/node/node_server.py": "the validity of certificates made on the spot",
+        "trioetcd/server/startup/node_server.py": "the validity of certificates made on the spot",
         "trioetcd/cli/log_output.py": "a line's time",
         "trioetcd/cli/serve/process.py": "hands Trio its clock",
         "trioetcd/cli/util/commands/certs.py": "certificates are valid from now on",

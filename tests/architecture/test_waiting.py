@@ -8,11 +8,10 @@ from graphlib import TopologicalSorter
 import pytest
 import trio
 
-from trioetcd import op
+from trioetcd import op, open_node
 from trioetcd.actors.kernel import Inbox
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 
 
 @pytest.fixture

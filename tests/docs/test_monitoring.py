@@ -22,8 +22,8 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal.disk import Space
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Transport
-from trioetcd.server.node.storage.disk_policy import Usage
-from trioetcd.server.node.storage.disk_space import DiskSpace
+from trioetcd.server.storage.disk_policy import Usage
+from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.wire.support.timing import long_steps
 
 ALERTS = ROOT / "docs" / "operate" / "alerts.yaml"

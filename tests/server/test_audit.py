@@ -15,6 +15,7 @@ from tests.server.api.authentic import done, enable, log_in
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
+from trioetcd import open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.wal import actor as wal_actor
 from trioetcd.actors.wal.disk import DiskFull, RealDisk
@@ -30,7 +31,6 @@ from trioetcd.server.audit import (
     run_audit,
 )
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.service import Context, Method
 from trioetcd.wire.http2.frames import Code

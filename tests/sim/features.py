@@ -43,8 +43,8 @@ from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettin
 from trioetcd.server.healing import origins
 from trioetcd.server.node import components
 from trioetcd.server.node.duties import reclaimer
-from trioetcd.server.node.storage.archive_replay import open_replay
-from trioetcd.server.node.storage.state import ReplicatedState
+from trioetcd.server.offline.archive_replay import open_replay
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace, TraceLog
 from trioetcd.wire.errors import EtcdError

@@ -10,11 +10,11 @@ import trio
 from tests.sim.disk_thread import DiskThread
 from tests.sim.process import PausableProcess
 from tests.sim.real_storage import MirroredDisk, MountedLMDB
+from trioetcd import Node
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.kernel import describe
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
 from trioetcd.testing.member import Environment, Member

@@ -24,10 +24,10 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node import node as node_module
 from trioetcd.server.node.duties import promotion
 from trioetcd.server.node.joining import join_request
-from trioetcd.server.node.storage.recovery import StartError
+from trioetcd.server.startup import start as node_module
+from trioetcd.server.storage.recovery import StartError
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError

@@ -20,7 +20,7 @@ from trioetcd.actors.backend.buckets import ALL, AUTH_USERS, KEY, LEASE, META
 from trioetcd.actors.kernel import describe
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, MemberDamaged
-from trioetcd.server.node.storage.rebuild import CannotRebuild, Rebuilder
+from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb, v3lockpb
 

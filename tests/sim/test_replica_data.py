@@ -23,7 +23,7 @@ from tests.sim.test_replicas import (
     settings_of,
 )
 from tests.sim.test_scenarios import library
-from trioetcd import NodeStopped
+from trioetcd import NodeStopped, StartError
 from trioetcd.actors.backend.buckets import MEMBERS
 from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.snapshot.actor import Retention
@@ -32,11 +32,10 @@ from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.healing import request_digests
 from trioetcd.server.healing.origins import Origins
 from trioetcd.server.node.joining import join_request
-from trioetcd.server.node.node import StartError
-from trioetcd.server.node.storage import departure
-from trioetcd.server.node.storage.log_damage import Paths
 from trioetcd.server.peer import catch_up
 from trioetcd.server.peer.protocol import STANDING, Introduction
+from trioetcd.server.storage import departure
+from trioetcd.server.storage.log_damage import Paths
 from trioetcd.testing.trace import TraceLog
 from trioetcd.wire.errors import EtcdError, OtherHistory, Status
 from trioetcd.wire.tls.factory import TLSSettings

@@ -19,12 +19,12 @@ from tests.sim.test_replicas import (
     settings_of,
 )
 from tests.sim.test_scenarios import library
+from trioetcd import StartError
 from trioetcd.actors.backend.buckets import MEMBERS_REMOVED
 from trioetcd.actors.cluster import change_checks, join_checks
 from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS, REPLICAS
 from trioetcd.server.node.duties.monitor import UNLIMITED_SECONDS
-from trioetcd.server.node.node import StartError
-from trioetcd.server.node.storage.log_damage import Paths
+from trioetcd.server.storage.log_damage import Paths
 
 
 @pytest.mark.slow
@@ -140,7 +140,9 @@ def test_a_replica_finds_a_sole_voter_that_has_moved_during_its_absence():
 def test_a_replica_that_was_killed_right_after_its_addition_is_replaced_at_a_new_url():
     async def play(cluster: Cluster) -> None:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("trioetcd.server.node.node.open_storage", Mock(side_effect=StartError))
+            patch.setattr(
+                "trioetcd.server.startup.start.open_storage", Mock(side_effect=StartError)
+            )
             with pytest.raises(StartError):
                 async with embedded(cluster, "app"):
                     pass

@@ -25,9 +25,9 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal import tail
 from trioetcd.actors.wal.memory_disk import MemoryDisk
-from trioetcd.server.node.node import Node, start_node
 from trioetcd.server.node.ports import open_peer_ports
 from trioetcd.server.peer import snapshots
+from trioetcd.server.startup.start import Node, start_node
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import TraceLog
 from trioetcd.wire.errors import EtcdError, NoLeader, NotSupportedForLearner

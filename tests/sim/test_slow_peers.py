@@ -12,7 +12,7 @@ from tests.sim.cluster import Cluster, run_cluster, run_scenario, simple_setting
 from tests.sim.member import FaultyMember
 from tests.sim.test_slow_clusters import timeouts
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.server.node.storage.recovery import StartError
+from trioetcd.server.storage.recovery import StartError
 from trioetcd.testing.network import Route
 
 pytestmark = pytest.mark.slow

@@ -22,7 +22,7 @@ from trioetcd.wire.support.tasks import background_tasks, split
 
 if TYPE_CHECKING:
     from trioetcd.server.config.node_settings import NodeSettings
-    from trioetcd.server.node.node import Node
+    from trioetcd.server.node.running_node import Node
     from trioetcd.wire.tls.settings import TLSSettings
 
 URL = "http://node:2379"  # it only appears in messages
@@ -99,7 +99,7 @@ class ThreadedNode:
     ) -> AsyncIterator[Node]:
         # Imported on this thread, because loading the server would block the program's loop.
         from trioetcd.server.node.embedded_node import serve_clients
-        from trioetcd.server.node.node import open_node
+        from trioetcd.server.startup.start import open_node
 
         self._network, node = SocketPairs(), None
         try:

@@ -25,7 +25,7 @@ import pytest
 
 if TYPE_CHECKING:
     from trioetcd.client import Client
-    from trioetcd.server.node.node import Node
+    from trioetcd.server.node.running_node import Node
     from trioetcd.testing.nodes import Cluster
     from trioetcd.testing.server import Server
 
@@ -108,7 +108,7 @@ def etcd_cluster(request: pytest.FixtureRequest) -> Cluster | Server:
 @pytest.fixture
 async def etcd_node() -> AsyncIterator[Node]:
     from trioetcd.actors.kernel import InlineWorker
-    from trioetcd.server.node.node import open_node
+    from trioetcd.server.startup.start import open_node
 
     async with open_node(password_worker=InlineWorker()) as node:  # no clock jumps past a thread
         yield node

@@ -15,9 +15,9 @@ from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.kernel import InlineWorker, Worker
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
-from trioetcd.server.node.node import Node, start_node
 from trioetcd.server.node.ports import Answers, PeerTLS, make_port
 from trioetcd.server.peer.join import CannotJoin
+from trioetcd.server.startup.start import Node, start_node
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount, Process, SimulatedEngine, SlowWorker
 from trioetcd.testing.network import SimulatedNetwork

@@ -20,7 +20,7 @@ from trioetcd.client.bridge.thread import Portal
 from trioetcd.client.client import Client, open_client
 from trioetcd.embedding.member_thread import MemberThread
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node
+from trioetcd.server.node.running_node import Node
 from trioetcd.testing.nodes import (
     LEADER_SECONDS,
     Cluster,

@@ -6,6 +6,7 @@ import pytest
 import trio
 import trio.testing
 
+from trioetcd import open_node
 from trioetcd.actors.apply.actor import SLICE_ENTRIES
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, KEY, META
@@ -26,7 +27,6 @@ from trioetcd.client.txn import delete_prefix
 from trioetcd.client.txn import keys as keys_
 from trioetcd.client.txn import put as put_
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.pb import etcdserverpb
 
 SLICES = 20

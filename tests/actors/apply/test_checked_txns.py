@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from trioetcd import open_node
 from trioetcd.actors.apply.applier import MAX_CHECKED_TXN_BYTES, MAX_CHECKED_TXNS, CheckedTxns
 from trioetcd.actors.mvcc.flat_txn import FlatTxn
 from trioetcd.client.txn import get, put
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 
 TXN: FlatTxn = ([], [("request_put", b"k", b"v", 0, None)], [])
 

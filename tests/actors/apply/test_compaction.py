@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import trio
 
+from trioetcd import open_node
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 
 
 async def test_a_compaction_that_comes_while_another_is_cleaned_up_is_cleaned_up_too(

@@ -7,7 +7,7 @@ from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.auth.tokens import NoTokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.server.node.storage.state import ReplicatedState
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb.varint import encode

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 import trio
 
+from trioetcd import open_node
 from trioetcd.actors.mvcc.ranges import RangeCursor
 from trioetcd.client import Compacted
 from trioetcd.client.txn import put
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 
 KEYS = 100
 SLICE = 10  # keys that are read, deleted or cleaned in one step

@@ -7,7 +7,7 @@ from trioetcd.actors.auth.passwords import matches_hash
 from trioetcd.actors.auth.tokens import NoTokens
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
-from trioetcd.server.node.storage.state import ReplicatedState
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.pb import etcdserverpb as pb
 
 

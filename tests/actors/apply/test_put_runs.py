@@ -9,7 +9,7 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.raft.types import Entry, EntryType
-from trioetcd.server.node.storage.state import ReplicatedState
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.pb import etcdserverpb as pb
 
 LEASE = 7

@@ -12,7 +12,7 @@ from trioetcd.actors.backend.buckets import ALARM, META, is_quota
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, run_to_end
 from trioetcd.actors.raft.types import Entry
-from trioetcd.server.node.storage.state import ReplicatedState
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.errors import EtcdError, PermissionDenied, QuotaExceeded, Refused
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import mvccpb, quotapb

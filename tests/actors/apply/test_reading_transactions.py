@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 import trio
 
+from trioetcd import open_node
 from trioetcd.actors.mvcc.ranges import RangeCursor
 from trioetcd.client.txn import get, put
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 
 KEYS = 300
 SLICE = 10  # keys that are read, deleted or cleaned in one step

@@ -5,6 +5,7 @@ from __future__ import annotations
 import trio
 import trio.testing
 
+from trioetcd import Node, open_node
 from trioetcd.actors.backend.buckets import ALL, CONSISTENT_INDEX, META
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.raft.types import (
@@ -14,7 +15,6 @@ from trioetcd.actors.raft.types import (
 )
 from trioetcd.actors.snapshot.transfer import store_rows
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 
 TERM = 2
 

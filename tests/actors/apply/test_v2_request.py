@@ -15,7 +15,7 @@ from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType
-from trioetcd.server.node.storage.state import ReplicatedState
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb.varint import encode
 

@@ -48,7 +48,7 @@ from trioetcd.cli.util.main import util
 from trioetcd.client import delete, key, put
 from trioetcd.errors import EtcdError
 from trioetcd.server.node.components import Seams
-from trioetcd.server.node.storage.restore import RestoreTask, restore
+from trioetcd.server.offline.restore import RestoreTask, restore
 from trioetcd.testing.machine import Mount
 from trioetcd.testing.trace import TraceLog
 

@@ -23,8 +23,8 @@ from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.cli.util.archive_points import Moment, PointRequest, restored
 from trioetcd.client import Client, delete, key, open_client, put
 from trioetcd.errors import EtcdError
-from trioetcd.server.node.storage.archive_replay import Verdict, open_replay
-from trioetcd.server.node.storage.state import ReplicatedState
+from trioetcd.server.offline.archive_replay import Verdict, open_replay
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.testing.member import EPOCH_SECONDS
 
 LATENCY = 0.02  # seconds of a call to the destination, on average

@@ -23,7 +23,7 @@ from trioetcd.actors.cluster.member import cluster_id, member_id
 from trioetcd.cli.moments import format_time
 from trioetcd.client import put
 from trioetcd.errors import Compacted, EtcdError
-from trioetcd.server.node.storage import archive_replay
+from trioetcd.server.offline import archive_replay
 from trioetcd.wire.pb import etcdserverpb as pb
 
 LAST = 12  # the revision of a transaction; each one before it is a put, a second after the other
@@ -316,7 +316,7 @@ def test_an_interrupted_command_leaves_no_copy_of_the_data(world, tmp_path, comm
     script = (
         "import signal\n"
         "from trioetcd.cli.main import main\n"
-        "from trioetcd.server.node.storage.archive_replay import Replay\n"
+        "from trioetcd.server.offline.archive_replay import Replay\n"
         "signal.signal(signal.SIGINT, signal.SIG_DFL)\n"
         f"Replay._apply = lambda *_: signal.raise_signal({number:d})\n"
         "main()\n"

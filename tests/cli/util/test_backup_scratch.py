@@ -6,7 +6,7 @@ import tempfile
 import pytest
 
 from tests.actors.backup.world import World
-from trioetcd.server.node.storage import archive_replay
+from trioetcd.server.offline import archive_replay
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.util.conversion import CannotMove, target_version, unreadable
 from trioetcd.cli.util.in_place_move import Move, move
-from trioetcd.server.node.storage.recovery import StartError, has_log
+from trioetcd.server.storage.recovery import StartError, has_log
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import membershippb
 

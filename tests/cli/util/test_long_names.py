@@ -6,11 +6,10 @@ import pytest
 
 from tests.interop.processes import GO
 from tests.interop.snapshots import restored
-from trioetcd import NodeSettings, open_client, open_node
+from trioetcd import Node, NodeSettings, open_client, open_node
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import MAX_NAME_BYTES
 from trioetcd.client import Client
-from trioetcd.server.node.node import Node
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 

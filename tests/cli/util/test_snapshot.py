@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.server.node.caller import Caller
+from trioetcd import open_node
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.bolt.snapshot_contents import buckets_of
 from trioetcd.actors.bolt.writer import BoltWriter
@@ -21,7 +22,6 @@ from trioetcd.cli.util import read_progress
 from trioetcd.cli.util.commands.snapshot import show_size
 from trioetcd.server.api.services.snapshot import PATH
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.pb import etcdserverpb
 
 PEER_URL = "http://localhost:2380"  # of etcdutl's default initial cluster

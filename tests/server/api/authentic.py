@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.server.node.caller import Caller
-from trioetcd.server.node.node import Node
+from trioetcd import Node
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import authpb, etcdserverpb
 

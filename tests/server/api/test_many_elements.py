@@ -15,11 +15,11 @@ import trio
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.api.gateway.test_websocket_calls import Service, connected, create, nth, result
 from tests.server.node.caller import Caller, FakeStream
+from trioetcd import open_node
 from trioetcd.actors.mvcc.checks import check_txn
 from trioetcd.actors.watch.watcher import NO_DELETIONS, options_of
 from trioetcd.server.api.pipeline.request_parser import parse_streamed
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.errors import InvalidMemberURLs, TooManyOperations
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb as pb

@@ -4,11 +4,10 @@ import math
 
 import pytest
 
-from trioetcd import NodeSettings, open_node
+from trioetcd import NodeSettings, StartError, open_node
 from trioetcd.actors.backup.location import check_outside
 from trioetcd.server.config.server import load
 from trioetcd.server.config.sources import ConfigError, UsageError
-from trioetcd.server.node.node import StartError
 
 DAY = 86400.0
 

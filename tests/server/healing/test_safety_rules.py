@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from trioetcd.server.node.node import Node
+from trioetcd import Node
 from trioetcd.server.peer.protocol import ForeignReplica, Introduction
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import NotLeader, Refused

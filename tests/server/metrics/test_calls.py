@@ -10,8 +10,8 @@ import pytest
 import trio
 
 from tests.server.metrics.test_page import scrape
+from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.server.node.ports import Answers, make_port
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel

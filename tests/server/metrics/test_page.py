@@ -15,9 +15,9 @@ from tests.architecture.source import ROOT
 from tests.server.metrics.names import ABSENT, ETCD_3_5, MIXIN, PEERS
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
+from trioetcd import Node, open_node
 from trioetcd.server.config.feature_gates import all_gates
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb
 

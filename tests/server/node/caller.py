@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import trio
 
-from trioetcd.server.node.node import Node
+from trioetcd import Node
 from trioetcd.wire.back_pressure.backlog import Backlog
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.framing import PREFIX_BYTES

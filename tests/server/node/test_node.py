@@ -11,11 +11,11 @@ import pytest
 import trio
 
 from tests.server.node.caller import Caller
+from trioetcd import open_node
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
-from trioetcd.server.node.storage.recovery import StartError
+from trioetcd.server.storage.recovery import StartError
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
 from trioetcd.wire.errors import LeaseNotFound, NoSpace, Stopped

@@ -9,8 +9,8 @@ from contextlib import asynccontextmanager
 
 import trio
 
+from trioetcd import open_node
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.grpc.client.channel import Channel, open_channel
 from trioetcd.wire.net.network import RealNetwork, parse_url
 from trioetcd.wire.pb import etcdserverpb

@@ -14,8 +14,8 @@ from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
-from trioetcd.server.node.node import Node, start_node
 from trioetcd.server.node.ports import PeerTLS
+from trioetcd.server.startup.start import Node, start_node
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb

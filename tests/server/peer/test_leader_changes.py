@@ -11,9 +11,9 @@ import trio
 
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
+from trioetcd import Node, open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.grpc.client.channel import Channel, open_channel

@@ -18,9 +18,9 @@ from tests.sim.checks.history import Event
 from tests.sim.checks.linearizability import Violation
 from tests.sim.checks.serializability import FIRST_REVISION
 from tests.sim.member import FaultyMember
+from trioetcd import Node
 from trioetcd.actors.mvcc.change_feed import Event as StoredEvent
 from trioetcd.actors.mvcc.store import Store
-from trioetcd.server.node.node import Node
 from trioetcd.wire.pb import mvccpb
 
 MAX_EVENTS = 1 << 20  # read at once: all there are

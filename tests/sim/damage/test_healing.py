@@ -292,7 +292,7 @@ def test_a_lone_founder_without_its_volume_serves_nothing_while_its_old_peers_ca
         await cluster.until_serving(60)
         await damage(founder, "volume")
         # As under `serve`: it listens at its peer URL, and founds at once.
-        monkeypatch.setattr("trioetcd.server.node.node.uses_lobby", lambda _: False)
+        monkeypatch.setattr("trioetcd.server.startup.start.uses_lobby", lambda _: False)
         founder.boot()
         await until(lambda: "another history" in refusal(founder))
         await trio.sleep(30)

@@ -11,7 +11,7 @@ from tests.sim.checks.linearizability import Violation
 from tests.sim.damage.sweep import Case, Fault, faults, run, sample
 from trioetcd.actors.kernel import describe
 from trioetcd.actors.wal.remainder import Remainder
-from trioetcd.server.node.storage import recovery
+from trioetcd.server.storage import recovery
 
 pytestmark = pytest.mark.slow
 

@@ -29,7 +29,7 @@ from tests.wire.hostile.peer import (
 from tests.wire.http1.test_tiny_pieces import CHUNKED, UPGRADE, handle
 from tests.wire.ports import LinesLog
 from tests.wire.single_connection import serve_alone
-from trioetcd.server.node.memory import without_collections
+from trioetcd.server.memory import without_collections
 from trioetcd.wire.back_pressure.request_limits import UPLOADED_BYTES
 from trioetcd.wire.errors import RequestTimeout
 from trioetcd.wire.grpc.server.request_admission import OVERDRAFT

@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from trioetcd.server.node.memory import without_collections
+from trioetcd.server.memory import without_collections
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.http1.server import serve_http1
 from trioetcd.wire.support.log import NullLog

@@ -36,9 +36,9 @@ from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
 from trioetcd.server.discovery.errors import DiscoveryError
 from trioetcd.server.node.embedded_node import NodeStopped
-from trioetcd.server.node.node import open_node
-from trioetcd.server.node.node_server import serve_node
-from trioetcd.server.node.storage.recovery import StartError
+from trioetcd.server.startup.node_server import serve_node
+from trioetcd.server.startup.start import open_node
+from trioetcd.server.storage.recovery import StartError
 from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
 from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support import portability

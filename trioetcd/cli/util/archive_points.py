@@ -32,8 +32,8 @@ from trioetcd.cli.util.archive_histories import (
     summary,
 )
 from trioetcd.cli.util.interrupts import unwinding_on_signals
-from trioetcd.server.node.storage.archive_replay import Broken, Progress, Target, open_replay
-from trioetcd.server.node.storage.replica import Replica
+from trioetcd.server.offline.archive_replay import Broken, Progress, Target, open_replay
+from trioetcd.server.storage.offline_state import Replica
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 LISTINGS = 3  # at most, while a leader merges and removes the files that are being read

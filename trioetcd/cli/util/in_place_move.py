@@ -32,7 +32,7 @@ from trioetcd.cli.util.conversion import (
 )
 from trioetcd.cli.util.data_dir import is_go, listed, locked, opened, places
 from trioetcd.cli.util.directory_swap import Exchange
-from trioetcd.server.node.storage.recovery import MOVING
+from trioetcd.server.storage.recovery import MOVING
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.durable_files import copy_owner

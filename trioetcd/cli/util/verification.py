@@ -51,8 +51,8 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
-from trioetcd.server.node.storage.replica import Replica
-from trioetcd.server.node.storage.restore import FIRST_TERM
+from trioetcd.server.offline.restore import FIRST_TERM
+from trioetcd.server.storage.offline_state import Replica
 from trioetcd.wire.pb import etcdserverpb, leasepb, mvccpb
 
 # Rows

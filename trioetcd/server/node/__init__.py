@@ -1,1 +1,1 @@
-"""One member: its storage, its supervision tree, its services."""
+"""The running member: its parts, supervision tree, services and ports."""

@@ -48,23 +48,23 @@ from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.healing.origins import Origins
 from trioetcd.server.healing.peer_filter import PeerFilter
 from trioetcd.server.healing.request_digests import RequestDigests
+from trioetcd.server.log_messages import ClusterLog
+from trioetcd.server.memory import without_collections
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
 from trioetcd.server.node.duties.monitor import Monitor
 from trioetcd.server.node.duties.reclaimer import Reclaimer
 from trioetcd.server.node.duties.timekeeper import Timekeeper
-from trioetcd.server.node.log_messages import ClusterLog
-from trioetcd.server.node.memory import without_collections
-from trioetcd.server.node.storage.disk_policy import DiskPolicy, Peers
-from trioetcd.server.node.storage.disk_space import DiskSpace
-from trioetcd.server.node.storage.history import HistoryMeter
-from trioetcd.server.node.storage.rebuild import Rebuilder
-from trioetcd.server.node.storage.recovery import Storage, log_quota, log_recovered
-from trioetcd.server.node.storage.repair import Repair
-from trioetcd.server.node.storage.snapshots import BackendSource
-from trioetcd.server.node.storage.state import ReplicatedState
 from trioetcd.server.peer.catch_up import CatchUp
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.links import Links
+from trioetcd.server.storage.disk_policy import DiskPolicy, Peers
+from trioetcd.server.storage.disk_space import DiskSpace
+from trioetcd.server.storage.old_revisions import HistoryMeter
+from trioetcd.server.storage.rebuild import Rebuilder
+from trioetcd.server.storage.recovery import Storage, log_quota, log_recovered
+from trioetcd.server.storage.repair import Repair
+from trioetcd.server.storage.snapshots import BackendSource
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support.log import Log

@@ -23,9 +23,9 @@ from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.founders import LOOK_SECONDS, OtherClusters
 from trioetcd.server.node.ports import Answers, PeerTLS, Transport, make_port
 from trioetcd.server.node.services import Services
-from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.server.peer.lobby import ask_clusters
 from trioetcd.server.peer.protocol import ForeignReplica
+from trioetcd.server.storage.recovery import StartError
 from trioetcd.wire.errors import NoAnswer, OtherHistory
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason

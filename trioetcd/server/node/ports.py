@@ -13,9 +13,9 @@ import trio
 from trioetcd.actors.kernel import ActorState, Child, Restart, Strategy, Supervisor, TreeNode
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.services import Services
-from trioetcd.server.node.storage.recovery import StartError
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
+from trioetcd.server.storage.recovery import StartError
 from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.grpc.server.service import Registry

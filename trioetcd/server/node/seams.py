@@ -20,7 +20,7 @@ from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
-from trioetcd.server.node.storage.recovery import StartError
+from trioetcd.server.storage.recovery import StartError
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support import portability
 from trioetcd.wire.tls.factory import ClientTLS

@@ -31,7 +31,6 @@ from trioetcd.server.node.duties.cluster_version import VersionDuty, may_hold_3_
 from trioetcd.server.node.duties.corruption import CorruptionChecks
 from trioetcd.server.node.duties.monitor import answer_report
 from trioetcd.server.node.duties.promotion import promote_learners
-from trioetcd.server.node.storage.snapshots import BackendTarget
 from trioetcd.server.peer.protocol import (
     DATABASE_SIZE,
     DEFRAGMENT,
@@ -42,6 +41,7 @@ from trioetcd.server.peer.protocol import (
 )
 from trioetcd.server.peer.server import PeerService, RPCHandler
 from trioetcd.server.peer.voter_formats import report_formats
+from trioetcd.server.storage.snapshots import BackendTarget
 from trioetcd.wire.grpc.server.service import Registry
 
 if TYPE_CHECKING:

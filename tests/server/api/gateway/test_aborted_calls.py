@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from tests.server.api.gateway.gateways import gateway_of
-from trioetcd.server.node.memory import without_collections
+from trioetcd.server.memory import without_collections
 from trioetcd.wire.grpc.server.handlers import run_unary
 from trioetcd.wire.grpc.server.service import Context, Method, Registry, ServerStream, UnaryCall
 from trioetcd.wire.http1.server import serve_http1

@@ -9,9 +9,9 @@ from google.protobuf.json_format import MessageToJson, ParseDict
 
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.node.caller import Caller
+from trioetcd import open_node
 from trioetcd.server.api.gateway.json_messages import to_json
 from trioetcd.server.api.gateway.responses import TOO_SLOW
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb as pb
 

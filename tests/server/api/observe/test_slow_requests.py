@@ -20,8 +20,8 @@ from trioetcd.server.api.observe.request_summary import MAX_CHARACTERS, summariz
 from trioetcd.server.api.observe.slow_requests import MAX_LINES, SlowRequestLog
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
-from trioetcd.server.node.node import Node, start_node
 from trioetcd.server.node.ports import PeerTLS
+from trioetcd.server.startup.start import Node, start_node
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb

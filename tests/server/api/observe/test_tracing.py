@@ -14,8 +14,8 @@ from tests.free_port import free_port
 from tests.interop.processes import running
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
+from trioetcd import open_node
 from trioetcd.server.config.node_settings import NodeSettings, TracingSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.pb import etcdserverpb as pb
 
 TRACE, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from tests.server.peer.cluster import three_members
-from trioetcd.server.node.node import Node
+from trioetcd import Node
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.support.log import without_secrets
 

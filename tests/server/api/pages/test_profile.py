@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 import trio
 
+from trioetcd import open_node
 from trioetcd.actors.kernel import ThreadWorker
 from trioetcd.actors.kernel.sampler import Sampler
 from trioetcd.server.api.pages.debug import ProfilePage
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.http import HTTPRequest
 
 

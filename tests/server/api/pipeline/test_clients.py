@@ -14,6 +14,7 @@ import trio.testing
 from tests.server.api.gateway.gateways import gateway_of
 from tests.server.api.pipeline.test_reads import EVERYTHING, KEYS, RANGE, READING, TXN, fill
 from tests.server.node.caller import Caller, submit
+from trioetcd import Node, open_node
 from trioetcd.actors.mvcc.ranges import RangeCursor
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.api.gateway import handler, responses
@@ -24,7 +25,6 @@ from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.api.pipeline.write_queues import MEMBER_WINDOW, RECHECK_SECONDS, WRITE_WINDOW
 from trioetcd.server.api.services import lease
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.back_pressure import request_limits
 from trioetcd.wire.errors import InvalidAuthToken, Stopped, TooManyRequests

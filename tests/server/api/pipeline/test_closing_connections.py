@@ -8,8 +8,8 @@ import pytest
 from trio.testing import wait_all_tasks_blocked
 
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
+from trioetcd import open_node
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.pb import etcdserverpb
 
 GOAWAY, PING_ON_A_STREAM = raw(7, 0, 0, bytes(8)), raw(6, 0, 1, bytes(8))

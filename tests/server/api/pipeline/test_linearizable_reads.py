@@ -7,9 +7,9 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.reads import ReadIndexes
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.pb import etcdserverpb as pb
 

@@ -12,9 +12,9 @@ import trio.testing
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import RawPeer, attacked, data, headers, message, rst, window_update
+from trioetcd import Node, open_node
 from trioetcd.server.api.pipeline.reads import LONG_READS
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.back_pressure.backlog import LONG_BYTES, REPORT_SECONDS
 from trioetcd.wire.errors import ClientStalled, Compacted
 from trioetcd.wire.grpc.server.handlers import STALL_SECONDS

@@ -25,6 +25,7 @@ from tests.wire.hostile.peer import (
     request_fields,
     window_update,
 )
+from trioetcd import Node, open_node
 from trioetcd.actors.apply import actor as apply_actor
 from trioetcd.actors.mvcc import incremental_txn
 from trioetcd.client.errors import MaybeApplied
@@ -33,8 +34,7 @@ from trioetcd.server.api.gateway.responses import TOO_SLOW
 from trioetcd.server.api.pipeline import reads
 from trioetcd.server.api.services.watch import StreamSink
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.memory import without_collections
-from trioetcd.server.node.node import Node, open_node
+from trioetcd.server.memory import without_collections
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.back_pressure import backlog
 from trioetcd.wire.errors import EtcdError

@@ -10,10 +10,10 @@ import trio
 from tests.server.api.services.test_auth_table import KEY, LEASE, TABLE
 from tests.server.node.caller import Caller
 from tests.wire.hostile.peer import RawPeer, attacked, call, window_update
+from trioetcd import Node, open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.api.pipeline.response_sizes import returns
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.back_pressure import backlog
 from trioetcd.wire.pb import authpb, quotapb, v3electionpb
 from trioetcd.wire.pb import etcdserverpb as pb

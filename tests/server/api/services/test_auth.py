@@ -27,6 +27,7 @@ from tests.server.api.authentic import (
 )
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN
 from trioetcd.actors.auth.tokens import JWTSettings
@@ -34,7 +35,6 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.api.pipeline.clients import Clients
 from trioetcd.server.api.services.auth import MAX_WAITING, Passwords
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import (
     AuthFailed,
     AuthNotEnabled,

@@ -12,10 +12,10 @@ from google.protobuf.message import Message
 from tests.server.api.authentic import PASSWORDS, enable, log_in, with_token
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.api.pipeline.permissions import RULES
 from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import (
     AuthFailed,
     AuthOldRevision,

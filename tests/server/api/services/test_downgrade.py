@@ -8,8 +8,8 @@ import pytest
 import trio
 
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import UnknownMethod
 from trioetcd.wire.pb import etcdserverpb
 

@@ -17,10 +17,10 @@ from google.protobuf.message import Message
 from tests.server.api.authentic import READ, READWRITE, WRITE, done, grant, log_in
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
+from trioetcd import open_node
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.mvcc.checks import SLICE_OPERATIONS
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.errors import EtcdError, PermissionDenied
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.pb import etcdserverpb as pb

@@ -11,9 +11,9 @@ import trio
 
 from tests.server.api.pipeline.test_reads import ask, connected
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.server.api.observe.interceptors import HandlingTimes, observe
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.pb import etcdserverpb as pb
 
 KEYS, VALUE = 10_000, bytes(2000)  # 20 MB together

@@ -13,10 +13,10 @@ from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from tests.wire.hostile.peer import attacked, block, data, message, raw, request_fields
+from trioetcd import open_node
 from trioetcd.server.api.pipeline import primary_lessor
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.server.peer.protocol import LEASE_QUERIES, LEASE_RENEW
 from trioetcd.wire.errors import (
     EtcdError,

@@ -10,11 +10,11 @@ import trio
 
 from tests.server.api.authentic import enable, log_in
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.actors.auth.simple_tokens import DEFAULT_TTL
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.api.pipeline.local_calls import Caller as LocalCaller
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer

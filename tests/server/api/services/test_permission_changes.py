@@ -9,12 +9,12 @@ from tests.server.api.authentic import auth, done, enable, log_in, with_certific
 from tests.server.api.services.test_key_permissions import ALLOWED, DENIED, LEASE, outcome
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import Identity
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.server.config.node_settings import JWTSettings, NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import AuthOldRevision, PermissionDenied, UserEmpty
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.pb import etcdserverpb as pb

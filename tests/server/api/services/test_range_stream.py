@@ -9,8 +9,8 @@ import trio
 
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import Compacted, FutureRevision
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.support.tasks import background_tasks

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 from google.protobuf import descriptor_pb2, descriptor_pool
 
+from trioetcd import open_node
 from trioetcd.server.api.pipeline.local_calls import Caller
 from trioetcd.server.api.services.reflection import PATHS
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.errors import Status
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer

@@ -8,8 +8,8 @@ from __future__ import annotations
 import pytest
 
 from tests.server.node.caller import Caller
+from trioetcd import open_node
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound
 from trioetcd.wire.pb import etcdserverpb as pb
 

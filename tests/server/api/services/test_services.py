@@ -14,9 +14,9 @@ import trio.testing
 from tests.architecture.source import ROOT
 from tests.server.api.rpcs import RPCS
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.server.api.gateway.routes import ROUTES
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import (
     BadLeaderTransferee,
     Compacted,

@@ -14,14 +14,14 @@ import trio
 from tests.actors.bolt.files import read
 from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
+from trioetcd import Node, open_node
 from trioetcd.actors.backend.buckets import ALL
 from trioetcd.actors.backend.engine import MemorySnapshot
 from trioetcd.actors.wal.disk import Space
 from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.services.snapshot import BLOB_BYTES, PATH, STALL_SECONDS
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
-from trioetcd.server.node.storage.disk_policy import Usage
+from trioetcd.server.storage.disk_policy import Usage
 from trioetcd.wire.back_pressure.backlog import RATE_SECONDS
 from trioetcd.wire.back_pressure.snapshot_limits import PARALLEL, PARALLEL_WITHOUT_SPACE
 from trioetcd.wire.errors import EtcdError

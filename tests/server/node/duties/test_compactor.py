@@ -11,9 +11,9 @@ import trio
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
 from tests.wire.ports import LinesLog
+from trioetcd import open_node
 from trioetcd.server.config.node_settings import CompactionSettings, NodeSettings
 from trioetcd.server.node.duties.compactor import ByAge, ByCount
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.pb import etcdserverpb
 
 HOUR = 3600.0

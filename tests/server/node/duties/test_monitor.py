@@ -7,8 +7,8 @@ import trio
 
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import PATIENCE, three_members
+from trioetcd import Node, open_node
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.errors import NoSpace
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb as pb

@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from tests.server.peer.cluster import Cluster, Member
+from trioetcd import open_node
 from trioetcd.actors.backend.lmdb_engine import LMDBEngine
 from trioetcd.actors.backend.reclaim import DatabaseSize
 from trioetcd.actors.mvcc.step_limits import run_to_end
@@ -23,8 +24,7 @@ from trioetcd.server.node.duties.reclaimer import (
     compaction_target,
     to_defragment,
 )
-from trioetcd.server.node.node import open_node
-from trioetcd.server.node.storage.history import History, measure
+from trioetcd.server.storage.old_revisions import History, measure
 
 QUOTA = 2 << 20
 VALUE = bytes(20_000)

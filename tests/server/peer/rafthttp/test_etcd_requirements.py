@@ -24,11 +24,11 @@ from trioetcd.actors.cluster.membership import CLUSTER, DOWNGRADE_KEY, downgrade
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.raft.types import Entry, Message, MessageType
 from trioetcd.server.node.ports import PEER_KEEP_ALIVE, PEER_LIMITS, Answers, make_port
-from trioetcd.server.node.storage.snapshots import BackendSource
 from trioetcd.server.peer.rafthttp.client import Dialer, Response
 from trioetcd.server.peer.rafthttp.messages import snapshot_to_etcd, to_etcd, without_v2_requests
 from trioetcd.server.peer.rafthttp.snapshots import SnapshotFiles, v2_store_of
 from trioetcd.server.peer.rafthttp.streams import framed
+from trioetcd.server.storage.snapshots import BackendSource
 from trioetcd.wire.errors import LearnerNotReady
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import HTTPRequest, HTTPResponse

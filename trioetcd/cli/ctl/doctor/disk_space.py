@@ -28,7 +28,7 @@ from trioetcd.cli.ctl.doctor.findings import (
     name_of,
 )
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
-from trioetcd.server.node.storage.disk_policy import margin, second_database_room
+from trioetcd.server.storage.disk_policy import margin, second_database_room
 from trioetcd.wire.errors import LogIncomplete, MemberDamaged, MemberDiskFull
 
 FRAGMENTED_BYTES, FRAGMENTED_SHARE = 100 << 20, 0.5

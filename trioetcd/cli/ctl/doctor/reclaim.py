@@ -36,7 +36,7 @@ from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.formatting import one_line
 from trioetcd.cli.pflag import Flag
-from trioetcd.server.node.storage.disk_policy import RESUME_BYTES
+from trioetcd.server.storage.disk_policy import RESUME_BYTES
 from trioetcd.wire.errors import Compacted, EtcdError, Status
 from trioetcd.wire.pb import etcdserverpb
 

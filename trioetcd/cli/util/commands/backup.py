@@ -45,9 +45,9 @@ from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.commands.snapshot import RESTORE, checked_task, restore_file
 from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.cli.util.read_progress import REST_OF_LINE
-from trioetcd.server.node.storage.archive_replay import open_replay
-from trioetcd.server.node.storage.restore import check_task
-from trioetcd.server.node.storage.scratch import scratch_directory
+from trioetcd.server.offline.archive_replay import open_replay
+from trioetcd.server.offline.restore import check_task
+from trioetcd.server.offline.scratch import scratch_directory
 from trioetcd.wire.go import BadValue, parse_days, show_size
 
 REDRAW_SECONDS, LINE_SECONDS = 0.1, 5.0  # between updates of the progress: on a terminal, in a log

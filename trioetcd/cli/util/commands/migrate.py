@@ -31,7 +31,7 @@ from trioetcd.cli.util.data_dir import DataDir, bolt_pages, is_go, locked, opene
 from trioetcd.cli.util.in_place_move import Move, move
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.node.storage.restore import RestoreTask, restore
+from trioetcd.server.offline.restore import RestoreTask, restore
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.support.durable_files import copy_owner

@@ -21,7 +21,7 @@ from trioetcd.cli.util.commands.verify import TIMING
 from trioetcd.cli.util.data_dir import listed, locked, places
 from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.storage.salvage import Salvaged, Salvager
+from trioetcd.server.offline.salvage import Salvaged, Salvager
 
 MAX_DOUBTS = 50  # shown as text; JSON has all
 

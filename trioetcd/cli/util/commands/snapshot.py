@@ -25,7 +25,7 @@ from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import as_snapshot
 from trioetcd.cli.util.read_progress import with_read_progress
 from trioetcd.cli.util.second_process import begun
-from trioetcd.server.node.storage.restore import RestoreTask, check_task, restore
+from trioetcd.server.offline.restore import RestoreTask, check_task, restore
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 

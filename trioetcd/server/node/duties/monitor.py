@@ -36,10 +36,10 @@ from trioetcd.server.api.pipeline.admission import CallFilter, Quota
 from trioetcd.server.api.pipeline.dispatcher import Dispatcher
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.healing.identity import IdentityFile
-from trioetcd.server.node.storage.disk_policy import UNLIMITED, Decision, Report, Standing
-from trioetcd.server.node.storage.disk_space import DiskSpace
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import DISK_SPACE
+from trioetcd.server.storage.disk_policy import UNLIMITED, Decision, Report, Standing
+from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log

@@ -31,10 +31,10 @@ from trioetcd.server.api.pipeline.admission import CallFilter, Quota
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.node.duties.compactor import compact
 from trioetcd.server.node.duties.monitor import change_no_space
-from trioetcd.server.node.storage.disk_space import DiskSpace
-from trioetcd.server.node.storage.history import History, HistoryMeter
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import DATABASE_SIZE, DEFRAGMENT
+from trioetcd.server.storage.disk_space import DiskSpace
+from trioetcd.server.storage.old_revisions import History, HistoryMeter
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.support.log import Log
 

@@ -20,13 +20,6 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
-from trioetcd.server.node.storage.recovery import (
-    IdsLost,
-    StartError,
-    VotersMayRun,
-    first_members,
-    has_joined,
-)
 from trioetcd.server.peer.join import (
     CannotJoin,
     Joining,
@@ -38,6 +31,13 @@ from trioetcd.server.peer.join import (
 )
 from trioetcd.server.peer.lobby import Lobby
 from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.storage.recovery import (
+    IdsLost,
+    StartError,
+    VotersMayRun,
+    first_members,
+    has_joined,
+)
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
 

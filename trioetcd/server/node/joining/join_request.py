@@ -28,8 +28,6 @@ from trioetcd.client.transport.endpoints import Retry
 from trioetcd.client.transport.urls import address_of
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
-from trioetcd.server.node.storage.disk_policy import lack_of_room_to_join
-from trioetcd.server.node.storage.recovery import has_log, wal_directory
 from trioetcd.server.peer.join import (
     CannotJoin,
     Joining,
@@ -39,6 +37,8 @@ from trioetcd.server.peer.join import (
     started_member,
 )
 from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.storage.disk_policy import lack_of_room_to_join
+from trioetcd.server.storage.recovery import has_log, wal_directory
 from trioetcd.wire import errors
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.go import show_size

@@ -19,8 +19,8 @@ from trioetcd.actors.wal.segments import SEGMENT_BYTES
 from trioetcd.server.audit import AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
-from trioetcd.server.node.storage.disk_policy import lack_of_room_to_join
-from trioetcd.server.node.storage.recovery import (
+from trioetcd.server.storage.disk_policy import lack_of_room_to_join
+from trioetcd.server.storage.recovery import (
     StartError,
     describe_os_error,
     wal_directory,

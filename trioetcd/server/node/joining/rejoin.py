@@ -25,9 +25,9 @@ from trioetcd.server.node.joining.join_request import (
     raise_if_not_root,
     require_room,
 )
-from trioetcd.server.node.storage.recovery import StartError, first_members
 from trioetcd.server.peer.join import CannotJoin, Verdict, ask_about_replica
 from trioetcd.server.peer.protocol import Introduction
+from trioetcd.server.storage.recovery import StartError, first_members
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import move_on_when

@@ -44,8 +44,8 @@ from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.actors.raft.types import Entry
 from trioetcd.actors.snapshot.transfer import store_all
 from trioetcd.actors.wal.disk import RealDisk, write_file
-from trioetcd.server.node.storage.replica import Replica
-from trioetcd.server.node.storage.scratch import scratch_directory
+from trioetcd.server.offline.scratch import scratch_directory
+from trioetcd.server.storage.offline_state import Replica
 
 Progress = Callable[[str, int, int], None]
 """Receives what is being done, how much of it is done, and the total."""

@@ -24,9 +24,9 @@ import trio
 
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.raft.types import REPAIR, Message, MessageType, NodeID, Snapshot
-from trioetcd.server.node.storage.rebuild import CannotRebuild, Rebuilder
 from trioetcd.server.peer.link import PeerLink
 from trioetcd.server.peer.protocol import SEND_DATABASE
+from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
 from trioetcd.wire.errors import EtcdError, MemberDamaged, Refused, Status
 from trioetcd.wire.pb import etcdserverpb
 

@@ -57,8 +57,9 @@ from trioetcd.server.node.ports import (
 )
 from trioetcd.server.node.running_node import Node
 from trioetcd.server.node.seams import open_engine, real_seams
-from trioetcd.server.node.storage.departure import discard_data, is_discarding
-from trioetcd.server.node.storage.recovery import (
+from trioetcd.server.peer.join import Joining
+from trioetcd.server.storage.departure import discard_data, is_discarding
+from trioetcd.server.storage.recovery import (
     IdsLost,
     StartError,
     Storage,
@@ -67,7 +68,6 @@ from trioetcd.server.node.storage.recovery import (
     open_storage,
     record_join,
 )
-from trioetcd.server.peer.join import Joining
 from trioetcd.wire.errors import LogIncomplete
 from trioetcd.wire.net.network import Network, RealNetwork
 from trioetcd.wire.support.log import Log

@@ -14,8 +14,8 @@ from trioetcd.actors.mvcc.compaction import Compaction
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import ConfState, Entry, conf_change_of
 from trioetcd.actors.snapshot.transfer import store_rows
-from trioetcd.server.node.memory import without_collections
-from trioetcd.server.node.storage.state import ReplicatedState
+from trioetcd.server.memory import without_collections
+from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.version import ETCD_VERSION
 

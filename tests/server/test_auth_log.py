@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
+from trioetcd import open_node
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 from trioetcd.wire.pb import etcdserverpb
 
 STEPS = (

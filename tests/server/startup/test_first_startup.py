@@ -10,12 +10,12 @@ import trio
 
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
 from tests.wire.ports import LinesLog
+from trioetcd import open_node
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.joining.join import LEADERLESS_SECONDS
-from trioetcd.server.node.node import open_node
-from trioetcd.server.node.storage.recovery import StartError, open_storage
+from trioetcd.server.storage.recovery import StartError, open_storage
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
 

@@ -31,7 +31,7 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import Recovered, recover
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
-from trioetcd.server.node.storage.recovery import StartError, open_storage
+from trioetcd.server.storage.recovery import StartError, open_storage
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
 from trioetcd.wire.pb import etcdserverpb

@@ -7,13 +7,13 @@ from pathlib import Path
 import trio
 
 from tests.wire.ports import LinesLog
+from trioetcd import open_node
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Role
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.log_messages import ClusterLog
-from trioetcd.server.node.node import open_node
+from trioetcd.server.log_messages import ClusterLog
 
 
 def taken(log: LinesLog) -> list[str]:

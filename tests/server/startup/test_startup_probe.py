@@ -13,8 +13,8 @@ from tests.free_port import free_port
 from trioetcd.actors.mvcc import store as stores
 from trioetcd.actors.mvcc.step_limits import run_to_end
 from trioetcd.server.config.server import load
-from trioetcd.server.node.node import StartError, open_node
-from trioetcd.server.node.node_server import serve_node
+from trioetcd.server.startup.node_server import serve_node
+from trioetcd.server.startup.start import StartError, open_node
 from trioetcd.wire.support.log import NullLog
 
 

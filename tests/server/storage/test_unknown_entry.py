@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from trioetcd import open_node
 from trioetcd.actors.apply.v2_request import UnknownEntry
 from trioetcd.errors import Stopped
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import open_node
 
 UNKNOWN_KIND = b"\x92\xbf\x02\x00"  # an empty field 5106
 

@@ -6,9 +6,9 @@ import trio
 
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
+from trioetcd import Node, open_node
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.node import Node, open_node
 from trioetcd.wire.pb import etcdserverpb as pb
 
 SIZES = {

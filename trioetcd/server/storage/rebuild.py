@@ -25,8 +25,8 @@ from trioetcd.actors.wal.records import Kind, parse_state
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentScan, contiguous_tail, segments
 from trioetcd.actors.wal.tail import committed_entries
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.storage.disk_policy import lack_of_room, second_database_room
-from trioetcd.server.node.storage.replica import Replica
+from trioetcd.server.storage.disk_policy import lack_of_room, second_database_room
+from trioetcd.server.storage.offline_state import Replica
 
 FIRST_TERM = 1  # of the entries that add the first members; it has no election
 

@@ -17,7 +17,7 @@ from trioetcd.actors.backend.lmdb_engine import INCOMING_SYNC_BYTES, KEPT_SUFFIX
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.raft.types import ConfState
 from trioetcd.actors.snapshot.transfer import chunks, metadata_of, store_rows
-from trioetcd.server.node.storage.snapshots import BackendSource, BackendTarget, IncomingBackend
+from trioetcd.server.storage.snapshots import BackendSource, BackendTarget, IncomingBackend
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.support import portability
 

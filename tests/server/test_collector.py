@@ -7,10 +7,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from trioetcd import open_node
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.memory import spare_collector, without_collections
-from trioetcd.server.node.node import open_node
+from trioetcd.server.memory import spare_collector, without_collections
 
 ON_PYPY = hasattr(gc, "hooks")  # there the collector frees all memory
 

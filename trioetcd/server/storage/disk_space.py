@@ -14,7 +14,7 @@ from trioetcd.actors.raft.types import Entry, data_bytes
 from trioetcd.actors.snapshot.actor import Snapshotter
 from trioetcd.actors.wal.disk import Disk, Space
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
-from trioetcd.server.node.storage.disk_policy import (
+from trioetcd.server.storage.disk_policy import (
     TIGHT_BYTES,
     UNLIMITED,
     Decision,
@@ -26,7 +26,7 @@ from trioetcd.server.node.storage.disk_policy import (
     margin,
     second_database_room,
 )
-from trioetcd.server.node.storage.recovery import Storage
+from trioetcd.server.storage.recovery import Storage
 from trioetcd.wire.support.log import Log
 
 MEASURED_BYTES = 1 << 20  # that a follower appends between two measurements

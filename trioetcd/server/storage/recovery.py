@@ -52,16 +52,16 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.beginning import seed_in
 from trioetcd.server.healing.healer import LAST_RESORT, without_healing
 from trioetcd.server.healing.identity import Identity, read_identity, store_identity
-from trioetcd.server.node.storage.log_damage import (
+from trioetcd.server.peer.join import Joining, already_bootstrapped
+from trioetcd.server.storage.log_damage import (
     Paths,
     applied_position,
     is_foreign,
     require_whole,
     skip_damage,
 )
-from trioetcd.server.node.storage.rebuild import CannotRebuild, Rebuilder
-from trioetcd.server.node.storage.repair import without_peers, without_repairs
-from trioetcd.server.peer.join import Joining, already_bootstrapped
+from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
+from trioetcd.server.storage.repair import without_peers, without_repairs
 from trioetcd.wire.go import show_size
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.pb import etcdserverpb
@@ -516,7 +516,7 @@ def _recover(
     entries, hard_state = recovered.entries, recovered.hard_state
     alone = None
     if settings.force_new_cluster:
-        from trioetcd.server.node.storage.force_new_cluster import NothingToGoOnWith, go_on_alone
+        from trioetcd.server.storage.force_new_cluster import NothingToGoOnWith, go_on_alone
 
         try:
             alone = go_on_alone(

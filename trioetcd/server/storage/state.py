@@ -17,7 +17,7 @@ from trioetcd.actors.cluster.versions import QUOTAS, is_below
 from trioetcd.actors.lease.table import LeaseTable, min_ttl
 from trioetcd.actors.mvcc.step_limits import Slices, run_to_end
 from trioetcd.actors.mvcc.store import Store, StoredState, read_state
-from trioetcd.server.node.log_messages import AuthLog
+from trioetcd.server.log_messages import AuthLog
 from trioetcd.wire.support.log import Log, NullLog
 from trioetcd.wire.version import ETCD_VERSION
 

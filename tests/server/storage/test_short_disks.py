@@ -6,9 +6,9 @@ import pytest
 import trio
 
 from tests.server.peer.cluster import Cluster, Member, three_members
+from trioetcd import Node
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, NoSpace, UnhealthyCluster
-from trioetcd.server.node.node import Node
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb as pb
 

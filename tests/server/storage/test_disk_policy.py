@@ -8,7 +8,7 @@ from itertools import product
 import pytest
 
 from trioetcd.actors.wal.disk import Space
-from trioetcd.server.node.storage.disk_policy import (
+from trioetcd.server.storage.disk_policy import (
     Decision,
     DiskPolicy,
     Peers,
@@ -17,7 +17,7 @@ from trioetcd.server.node.storage.disk_policy import (
     Usage,
     lack_of_room_to_join,
 )
-from trioetcd.server.node.storage.disk_space import FreePages
+from trioetcd.server.storage.disk_space import FreePages
 
 MIB = 1 << 20
 ROOMY, SHORT = Report(Standing.ROOMY, 500 * MIB), Report(Standing.SHORT, 0)

@@ -25,7 +25,7 @@ from trioetcd.server.api.pages.origin_policy import LateGateway, OriginPolicy
 from trioetcd.server.api.pages.startup_probe import serving_on_thread, starting_page
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.tokens import token_settings
-from trioetcd.server.node.memory import keep_freed_memory, return_freed_memory, spare_collector
+from trioetcd.server.memory import keep_freed_memory, return_freed_memory, spare_collector
 from trioetcd.server.node.ports import (
     Answers,
     PeerTLS,
@@ -35,7 +35,7 @@ from trioetcd.server.node.ports import (
     tunnel_ports,
 )
 from trioetcd.server.node.running_node import Node
-from trioetcd.server.node.storage.recovery import StartError, has_log
+from trioetcd.server.storage.recovery import StartError, has_log
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found, plain_refusal
 from trioetcd.wire.net.network import Address, RealNetwork, UnixListener, parse_url

@@ -16,8 +16,8 @@ from trioetcd.actors.wal.disk import DiskFull, RealDisk, Space
 from trioetcd.errors import NoSpace
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.server.node.joining.preflight import preflight
-from trioetcd.server.node.storage.rebuild import CannotRebuild, Rebuilder
-from trioetcd.server.node.storage.recovery import StartError
+from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
+from trioetcd.server.storage.recovery import StartError
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 MIB = 1 << 20

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from trioetcd.actors.wal.disk import DataDirLocked, Disk, write_file
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.storage.log_damage import Paths
-from trioetcd.server.node.storage.recovery import StartError, describe_os_error
+from trioetcd.server.storage.log_damage import Paths
+from trioetcd.server.storage.recovery import StartError, describe_os_error
 
 DISCARDING = "discarding"  # an empty file in `member`, while the data are incomplete
 

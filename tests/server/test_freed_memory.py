@@ -11,7 +11,7 @@ import pytest
 # Prints how many pages the system had to provide.
 COPY_VALUES = """
 import resource
-from trioetcd.server.node.memory import keep_freed_memory
+from trioetcd.server.memory import keep_freed_memory
 
 def pages():
     return resource.getrusage(resource.RUSAGE_SELF).ru_minflt
@@ -36,7 +36,7 @@ def test_copies_of_values_use_the_memory_of_earlier_ones():
 # Prints the resident pages before and after the responses have gone.
 DROP_RESPONSES = """
 import sys, trio, trio.testing
-from trioetcd.server.node.memory import keep_freed_memory, return_freed_memory
+from trioetcd.server.memory import keep_freed_memory, return_freed_memory
 from trioetcd.wire.back_pressure.backlog import Backlog, Backlogs
 
 def pages():

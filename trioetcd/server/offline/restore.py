@@ -43,8 +43,8 @@ from trioetcd.actors.snapshot.transfer import store_all, store_rows
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
-from trioetcd.server.node.log_messages import member_fields
-from trioetcd.server.node.storage.recovery import first_entries
+from trioetcd.server.log_messages import member_fields
+from trioetcd.server.storage.recovery import first_entries
 from trioetcd.wire.net.dns import resolve_blocking
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log

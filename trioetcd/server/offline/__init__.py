@@ -1,0 +1,1 @@
+"""Tools that work on the files of a stopped member or a backup: restore, salvage and replay."""

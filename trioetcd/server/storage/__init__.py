@@ -1,0 +1,1 @@
+"""The storage of a running member: its files, the state built from them, and their disk space."""
