@@ -1,0 +1,39 @@
+"""Sends a request to several members at once, and collects their responses."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import TypeVar
+
+import trio
+
+Target = TypeVar("Target")
+Response = TypeVar("Response")
+
+
+async def ask_all(
+    targets: Iterable[Target],
+    ask: Callable[[Target], Awaitable[Response]],
+    *,
+    ignoring: tuple[type[Exception], ...] = (),
+    until: Callable[[Mapping[Target, Response]], bool] = lambda _: False,
+) -> dict[Target, Response]:
+    """Call `ask` concurrently for each distinct target; return the responses in that order.
+
+    A target whose call raises one of `ignoring` is left out.  Once `until` is true for the
+    responses so far, the remaining calls are cancelled, and their targets are left out, too.
+    """
+    distinct = dict.fromkeys(targets)
+    responses: dict[Target, Response] = {}
+
+    async def collect(target: Target) -> None:
+        with suppress(*ignoring):
+            responses[target] = await ask(target)
+        if until(responses):
+            nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        for target in distinct:
+            nursery.start_soon(collect, target)
+    return {target: responses[target] for target in distinct if target in responses}
