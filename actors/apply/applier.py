@@ -31,7 +31,7 @@ from trioetcd.actors.apply.quotas import Quotas
 from trioetcd.actors.apply.v2_request import UnknownEntry, apply_v2, v2_of
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.store import AuthStore
-from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
+from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.cluster.versions import has_rules_of_3_5
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.actors.mvcc.checks import has_put
@@ -113,7 +113,7 @@ class Applier:
             }.items()
         }
         # Used instead while authentication is on: they check the user's permissions, too.
-        self._apply_for: dict[int, Callable[[bytes, Identity], tuple[int, bytes]]] = {
+        self._apply_for: dict[int, Callable[[bytes, Principal], tuple[int, bytes]]] = {
             PUT: self._put_for
         }
         self._apply_for |= {
@@ -137,7 +137,7 @@ class Applier:
         try:
             number, start, end = locate(data)
             if self.auth.enabled and number in self._apply_for:
-                return self._apply_for[number](data[start:end], Identity(*user_of(data)))
+                return self._apply_for[number](data[start:end], Principal(*user_of(data)))
             if number == PUT:  # the hot path, which is not counted
                 return self._put(data, start, end)
             payload = data[start:end]
@@ -184,14 +184,14 @@ class Applier:
             return self._change_quota(number, payload, data)
         if number not in self._authority.steps:
             return self._apply_v2(data, index, f"its request is of unknown kind {number}")
-        user = Identity(*user_of(data)) if self.auth.enabled else ANONYMOUS
+        user = Principal(*user_of(data)) if self.auth.enabled else ANONYMOUS
         body = self._authority.apply(number, payload, user, index)
         self._auth_applied(number, payload)
         self.times.count(number)
         return self.store.revision, body
 
     def _change_quota(self, number: int, payload: bytes, data: bytes) -> Answer:
-        self.auth.require_root(Identity(*user_of(data)))
+        self.auth.require_root(Principal(*user_of(data)))
         self._refuse_write()
         if number == QUOTA_SET:
             answer = self.quotas.set(quotapb.SetRequest.FromString(payload))
@@ -242,7 +242,7 @@ class Applier:
 
     def _txn(self, payload: bytes, data: bytes) -> tuple[int, bytes]:
         """Apply the TxnRequest `payload` of the entry `data`."""
-        user = Identity(*user_of(data)) if self.auth.enabled else None
+        user = Principal(*user_of(data)) if self.auth.enabled else None
         flat = self.checked_txns.take(data) or decode_txn(payload)
         if flat and not self.alarms.active and not self.quotas.active:
             if user is not None:
@@ -342,24 +342,24 @@ class Applier:
 
     # The same for a named user. Alarms are checked first, because they apply to all users.
 
-    def _put_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
+    def _put_for(self, payload: bytes, user: Principal) -> tuple[int, bytes]:
         self._refuse_write(grows=True)
         request = etcdserverpb.PutRequest.FromString(payload)
         self.checks.put(user, request)
         return self._do_put(request)
 
-    def _range_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
+    def _range_for(self, payload: bytes, user: Principal) -> tuple[int, bytes]:
         request = etcdserverpb.RangeRequest.FromString(payload)
         self.checks.range(user, request)
         return self.store.apply_range(request)
 
-    def _delete_range_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
+    def _delete_range_for(self, payload: bytes, user: Principal) -> tuple[int, bytes]:
         self._refuse_write()
         request = etcdserverpb.DeleteRangeRequest.FromString(payload)
         self.checks.delete_range(user, request)
         return self._do_delete_range(request)
 
-    def _lease_revoke_for(self, payload: bytes, user: Identity) -> tuple[int, bytes]:
+    def _lease_revoke_for(self, payload: bytes, user: Principal) -> tuple[int, bytes]:
         self._refuse_write()
         lease = etcdserverpb.LeaseRevokeRequest.FromString(payload).ID
         self.checks.lease_write(user, lease)

@@ -15,11 +15,11 @@ from hashlib import sha256
 from trioetcd.actors.apply.operation import FIELDS
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.passwords import DEFAULT_COST, SALT_BYTES, hash_password
-from trioetcd.actors.auth.tokens import Identity
+from trioetcd.actors.auth.tokens import Principal
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.lenient_parser import parse
 
-Step = Callable[[bytes, Identity, int], bytes | None]
+Step = Callable[[bytes, Principal, int], bytes | None]
 """(request, user, log index) -> the response without its header, or None if that is all of it.
 
 Raises EtcdError."""
@@ -73,12 +73,12 @@ class AuthApplier:
         }
         self.steps = {FIELDS[name]: step for name, step in steps.items()}
 
-    def apply(self, number: int, payload: bytes, user: Identity, index: int) -> bytes:
+    def apply(self, number: int, payload: bytes, user: Principal, index: int) -> bytes:
         if number in NEED_ROOT:
             self.store.require_root(user)
         return self.steps[number](payload, user, index) or b""
 
-    def _authenticate(self, payload: bytes, user: Identity, index: int) -> bytes:
+    def _authenticate(self, payload: bytes, user: Principal, index: int) -> bytes:
         """Issue a token. The proposing member has checked the password."""
         request = parse(etcdserverpb.InternalAuthenticateRequest, payload)
         token = self.store.authenticate(request.name, request.simple_token, index)
@@ -89,12 +89,12 @@ class AuthApplier:
             enabled=self.store.enabled, authRevision=self.store.revision
         ).SerializeToString()
 
-    def _user_add(self, payload: bytes, user: Identity, index: int) -> None:
+    def _user_add(self, payload: bytes, user: Principal, index: int) -> None:
         request = parse(etcdserverpb.AuthUserAddRequest, payload)
         _hash_plain(request, index)
         self.store.add_user(request)
 
-    def _user_get(self, payload: bytes, user: Identity, index: int) -> bytes:
+    def _user_get(self, payload: bytes, user: Principal, index: int) -> bytes:
         """Return a user's roles. Only root may ask for another user's."""
         name = parse(etcdserverpb.AuthUserGetRequest, payload).name
         if name != user.username:
@@ -105,28 +105,28 @@ class AuthApplier:
     def _user_list(self) -> bytes:
         return etcdserverpb.AuthUserListResponse(users=sorted(self.store.users)).SerializeToString()
 
-    def _user_delete(self, payload: bytes, user: Identity, index: int) -> None:
+    def _user_delete(self, payload: bytes, user: Principal, index: int) -> None:
         request = parse(etcdserverpb.AuthUserDeleteRequest, payload)
         self.store.delete_user(request.name)
 
-    def _user_change_password(self, payload: bytes, user: Identity, index: int) -> None:
+    def _user_change_password(self, payload: bytes, user: Principal, index: int) -> None:
         request = parse(etcdserverpb.AuthUserChangePasswordRequest, payload)
         _hash_plain(request, index)
         self.store.change_password(request)
 
-    def _user_grant_role(self, payload: bytes, user: Identity, index: int) -> None:
+    def _user_grant_role(self, payload: bytes, user: Principal, index: int) -> None:
         request = parse(etcdserverpb.AuthUserGrantRoleRequest, payload)
         self.store.grant_role(request.user, request.role)
 
-    def _user_revoke_role(self, payload: bytes, user: Identity, index: int) -> None:
+    def _user_revoke_role(self, payload: bytes, user: Principal, index: int) -> None:
         request = parse(etcdserverpb.AuthUserRevokeRoleRequest, payload)
         self.store.revoke_role(request.name, request.role)
 
-    def _role_add(self, payload: bytes, user: Identity, index: int) -> None:
+    def _role_add(self, payload: bytes, user: Principal, index: int) -> None:
         request = parse(etcdserverpb.AuthRoleAddRequest, payload)
         self.store.add_role(request.name)
 
-    def _role_get(self, payload: bytes, user: Identity, index: int) -> bytes:
+    def _role_get(self, payload: bytes, user: Principal, index: int) -> bytes:
         """Return a role's permissions. Users may ask for their own roles, root for all."""
         role = parse(etcdserverpb.AuthRoleGetRequest, payload).role
         if not self.store.has_role(user.username, role):
@@ -137,15 +137,15 @@ class AuthApplier:
     def _role_list(self) -> bytes:
         return etcdserverpb.AuthRoleListResponse(roles=sorted(self.store.roles)).SerializeToString()
 
-    def _role_delete(self, payload: bytes, user: Identity, index: int) -> None:
+    def _role_delete(self, payload: bytes, user: Principal, index: int) -> None:
         request = parse(etcdserverpb.AuthRoleDeleteRequest, payload)
         self.store.delete_role(request.role)
 
-    def _role_grant_permission(self, payload: bytes, user: Identity, index: int) -> None:
+    def _role_grant_permission(self, payload: bytes, user: Principal, index: int) -> None:
         request = parse(etcdserverpb.AuthRoleGrantPermissionRequest, payload)
         self.store.grant_permission(request, any_range=self._are_rules_of_3_5())
 
-    def _role_revoke_permission(self, payload: bytes, user: Identity, index: int) -> None:
+    def _role_revoke_permission(self, payload: bytes, user: Principal, index: int) -> None:
         request = parse(etcdserverpb.AuthRoleRevokePermissionRequest, payload)
         self.store.revoke_permission(request.role, request.key, request.range_end)
 

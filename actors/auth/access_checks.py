@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from trioetcd.actors.auth.store import AuthStore
-from trioetcd.actors.auth.tokens import Identity
+from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.lease.table import LeaseID, LeaseTable
 from trioetcd.actors.mvcc.flat_txn import FlatTxn
 from trioetcd.wire.pb import etcdserverpb
@@ -27,94 +27,94 @@ class AccessChecks:
     def __init__(self, auth: AuthStore, leases: LeaseTable) -> None:
         self.auth = auth
         self._leases = leases
-        self._permitted: set[tuple[Identity, LeaseID, bool]] = set()  # (user, lease, writes)
+        self._permitted: set[tuple[Principal, LeaseID, bool]] = set()  # (user, lease, writes)
         self._cached_at = (0, 0)  # attachments and auth revision for which `_permitted` is true
 
-    def range(self, identity: Identity, request: etcdserverpb.RangeRequest) -> None:
-        self.auth.require_read(identity, request.key, request.range_end)
+    def range(self, principal: Principal, request: etcdserverpb.RangeRequest) -> None:
+        self.auth.require_read(principal, request.key, request.range_end)
 
     def put(
-        self, identity: Identity, request: etcdserverpb.PutRequest, *, lease: bool = True
+        self, principal: Principal, request: etcdserverpb.PutRequest, *, lease: bool = True
     ) -> None:
         """Check a put.
 
         `lease`: a key may be attached only to a lease that the user could revoke.
         """
-        self.auth.require_write(identity, request.key)
+        self.auth.require_write(principal, request.key)
         if lease and request.lease:
-            self.lease_write(identity, request.lease)
+            self.lease_write(principal, request.lease)
         if request.prev_kv:
-            self.auth.require_read(identity, request.key)
+            self.auth.require_read(principal, request.key)
 
-    def delete_range(self, identity: Identity, request: etcdserverpb.DeleteRangeRequest) -> None:
-        self.auth.require_write(identity, request.key, request.range_end)
+    def delete_range(self, principal: Principal, request: etcdserverpb.DeleteRangeRequest) -> None:
+        self.auth.require_write(principal, request.key, request.range_end)
         if request.prev_kv:
-            self.auth.require_read(identity, request.key, request.range_end)
+            self.auth.require_read(principal, request.key, request.range_end)
 
     def txn(
-        self, identity: Identity, request: etcdserverpb.TxnRequest, *, leases: bool = True
+        self, principal: Principal, request: etcdserverpb.TxnRequest, *, leases: bool = True
     ) -> None:
         """Check both branches, whichever is taken, because the choice alone reveals something.
 
         `leases`: the leases of puts are checked, too.
         """
         for compare in request.compare:
-            self.auth.require_read(identity, compare.key, compare.range_end)
-        self._operations(identity, request.success, leases)
-        self._operations(identity, request.failure, leases)
+            self.auth.require_read(principal, compare.key, compare.range_end)
+        self._operations(principal, request.success, leases)
+        self._operations(principal, request.failure, leases)
 
-    def flat_txn(self, identity: Identity, txn: FlatTxn, *, leases: bool = True) -> None:
+    def flat_txn(self, principal: Principal, txn: FlatTxn, *, leases: bool = True) -> None:
         """Like `txn`, for a decoded flat transaction."""
         for _, _, key, _ in txn[0]:
-            self.auth.require_read(identity, key)
+            self.auth.require_read(principal, key)
         for kind, key, _, lease, request in (*txn[1], *txn[2]):
             if request is not None:
-                self._operation(identity, kind, request, leases)
+                self._operation(principal, kind, request, leases)
             elif kind == "request_range":
-                self.auth.require_read(identity, key)
+                self.auth.require_read(principal, key)
             else:
-                self.auth.require_write(identity, key)
+                self.auth.require_write(principal, key)
                 if lease and leases:
-                    self.lease_write(identity, lease)
+                    self.lease_write(principal, lease)
 
     def _operations(
-        self, identity: Identity, operations: Iterable[etcdserverpb.RequestOp], leases: bool
+        self, principal: Principal, operations: Iterable[etcdserverpb.RequestOp], leases: bool
     ) -> None:
         for operation in operations:
             if kind := operation.WhichOneof("request"):
-                self._operation(identity, kind, getattr(operation, kind), leases)
+                self._operation(principal, kind, getattr(operation, kind), leases)
 
-    def _operation(self, identity: Identity, kind: str, request: Any, leases: bool) -> None:
+    def _operation(self, principal: Principal, kind: str, request: Any, leases: bool) -> None:
         match kind:
             case "request_range":
-                self.range(identity, request)
+                self.range(principal, request)
             case "request_put":
-                self.put(identity, request, lease=leases)
+                self.put(principal, request, lease=leases)
             case "request_delete_range":
-                self.delete_range(identity, request)
+                self.delete_range(principal, request)
             case "request_txn":
-                self.txn(identity, request, leases=leases)
+                self.txn(principal, request, leases=leases)
 
-    def lease_write(self, identity: Identity, lease: LeaseID) -> None:
+    def lease_write(self, principal: Principal, lease: LeaseID) -> None:
         """Check that every key of a lease is writable, as a revoke or a renewal requires."""
-        self._lease(identity, lease, write=True)
+        self._lease(principal, lease, write=True)
 
-    def lease_read(self, identity: Identity, leases: Iterable[LeaseID]) -> None:
+    def lease_read(self, principal: Principal, leases: Iterable[LeaseID]) -> None:
         """Check that every key of these leases is readable, which listing them requires."""
         for lease in leases:
-            self._lease(identity, lease, write=False)
+            self._lease(principal, lease, write=False)
 
-    def _lease(self, identity: Identity, lease: LeaseID, *, write: bool) -> None:
+    def _lease(self, principal: Principal, lease: LeaseID, *, write: bool) -> None:
         """Check all keys of a lease.
 
         The result is cached, because one transaction may attach many keys to a lease that has many.
         """
-        if self.auth.is_root(identity) or not self._leases.exists(lease):
+        if self.auth.is_root(principal) or not self._leases.exists(lease):
             return
         now = self._leases.attachments, self.auth.revision
         if now != self._cached_at or len(self._permitted) > MAX_CACHED:
             self._permitted, self._cached_at = set(), now
-        access = identity, lease, write
+        access = principal, lease, write
         if access not in self._permitted:
-            self.auth.require_all(identity, self._leases.unordered_keys_of(lease), write=write)
+            self.auth.require_all(principal, self._leases.unordered_keys_of(lease), write=write)
             self._permitted.add(access)

@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.serialization import (
 from jwt.api_jws import PyJWS
 from jwt.exceptions import PyJWTError
 
-from trioetcd.actors.auth.tokens import BadTokenOptions, Identity, JWTSettings, StatelessTokens
+from trioetcd.actors.auth.tokens import BadTokenOptions, JWTSettings, Principal, StatelessTokens
 from trioetcd.wire.certificates.certificate import Certificate
 from trioetcd.wire.certificates.keys import private_key_in
 from trioetcd.wire.certificates.pem import pem_blocks
@@ -61,7 +61,7 @@ class JWTTokens(StatelessTokens):
         self._ttl = settings.ttl
         self._unix_seconds = unix_seconds
         self._jws = PyJWS(algorithms=[self._method])
-        self._good: dict[str, tuple[Identity, float]] = {}  # -> user, expiry in unix seconds
+        self._good: dict[str, tuple[Principal, float]] = {}  # -> user, expiry in unix seconds
         self._try_keys()
 
     def _try_keys(self) -> None:
@@ -95,20 +95,20 @@ class JWTTokens(StatelessTokens):
         payload = json.dumps(claims, separators=(",", ":")).encode()
         return self._jws.encode(payload, self._signing_key, algorithm=self._method)
 
-    def identify(self, token: str, revision: int) -> Identity | None:
+    def identify(self, token: str, revision: int) -> Principal | None:
         found = self._good.get(token) or self._check(token)
         if found is None:
             return None
-        identity, until = found
+        principal, until = found
         if until <= self._unix_seconds():
             self._good.pop(token, None)
             return None
-        return identity
+        return principal
 
     def known_at(self, token: str) -> int:
         return 0
 
-    def _check(self, token: str) -> tuple[Identity, float] | None:
+    def _check(self, token: str) -> tuple[Principal, float] | None:
         try:
             payload = self._jws.decode(token, self._checking_key, algorithms=[self._method])
             found = _claimed(_parsed(payload), self._unix_seconds())
@@ -134,8 +134,8 @@ def _no_number(text: str) -> float:
     raise ValueError(f"{text} is not JSON")
 
 
-def _claimed(claims: Any, now: float) -> tuple[Identity, float] | None:
-    """Return the claimed identity and its expiry, or None if the token is not valid.
+def _claimed(claims: Any, now: float) -> tuple[Principal, float] | None:
+    """Return the claimed principal and its expiry, or None if the token is not valid.
 
     Claims may be missing, have a wrong type, or begin in the future.
     """
@@ -150,8 +150,8 @@ def _claimed(claims: Any, now: float) -> tuple[Identity, float] | None:
         return None
     if max(begin, issued) > now or until > MAX_UNIX_SECONDS:
         return None
-    identity = Identity(_LONE_SURROGATE.sub("\ufffd", username), _as_revision(revision))
-    return identity, until or inf
+    principal = Principal(_LONE_SURROGATE.sub("\ufffd", username), _as_revision(revision))
+    return principal, until or inf
 
 
 def _as_revision(claimed: float) -> int:

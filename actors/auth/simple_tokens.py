@@ -13,7 +13,7 @@ import random
 from collections.abc import Callable
 from itertools import islice
 
-from trioetcd.actors.auth.tokens import Identity
+from trioetcd.actors.auth.tokens import Principal
 
 LETTERS = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 PREFIX_LETTERS = 16
@@ -58,7 +58,7 @@ class SimpleTokens:
                 del self._tokens[oldest]
         return token
 
-    def identify(self, token: str, revision: int) -> Identity | None:
+    def identify(self, token: str, revision: int) -> Principal | None:
         """Return the user of a token, and restart its time to live.
 
         Returns None if the token is unknown or expired.
@@ -73,7 +73,7 @@ class SimpleTokens:
         if deadline <= now:
             return None
         self._tokens[token] = username, now + self._ttl
-        return Identity(username, revision)
+        return Principal(username, revision)
 
     def known_at(self, token: str) -> int:
         """Return the log index that must be applied before a token can be validated, or 0."""

@@ -21,7 +21,7 @@ from trioetcd.actors.auth.permissions import (
     with_permission,
     without_permission,
 )
-from trioetcd.actors.auth.tokens import Identity, Tokens, TokenValidity
+from trioetcd.actors.auth.tokens import Principal, Tokens, TokenValidity
 from trioetcd.actors.backend.buckets import has_long_names, name_key
 from trioetcd.actors.cluster.versions import FIRST_FORMAT, LONG_NAMES
 from trioetcd.wire.errors import (
@@ -310,19 +310,19 @@ class AuthStore:
         user = self.users.get(username)
         return user is not None and role in user.roles
 
-    def require_root(self, identity: Identity) -> None:
+    def require_root(self, principal: Principal) -> None:
         """Raise an EtcdError unless the user has the role root, which permits everything."""
         if not self.enabled:
             return
-        if not identity.username:
+        if not principal.username:
             raise UserEmpty
-        if identity.username not in self.users:
+        if principal.username not in self.users:
             raise UserNotFound
-        if not self._has_root(identity.username):
+        if not self._has_root(principal.username):
             raise PermissionDenied
 
-    def is_root(self, identity: Identity) -> bool:
-        return not self.enabled or self._has_root(identity.username)
+    def is_root(self, principal: Principal) -> bool:
+        return not self.enabled or self._has_root(principal.username)
 
     def _has_root(self, username: str) -> bool:
         """Return whether a user has the role root.
@@ -337,34 +337,34 @@ class AuthStore:
                 self._roots[username] = found
         return found
 
-    def require_read(self, identity: Identity, key: bytes, range_end: bytes = b"") -> None:
-        self._require(identity, key, range_end, write=False)
+    def require_read(self, principal: Principal, key: bytes, range_end: bytes = b"") -> None:
+        self._require(principal, key, range_end, write=False)
 
-    def require_write(self, identity: Identity, key: bytes, range_end: bytes = b"") -> None:
-        self._require(identity, key, range_end, write=True)
+    def require_write(self, principal: Principal, key: bytes, range_end: bytes = b"") -> None:
+        self._require(principal, key, range_end, write=True)
 
-    def require_all(self, identity: Identity, keys: Collection[bytes], *, write: bool) -> None:
+    def require_all(self, principal: Principal, keys: Collection[bytes], *, write: bool) -> None:
         """Like `require_read` or `require_write`, for each of these keys."""
         if not keys:
             return
-        self._require(identity, next(iter(keys)), b"", write=write)
-        if self.is_root(identity):
+        self._require(principal, next(iter(keys)), b"", write=write)
+        if self.is_root(principal):
             return
-        if not self._ranges_of(identity.username)[write].cover_all(keys):
+        if not self._ranges_of(principal.username)[write].cover_all(keys):
             raise PermissionDenied
 
-    def _require(self, identity: Identity, key: bytes, range_end: bytes, *, write: bool) -> None:
+    def _require(self, principal: Principal, key: bytes, range_end: bytes, *, write: bool) -> None:
         if not self.enabled:
             return
-        if not identity.revision:
+        if not principal.revision:
             raise UserEmpty
-        if identity.revision < self.revision:
+        if principal.revision < self.revision:
             raise AuthOldRevision
-        if identity.username not in self.users:
+        if principal.username not in self.users:
             raise PermissionDenied
-        if self._has_root(identity.username):
+        if self._has_root(principal.username):
             return
-        if not self._ranges_of(identity.username)[write].cover(key, range_end):
+        if not self._ranges_of(principal.username)[write].cover(key, range_end):
             raise PermissionDenied
 
     def _ranges_of(self, username: str) -> tuple[KeyRanges, KeyRanges]:

@@ -1,4 +1,4 @@
-"""What all kinds of tokens share: identities, settings, and invalidation.
+"""What all kinds of tokens share: principals, settings, and invalidation.
 
 `simple_tokens.py` and `jwt_tokens.py` implement the kinds. The settings are here, so that programs
 without signed tokens need not import the cryptography library.
@@ -13,7 +13,7 @@ from typing import NamedTuple, Protocol
 from trioetcd.wire.errors import AuthFailed, AuthOldRevision
 
 
-class Identity(NamedTuple):
+class Principal(NamedTuple):
     """A user name, and the auth store's revision when the token was made.
 
     For everything but JSON Web Tokens, the revision is the current one.
@@ -23,8 +23,8 @@ class Identity(NamedTuple):
     revision: int
 
 
-ANONYMOUS = Identity("", 0)
-"""The identity of requests without a token or a certificate."""
+ANONYMOUS = Principal("", 0)
+"""The principal of requests without a token or a certificate."""
 
 
 # -- Settings
@@ -65,7 +65,7 @@ class NoTokens(StatelessTokens):
     def assign(self, username: str, prefix: str, index: int, revision: int) -> str:
         raise AuthFailed
 
-    def identify(self, token: str, revision: int) -> Identity | None:
+    def identify(self, token: str, revision: int) -> Principal | None:
         return None
 
     def known_at(self, token: str) -> int:
@@ -112,13 +112,13 @@ class TokenValidity:
         if len(self._users_since) > MAX_INVALIDATED:
             self.invalidate_all(revision)
 
-    def require_valid(self, identity: Identity) -> None:
+    def require_valid(self, principal: Principal) -> None:
         """Check the revision of a signed token.
 
         Raises:
             AuthOldRevision: since the token was made, the password was changed, the user was
                 deleted, or authentication was off.
         """
-        since = self._users_since.get(identity.username, 0)
-        if 0 < identity.revision < max(since, self._since):
+        since = self._users_since.get(principal.username, 0)
+        if 0 < principal.revision < max(since, self._since):
             raise AuthOldRevision

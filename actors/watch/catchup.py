@@ -40,7 +40,7 @@ RESPONSE_BYTES = 1 << 20  # of events; only a single revision may have more. Cli
 Send = Callable[[Collection[Watcher], list[bytes], int], list[Watcher]]
 
 
-class History(Protocol):
+class EventSource(Protocol):
     """The store, as far as catch-up reads it."""
 
     @property
@@ -141,25 +141,25 @@ class CatchUp:
             del self._round[watcher]
             self._interests.remove(watcher)
 
-    def step(self, history: History, previous: Previous, send: Send) -> StepResult:
+    def step(self, store: EventSource, previous: Previous, send: Send) -> StepResult:
         """Read and send a part of history."""
         outcome = StepResult()
         if self._new and not self._is_round_due():
             self._lookups += 1
-            self._look_up(history, previous, send, outcome)
+            self._look_up(store, previous, send, outcome)
             if self._new or outcome.caught_up or outcome.blocked or not self._queue:
                 return outcome
         self._lookups = 0
         if not self._round:
             self._begin_round()
-        if self._at < history.compact_revision:  # a compaction has overtaken the round
-            self._drop_compacted(history.compact_revision, outcome)
+        if self._at < store.compact_revision:  # a compaction has overtaken the round
+            self._drop_compacted(store.compact_revision, outcome)
         if not self._round:
             return outcome
         outcome.served += self._round
-        now = history.revision
+        now = store.revision
         limit = self._limit
-        changes = history.events(self._at, now, limit, self._sub)
+        changes = store.events(self._at, now, limit, self._sub)
         matched = self._interests.gather(changes, previous)
         matches = sum([len(interest.events) for interest in matched])
         self._adapt(max([_size(changes), MATCH_BYTES * matches, *map(_gathered, matched)]))
@@ -192,16 +192,16 @@ class CatchUp:
         return len(self._queue) > 0 and self._lookups >= LOOKUP_STEPS
 
     def _look_up(
-        self, history: History, previous: Previous, send: Send, outcome: StepResult
+        self, store: EventSource, previous: Previous, send: Send, outcome: StepResult
     ) -> None:
         """Send new watchers the changes that the index finds for them, and queue the others."""
-        now, size = history.revision, 0
+        now, size = store.revision, 0
         for _ in range(min(len(self._new), LOOKED_UP_WATCHERS)):
             watcher = self._new.pop()
             outcome.served.append(watcher)
             changes = None
-            if watcher.next_revision >= history.compact_revision:
-                changes = history.events_of(watcher.key, watcher.end, watcher.next_revision, now)
+            if watcher.next_revision >= store.compact_revision:
+                changes = store.events_of(watcher.key, watcher.end, watcher.next_revision, now)
             if changes is None:
                 self._queue.extend((watcher,))
                 continue

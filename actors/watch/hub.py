@@ -18,7 +18,7 @@ from typing import Protocol
 from sortedcontainers import SortedDict
 
 from trioetcd.actors.mvcc.change_feed import ChangeFeed, Event
-from trioetcd.actors.watch.catchup import CatchUp, History, send_in_parts
+from trioetcd.actors.watch.catchup import CatchUp, EventSource, send_in_parts
 from trioetcd.actors.watch.encoding import (
     CANCELED,
     CREATED,
@@ -52,7 +52,7 @@ DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
 _Bodies = dict[tuple[int, float], list[list[bytes]]]  # arguments of `cut` -> each fragment's pieces
 
 
-class WatchableStore(History, Protocol):
+class WatchableStore(EventSource, Protocol):
     """The store, as far as watches read it."""
 
     @property

@@ -89,6 +89,8 @@ def public_names(module: ModuleType) -> list[str]:
     names = module.__all__
     if module.__name__ == "trioetcd.errors":
         names = [name for name in names if _is_error(getattr(module, name))]
+    if module.__name__ == "trioetcd.testing":
+        names = [name for name in names if name != "History"]  # the earlier name of `CallHistory`
     return sorted(names, key=str.lower)
 
 

@@ -11,7 +11,7 @@ import pytest
 import trio
 
 import trioetcd
-from trioetcd.testing import History, NotLinearizable, SimulatedCluster, simulate
+from trioetcd.testing import CallHistory, NotLinearizable, SimulatedCluster, simulate
 
 SEEDS = range(20)  # within which the fault must be found
 
@@ -37,7 +37,7 @@ def one_setting(state: int, request: int | None) -> tuple[int, int | None]:
 
 async def use_setting(cluster: SimulatedCluster, is_fast: bool) -> None:
     """One client writes and others read, while members and network fail."""
-    history = History()
+    history = CallHistory()
 
     async def work(name: str) -> None:
         async with cluster.client(name) as client:

@@ -1,7 +1,7 @@
 """Servers and simulations for tests of programs that use etcd.
 
 `open_cluster` and `serve` run servers inside the program.  `simulate` runs a program together with
-a simulated cluster from a seed, and `History` checks what its calls returned.  pytest finds the
+a simulated cluster from a seed, and `CallHistory` checks what its calls returned.  pytest finds the
 fixtures of `trioetcd.testing.fixtures` by itself.
 """
 
@@ -10,12 +10,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from trioetcd.testing.linearizability import History, NotLinearizable
+    from trioetcd.testing.linearizability import CallHistory, History, NotLinearizable
     from trioetcd.testing.nodes import Cluster, open_cluster
     from trioetcd.testing.server import Server, serve
     from trioetcd.testing.simulation import SimulatedCluster, simulate
 
 _HOMES = {
+    "CallHistory": "trioetcd.testing.linearizability",
     "History": "trioetcd.testing.linearizability",
     "NotLinearizable": "trioetcd.testing.linearizability",
     "Cluster": "trioetcd.testing.nodes",
@@ -27,6 +28,7 @@ _HOMES = {
 }
 
 __all__ = [
+    "CallHistory",
     "Cluster",
     "History",
     "NotLinearizable",

@@ -52,7 +52,7 @@ AnyOperation = TypeVar("AnyOperation", bound=Operation)
 
 @dataclass
 class _Call:
-    """A call of a `History`; its times are numbers of events."""
+    """A call of a `CallHistory`; its times are numbers of events."""
 
     request: Any
     called: float
@@ -68,7 +68,7 @@ class _Call:
         return f"{times} {self.request!r} -> {self.result if self.is_known else 'unknown'}"
 
 
-class History:
+class CallHistory:
     """Calls of concurrent tasks and their results, which can be checked for linearizability.
 
     Calls on independent objects, such as different keys, are checked fastest in a history each.
@@ -114,6 +114,9 @@ class History:
 
     def __str__(self) -> str:
         return "\n".join(map(str, self._calls))
+
+
+History = CallHistory  # its name up to release 0.4
 
 
 class _Mark:

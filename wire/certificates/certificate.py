@@ -18,8 +18,8 @@ from trioetcd.wire.certificates import asn1
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.keys import PublicKey, parse_public_key, parse_signature_algorithm
 from trioetcd.wire.certificates.names import (
-    Identity,
     IPAddress,
+    OwnerNames,
     is_domain,
     parse_ip,
     parse_mailbox,
@@ -94,10 +94,10 @@ class Certificate:
         return Extensions(self._extensions)
 
     @cached_property
-    def identity(self) -> Identity:
+    def owner(self) -> OwnerNames:
         names = self.extensions.alt_names or AltNames()
         addresses = tuple(map(str, names.addresses))
-        return Identity(self.subject_name.common_name, tuple(names.dns_names), addresses)
+        return OwnerNames(self.subject_name.common_name, tuple(names.dns_names), addresses)
 
     @property
     def display_name(self) -> str:

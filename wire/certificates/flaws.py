@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import DIGITAL_SIGNATURE, Certificate
-from trioetcd.wire.certificates.names import Identity, printable
+from trioetcd.wire.certificates.names import OwnerNames, printable
 from trioetcd.wire.certificates.verification import MIN_RSA_BITS, Purpose, deprecations_of
 
 OPENSSL_MIN_RSA_BITS = 2048
@@ -57,7 +57,7 @@ def flaws_for(certificate: Certificate, purpose: Purpose, now: datetime.datetime
 
 
 def _server_flaws(certificate: Certificate) -> Iterator[Flaw]:
-    if not certificate.identity.dns_names and not certificate.identity.ip_addresses:
+    if not certificate.owner.dns_names and not certificate.owner.ip_addresses:
         yield Flaw("subjectAltName", "names no host, and the common name does not count")
     is_rsa = isinstance(certificate.public_key, rsa.RSAPublicKey)
     if not certificate.extensions.allows_key_usage(DIGITAL_SIGNATURE) and not is_rsa:
@@ -85,11 +85,11 @@ def deprecation_warning(certificate: Certificate, *, is_root: bool = False) -> s
 
 def replacement_command(certificate: Certificate, hosts: Sequence[str] = ()) -> str:
     """Return the command that issues a valid certificate with the same names, and for `hosts`."""
-    identity = Identity()
+    owner = OwnerNames()
     with suppress(Malformed):
-        identity = certificate.identity
-    name = shlex.quote(printable(identity.common_name) or "NAME")
-    wanted = dict.fromkeys((*identity.dns_names, *identity.ip_addresses, *hosts))
+        owner = certificate.owner
+    name = shlex.quote(printable(owner.common_name) or "NAME")
+    wanted = dict.fromkeys((*owner.dns_names, *owner.ip_addresses, *hosts))
     if not wanted:
         return f"trioetcd util certs client {name}"
     return f"trioetcd util certs node {name} --hosts {shlex.quote(printable(','.join(wanted)))}"

@@ -31,7 +31,7 @@ _AUTHORITY = re.compile(
 _BAD_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 
 
-class Identity(NamedTuple):
+class OwnerNames(NamedTuple):
     """The owner's names in a certificate; all are empty if there was no certificate."""
 
     common_name: str = ""

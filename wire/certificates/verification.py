@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import KEY_CERT_SIGN, AltNames, Certificate
 from trioetcd.wire.certificates.constraints import has_domain, name_violation, satisfies_policies
-from trioetcd.wire.certificates.names import Identity
+from trioetcd.wire.certificates.names import OwnerNames
 
 MAX_SIGNATURE_CHECKS = 100  # for one chain; Go's limit
 MIN_RSA_BITS, MAX_RSA_BITS = 1024, 8192  # in etcd 3.6
@@ -131,12 +131,12 @@ def verify_host(chain: Chain, host: str) -> None:
     Unlike in etcd, the common name counts if the certificate has no subjectAltName at all.  It must
     then satisfy the chain's name constraints like a DNS name.
     """
-    identity = chain[0].identity
-    if identity.matches(host):
+    owner = chain[0].owner
+    if owner.matches(host):
         return
-    fallback = identity.common_name
-    if chain[0].extensions.alt_names is not None or not Identity("", (fallback,)).matches(host):
-        raise CertificateRejected(identity.mismatch(host))
+    fallback = owner.common_name
+    if chain[0].extensions.alt_names is not None or not OwnerNames("", (fallback,)).matches(host):
+        raise CertificateRejected(owner.mismatch(host))
     _check_names(AltNames(dns_names=[fallback]), chain[1:])
 
 

@@ -234,7 +234,7 @@ class Port:
         secure = TLSStream(stream, tls.engine(), self.lifecycle.io.wait_readable)
         try:
             await secure.do_handshake()
-            identity = await tls.check(secure.engine, address)
+            owner = await tls.check(secure.engine, address)
         except (trio.BrokenResourceError, PeerRefused) as error:
             message = handshake_words(error)
             log = self._log.debug if message == "EOF" else self._log.warning
@@ -242,7 +242,7 @@ class Port:
             log(what, remote_addr=address, error=message)
             await end_and_drain(stream)
             return None
-        peer = Peer(address, identity.common_name, secure=True)
+        peer = Peer(address, owner.common_name, secure=True)
         if secure.engine.alpn == "h2":
             return Opened(self._protocols.http2, secure, peer, b"")
         return await self._sniff(secure, peer, scope)

@@ -19,7 +19,7 @@ from OpenSSL import SSL, crypto
 
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import DIGITAL_SIGNATURE, Certificate, parse_certificate
-from trioetcd.wire.certificates.names import Identity
+from trioetcd.wire.certificates.names import OwnerNames
 from trioetcd.wire.certificates.verification import (
     UNKNOWN_AUTHORITY,
     CertificateRejected,
@@ -149,7 +149,7 @@ class Endpoint:
 
     # -- The peer
 
-    def _verify(self, server_name: str | None, chain: list[bytes]) -> Identity:
+    def _verify(self, server_name: str | None, chain: list[bytes]) -> OwnerNames:
         """A `PeerVerifier`."""
         if not 0 < len(chain) <= MAX_PEER_CERTIFICATES:
             limit = f"the limit is {MAX_PEER_CERTIFICATES}"
@@ -157,13 +157,13 @@ class Endpoint:
         try:
             sent = [parse_certificate(der) for der in chain]
             deprecations = self._validate(sent, server_name) if self._validates_chain else []
-            identity = sent[0].identity
+            owner = sent[0].owner
         except Malformed as error:
             raise PeerRefused(f"tls: failed to parse certificate: x509: {error}") from error
-        check_allowed(self._settings, identity)
+        check_allowed(self._settings, owner)
         self._check_revocations(sent)
         self._warn(deprecations)
-        return identity
+        return owner
 
     def _validate(self, sent: list[Certificate], server_name: str | None) -> list[Deprecation]:
         """Raises PeerRefused."""

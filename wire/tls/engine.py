@@ -18,12 +18,12 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 from OpenSSL import SSL, crypto
 
-from trioetcd.wire.certificates.names import Identity, parse_ip
+from trioetcd.wire.certificates.names import OwnerNames, parse_ip
 from trioetcd.wire.tls.errors import PeerRefused, TLSFailure, go_message
 from trioetcd.wire.tls.pyopenssl_adapter import RecordBuffers, clear_errors
 from trioetcd.wire.tls.settings import RECORD_BYTES
 
-PeerVerifier = Callable[[list[bytes]], Identity]
+PeerVerifier = Callable[[list[bytes]], OwnerNames]
 """Validates the certificates that the peer has sent, in DER, its own first.  Raises PeerRefused."""
 
 
@@ -60,7 +60,7 @@ class TLSEngine:
         self._verify = verify  # None once the peer is accepted
         self._buffers = RecordBuffers(self._ssl)
         self.feed, self.drain = self._buffers.feed, self._buffers.drain
-        self.identity = Identity()  # of the peer, once it is verified
+        self.peer_names = OwnerNames()  # empty until the peer is verified
         self.is_drained = False  # `read` would return None until the next `feed`
         self._is_open = False  # from the end of the handshake to the peer's closing alert
         self._read_ahead = b""  # plaintext that `close` has decrypted
@@ -113,7 +113,7 @@ class TLSEngine:
     def _verify_peer(self, verify: PeerVerifier) -> None:
         """Raises PeerRefused."""
         try:
-            self.identity = verify(self.peer_chain())
+            self.peer_names = verify(self.peer_chain())
         except PeerRefused as refusal:
             self._reject(refusal)
             raise

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.wire.certificates.names import Identity, is_host_name, printable
+from trioetcd.wire.certificates.names import OwnerNames, is_host_name, printable
 from trioetcd.wire.net.network import lookup_addresses, reverse_lookup
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.tls.errors import PeerRefused, TLSError
@@ -72,7 +72,7 @@ class ServerTLS:
         """See `Endpoint.reload_failures`."""
         return self._endpoint.reload_failures()
 
-    async def check(self, engine: TLSEngine, address: str) -> Identity:
+    async def check(self, engine: TLSEngine, address: str) -> OwnerNames:
         """Return the client's names after the handshake; `address` is its `HOST:PORT`.
 
         This may query DNS, so the caller has to limit the time.
@@ -81,11 +81,11 @@ class ServerTLS:
             PeerRefused: the client is not allowed, or its certificate is for other hosts.
         """
         if not self.settings.requires_client_certificate:
-            check_allowed(self.settings, engine.identity)  # it has none of the allowed names
+            check_allowed(self.settings, engine.peer_names)  # it has none of the allowed names
         host, colon, _ = address.rpartition(":")
         if colon and self.settings.checks_addresses:
-            await _check_address(engine.identity, host.strip("[]"))
-        return engine.identity
+            await _check_address(engine.peer_names, host.strip("[]"))
+        return engine.peer_names
 
 
 class ClientTLS:
@@ -119,13 +119,13 @@ class ClientTLS:
 # -- The address of a peer
 
 
-async def _check_address(identity: Identity, address: str) -> None:
+async def _check_address(owner: OwnerNames, address: str) -> None:
     """Check that a certificate is for an IP address, or for no host at all.  Raises PeerRefused."""
-    names, addresses = identity.dns_names, identity.ip_addresses
-    if not (names or addresses) or identity.matches(address):
+    names, addresses = owner.dns_names, owner.ip_addresses
+    if not (names or addresses) or owner.matches(address):
         return
     if not names:
-        raise PeerRefused(identity.mismatch(address))
+        raise PeerRefused(owner.mismatch(address))
     if not await _is_in_dns(address, names):
         quoted = " ".join(f'"{printable(name)}"' for name in names)
         raise PeerRefused(f'tls: "{address}" does not match any of DNSNames [{quoted}]')

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass, fields
 
-from trioetcd.wire.certificates.names import Identity
+from trioetcd.wire.certificates.names import OwnerNames
 from trioetcd.wire.tls.errors import PeerRefused, TLSError
 
 ALPN = ("h2", "http/1.1")  # protocols of a port, in order of preference
@@ -75,7 +75,7 @@ def check_versions(settings: TLSSettings) -> None:
             raise TLSError(f'unexpected TLS version "{name}" (must be one of: TLS1.2, TLS1.3)')
 
 
-def check_allowed(settings: TLSSettings, peer: Identity) -> None:
+def check_allowed(settings: TLSSettings, peer: OwnerNames) -> None:
     """Raise PeerRefused unless the peer has an allowed common name and an allowed host name."""
     names, hosts = settings.allowed_cn, settings.allowed_hostname
     if (names and peer.common_name not in names) or (hosts and not any(map(peer.matches, hosts))):

@@ -11,7 +11,7 @@ import pytest
 
 from tests.actors.auth.world import Rows, add, auth_store, enabled, grant, now, simple_tokens
 from trioetcd.actors.auth.store import READ, READWRITE, ROOT, WRITE, AuthStore
-from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
+from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.wire.errors import (
     AuthOldRevision,
     PermissionDenied,
@@ -50,7 +50,7 @@ def test_a_user_has_the_permissions_of_its_roles():
             refused()
 
 
-def test_an_identity_from_before_a_change_is_refused():
+def test_a_principal_from_before_a_change_is_refused():
     store = enabled()
     alice = now(store, "alice")
     store.add_role("another")
@@ -61,7 +61,7 @@ def test_an_identity_from_before_a_change_is_refused():
 
 def test_a_deleted_user_has_no_permissions():
     store = enabled()
-    ghost = Identity("ghost", store.revision)
+    ghost = Principal("ghost", store.revision)
     with pytest.raises(PermissionDenied):
         store.require_read(ghost, b"a")
     with pytest.raises(UserNotFound):

@@ -21,7 +21,7 @@ from tests.actors.auth.world import Clock, simple_tokens
 from trioetcd.actors.auth import simple_tokens as simple_tokens_module
 from trioetcd.actors.auth.jwt_tokens import CANNOT_SIGN, METHODS, NO_REVISION, JWTTokens
 from trioetcd.actors.auth.passwords import effective_cost, hash_password, matches_hash
-from trioetcd.actors.auth.tokens import BadTokenOptions, Identity, JWTSettings, NoTokens
+from trioetcd.actors.auth.tokens import BadTokenOptions, JWTSettings, NoTokens, Principal
 from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.config.tokens import token_settings
 from trioetcd.wire.errors import AuthFailed, EtcdError
@@ -36,9 +36,9 @@ def test_a_token_identifies_its_user_until_it_expires():
     assert token.endswith(".7")
     assert len(token) == 18
     clock.now = 299.0
-    assert tokens.identify(token, 5) == Identity("alice", 5)
+    assert tokens.identify(token, 5) == Principal("alice", 5)
     clock.now = 598.0
-    assert tokens.identify(token, 5) == Identity("alice", 5)
+    assert tokens.identify(token, 5) == Principal("alice", 5)
     clock.now = 899.0
     assert tokens.identify(token, 5) is None
     assert len(tokens) == 0
@@ -136,7 +136,7 @@ def test_a_signed_token_identifies_its_user_until_it_expires(method: str):
     tokens = JWTTokens(JWTSettings(method, private_key=private(method), ttl=60), clock)
     token = tokens.assign("alice", tokens.new_prefix(), 7, 3)
     for _ in range(2):
-        assert tokens.identify(token, 99) == Identity("alice", 3), "its own revision"
+        assert tokens.identify(token, 99) == Principal("alice", 3), "its own revision"
     assert jwt.get_unverified_header(token) == {"alg": method, "typ": "JWT"}
     clock.now += 61
     assert tokens.identify(token, 3) is None
@@ -147,7 +147,7 @@ def test_a_public_key_alone_can_verify_but_not_sign(method: str):
     clock = UnixClock()
     token = JWTTokens(JWTSettings(method, private_key=private(method)), clock).assign("a", "", 1, 1)
     checker = JWTTokens(JWTSettings(method, public_key=public(method)), clock)
-    assert checker.identify(token, 1) == Identity("a", 1)
+    assert checker.identify(token, 1) == Principal("a", 1)
     with pytest.raises(EtcdError, match=CANNOT_SIGN):
         checker.assign("a", "", 1, 1)
 
@@ -201,7 +201,7 @@ def test_a_token_with_a_claim_of_a_wrong_type_is_invalid(claim: str, value: str)
     found = JWTTokens(JWTSettings("HS256", private_key=SECRET), UnixClock()).identify(
         signed(b"{%b}" % payload.encode()), 1
     )
-    assert found == (Identity("1", 1) if (claim, value) == ("username", '"1"') else None)
+    assert found == (Principal("1", 1) if (claim, value) == ("username", '"1"') else None)
 
 
 @pytest.mark.parametrize(
@@ -220,7 +220,7 @@ def test_a_token_with_a_claim_of_a_wrong_type_is_invalid(claim: str, value: str)
 def test_a_claimed_revision_becomes_a_comparable_number(claimed: str, revision: int):
     tokens = JWTTokens(JWTSettings("HS256", private_key=SECRET), UnixClock())
     token = signed(b'{"username":"a","revision":%b}' % claimed.encode())
-    assert tokens.identify(token, 1) == Identity("a", revision)
+    assert tokens.identify(token, 1) == Principal("a", revision)
 
 
 def test_a_claimed_name_can_be_written_into_an_entry():
@@ -234,7 +234,7 @@ def test_a_claimed_name_can_be_written_into_an_entry():
 def test_a_token_signed_by_another_program_is_valid():
     tokens = JWTTokens(JWTSettings("HS256", private_key=SECRET), UnixClock())
     claims = {"username": "a", "revision": 4.0}
-    assert tokens.identify(jwt.encode(claims, SECRET, "HS256"), 1) == Identity("a", 4)
+    assert tokens.identify(jwt.encode(claims, SECRET, "HS256"), 1) == Principal("a", 4)
 
 
 @pytest.mark.parametrize("method", ["ES256", "ES512"])

@@ -11,7 +11,7 @@ import trio
 from trioetcd.actors.auth.access_checks import AccessChecks
 from trioetcd.actors.auth.simple_tokens import SimpleTokens
 from trioetcd.actors.auth.store import READ, ROOT, WRITE, AuthStore
-from trioetcd.actors.auth.tokens import Identity
+from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.lease.table import LeaseTable
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.wire.pb import authpb, etcdserverpb
@@ -102,5 +102,5 @@ def enabled(rows: Rows | None = None) -> AuthStore:
     return store
 
 
-def now(store: AuthStore, name: str) -> Identity:
-    return Identity(name, store.revision)
+def now(store: AuthStore, name: str) -> Principal:
+    return Principal(name, store.revision)

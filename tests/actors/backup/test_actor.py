@@ -14,7 +14,7 @@ import trio
 
 from tests.actors.backup.world import StampingDirectory, World, true_time
 from trioetcd.actors.apply.operation import tag_of
-from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
+from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.backup import actor, backlog
 from trioetcd.actors.backup.destination import DestinationError, FileLocked
 from trioetcd.actors.backup.layout import LOG, SNAPSHOT
@@ -133,7 +133,7 @@ def test_replay_follows_the_alarms_permissions_and_version_that_entries_met(worl
             await client.auth.grant_role("root", "root")
             await client.auth.enable()
         for name in ("stranger", "root"):
-            await append("put", put, Identity(name, parts.auth.revision))
+            await append("put", put, Principal(name, parts.auth.revision))
         await trio.sleep(1)
 
     world.run(2, play, members=1, release="3.5.0")

@@ -23,7 +23,7 @@ from trioetcd.actors.mvcc.hash import KVHash
 from trioetcd.cli.util.archive_points import Moment, PointRequest, restored
 from trioetcd.client import Client, delete, key, open_client, put
 from trioetcd.errors import EtcdError
-from trioetcd.server.offline.archive_replay import Verdict, open_replay
+from trioetcd.server.offline.archive_replay import ArchiveReport, open_replay
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.testing.member import EPOCH_SECONDS
 
@@ -167,7 +167,7 @@ class World:
         with restored(request, self.notes.append, lambda *_: None) as (replica, _, _):
             return replica.state.store.revision, summary(replica.state)
 
-    def verify(self) -> Verdict:
+    def verify(self) -> ArchiveReport:
         with open_replay(self.archive, self.chain, lambda *_: None) as replay:
             return replay.verify()
 

@@ -13,14 +13,14 @@ from trioetcd.server.storage.disk_policy import (
     DiskPolicy,
     Peers,
     Report,
-    Standing,
+    SpaceLevel,
     Usage,
     lack_of_room_to_join,
 )
 from trioetcd.server.storage.disk_space import FreePages
 
 MIB = 1 << 20
-ROOMY, SHORT = Report(Standing.ROOMY, 500 * MIB), Report(Standing.SHORT, 0)
+ROOMY, SHORT = Report(SpaceLevel.ROOMY, 500 * MIB), Report(SpaceLevel.SHORT, 0)
 
 
 @pytest.mark.parametrize(
@@ -81,7 +81,7 @@ class Member:
         if self.policy.step(usage, self.peers, self.written, 0).asks_peers:
             for peer, report in enumerate(reports, 2):
                 self.policy.heard(peer, report, self.written)
-            self.policy.asked(self.policy.report.standing)
+            self.policy.asked(self.policy.report.level)
         return self.policy.step(usage, self.peers, self.written, 0)
 
 
@@ -145,7 +145,7 @@ def test_a_full_disk_takes_deletions_until_the_segment_or_the_memory_is_used_up(
 def test_clients_may_write_what_a_majority_can_take():
     member = Member()
     for peer, room in ((2, 20), (3, 50)):
-        member.policy.heard(peer, Report(Standing.ROOMY, room * MIB), 0)
+        member.policy.heard(peer, Report(SpaceLevel.ROOMY, room * MIB), 0)
     member.written = 8 * MIB
     assert member.step(disk(330)).allowance == 42 * MIB
 

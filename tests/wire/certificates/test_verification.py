@@ -13,7 +13,7 @@ from tests.wire.certificates.cases import CASES, Case, Sample, below
 from trioetcd.wire.certificates import asn1
 from trioetcd.wire.certificates.asn1 import Malformed
 from trioetcd.wire.certificates.certificate import Certificate, parse_certificates
-from trioetcd.wire.certificates.names import Identity
+from trioetcd.wire.certificates.names import OwnerNames
 from trioetcd.wire.certificates.revocation import revoked_serials
 from trioetcd.wire.certificates.verification import (
     CertificateRejected,
@@ -132,7 +132,7 @@ def test_a_damaged_certificate_raises_only_malformed():
 )
 def test_a_certificate_matches_only_its_names(host: str, matches: bool):
     dns_names = ("a.example.org", "*.wild.org", "10.0.0.2", "dot.org.", "k.org", "*", "")
-    assert Identity("cn.example.org", dns_names, ("10.0.0.1", "::1")).matches(host) is matches
+    assert OwnerNames("cn.example.org", dns_names, ("10.0.0.1", "::1")).matches(host) is matches
 
 
 @pytest.mark.parametrize(

@@ -71,8 +71,8 @@ def test_both_sides_agree_and_know_each_other(engines: Engines, version: str):
     client, server = engines.pair(version)
     join(client, server)
     assert client.alpn == server.alpn == "h2"
-    assert server.identity.dns_names == client.identity.dns_names == ("localhost",)
-    assert server.identity.ip_addresses == ("127.0.0.1",)
+    assert server.peer_names.dns_names == client.peer_names.dns_names == ("localhost",)
+    assert server.peer_names.ip_addresses == ("127.0.0.1",)
     assert server.peer_chain()[0] == ssl.PEM_cert_to_DER_cert(
         Path(engines.client.cert_file).read_text()
     )

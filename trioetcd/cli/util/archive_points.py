@@ -33,7 +33,7 @@ from trioetcd.cli.util.archive_histories import (
 )
 from trioetcd.cli.util.interrupts import unwinding_on_signals
 from trioetcd.server.offline.archive_replay import Broken, Progress, Target, open_replay
-from trioetcd.server.storage.offline_state import Replica
+from trioetcd.server.storage.offline_state import OfflineState
 from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 LISTINGS = 3  # at most, while a leader merges and removes the files that are being read
@@ -57,7 +57,7 @@ class PointRequest:
 
 
 class Restored(NamedTuple):
-    replica: Replica
+    offline: OfflineState
     chain: Chain
     chains: list[Chain]  # all histories of the archive
 
@@ -122,7 +122,7 @@ def restored(
                     note(f"{bypassed}; an earlier snapshot was used")
                 if moment is None:
                     note(f"the archive ends at {shown_age(chain)}; later changes are not in it")
-                yield Restored(replay.replica, chain, chains)
+                yield Restored(replay.offline, chain, chains)
                 return
 
 
@@ -185,8 +185,8 @@ def keys_at(
     progress: Progress = lambda what, done, total: None,
 ) -> ArchivedKeys:
     """The keys of a range at a point.  Blocks.  Raises CommandFailed."""
-    with restored(request, note, progress) as (replica, chain, _):
-        state = replica.state
+    with restored(request, note, progress) as (offline, chain, _):
+        state = offline.state
         cursor = state.store.cursor(
             etcdserverpb.RangeRequest(key=key, range_end=range_end), NO_LIMIT
         )

@@ -52,7 +52,7 @@ from trioetcd.actors.wal.reader import LogContents, SnapshotUnknown, read_log
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
 from trioetcd.server.offline.restore import FIRST_TERM
-from trioetcd.server.storage.offline_state import Replica
+from trioetcd.server.storage.offline_state import OfflineState
 from trioetcd.wire.pb import etcdserverpb, leasepb, mvccpb
 
 # Rows
@@ -64,7 +64,7 @@ _POSITIONS = (CONSISTENT_INDEX, TERM, FINISHED_COMPACTION, STORAGE_VERSION)
 
 
 @dataclass
-class Verdict:
+class DirectoryReport:
     """Counts of what was checked, and the faults."""
 
     notes: list[str] = field(default_factory=list)
@@ -77,7 +77,7 @@ class Verdict:
             self.faults.append(text)
 
 
-def check_rows(engine: Engine, verdict: Verdict) -> None:
+def check_rows(engine: Engine, report: DirectoryReport) -> None:
     """Check that each row fits its bucket and key, and that a key's versions follow each other."""
     compacted = revision_of(engine.get(META, SCHEDULED_COMPACTION))
     leases = {int.from_bytes(key, "big") for key, _ in rows_of(engine, LEASE)}
@@ -89,17 +89,17 @@ def check_rows(engine: Engine, verdict: Verdict) -> None:
             kv = mvccpb.KeyValue.FromString(value)
             main = parse_row_key(row)[0]
         except (DecodeError, ValueError) as error:
-            verdict.fault(f"row {row.hex()}: {error}")
+            report.fault(f"row {row.hex()}: {error}")
             continue
         wrong = _contradiction(row, main, kv, newest.get(kv.key), compacted, kv.key in newest)
         if wrong:
-            verdict.fault(f"key {_shown(kv.key)} at revision {main}: {wrong}")
+            report.fault(f"key {_shown(kv.key)} at revision {main}: {wrong}")
         newest[kv.key] = None if is_tombstone(row) else kv
     for key, found in newest.items():
         if found is not None and found.lease and found.lease not in leases:
-            verdict.fault(f"key {_shown(key)} hangs on lease {found.lease:x}, which is not there")
+            report.fault(f"key {_shown(key)} hangs on lease {found.lease:x}, which is not there")
     alive = sum(found is not None for found in newest.values())
-    verdict.notes.append(f"rows: {count} of {len(newest)} keys, {alive} of them alive")
+    report.notes.append(f"rows: {count} of {len(newest)} keys, {alive} of them alive")
 
 
 def _contradiction(
@@ -131,7 +131,9 @@ def _contradiction(
     return ""
 
 
-def compare(bucket: str, found: Engine, expected: Engine, since: int, verdict: Verdict) -> int:
+def compare(
+    bucket: str, found: Engine, expected: Engine, since: int, report: DirectoryReport
+) -> int:
     """Compare the rows of a bucket (of keys, those after a revision) and return their number."""
     pending = _pending_compaction(found) if bucket == KEY else -1
     left, right = _kept(found, bucket, since), _kept(expected, bucket, since)
@@ -142,14 +144,14 @@ def compare(bucket: str, found: Engine, expected: Engine, since: int, verdict: V
         if theirs is None or (ours is not None and ours[0] < theirs[0]):
             assert ours is not None
             if bucket != KEY or parse_row_key(ours[0])[0] > pending:
-                verdict.fault(f"{bucket}: {_row(bucket, ours)} is not what the log says")
+                report.fault(f"{bucket}: {_row(bucket, ours)} is not what the log says")
             ours = next(left, None)
         elif ours is None or theirs[0] < ours[0]:
-            verdict.fault(f"{bucket}: {_row(bucket, theirs)} is missing")
+            report.fault(f"{bucket}: {_row(bucket, theirs)} is missing")
             theirs = next(right, None)
         else:
             if ours[1] != theirs[1]:
-                verdict.fault(f"{bucket}: {_difference(_row(bucket, ours), _row(bucket, theirs))}")
+                report.fault(f"{bucket}: {_difference(_row(bucket, ours), _row(bucket, theirs))}")
             ours, theirs = next(left, None), next(right, None)
     return count
 
@@ -210,7 +212,7 @@ def _shown(key: bytes) -> str:
 
 # Replay of the log
 
-STEP_ENTRIES = 10_000  # that the replica applies at once
+STEP_ENTRIES = 10_000  # that are applied at once
 GUESSES = 8  # guesses of the revision at a snapshot
 # Buckets whose present rows are in the base.
 _STANDING = (*USERS, CLUSTER, MEMBERS, MEMBERS_REMOVED)
@@ -226,29 +228,31 @@ class Replay:
         self._election_timeout = election_timeout
         self._heartbeat_interval = heartbeat_interval
 
-    def compare_all(self, entries: list[Entry], verdict: Verdict) -> None:
-        replica = self._replayed(MemoryEngine(), ConfState(), entries)
+    def compare_all(self, entries: list[Entry], report: DirectoryReport) -> None:
+        offline = self._replayed(MemoryEngine(), ConfState(), entries)
         compared = 0
         for bucket in ALL:
-            compared += compare(bucket, self._engine, replica.engine, FIRST_REVISION, verdict)
-        verdict.notes.append(f"replayed from the first entry: {compared} rows compared")
+            compared += compare(bucket, self._engine, offline.engine, FIRST_REVISION, report)
+        report.notes.append(f"replayed from the first entry: {compared} rows compared")
 
-    def compare_since(self, entries: list[Entry], conf_state: ConfState, verdict: Verdict) -> None:
+    def compare_since(
+        self, entries: list[Entry], conf_state: ConfState, report: DirectoryReport
+    ) -> None:
         requests = {name for entry in entries for name in _requests(entry)}
         if any(name.startswith(_AUTH_REQUEST) for name in requests - {"authenticate"}):
-            verdict.notes.append(
+            report.notes.append(
                 "not replayed: users have changed since the snapshot, and the old ones are gone"
             )
             return
         if requests & {"quota_set", "quota_remove"}:
-            verdict.notes.append("not replayed: quotas have changed since the snapshot")
+            report.notes.append("not replayed: quotas have changed since the snapshot")
             return
         now = _newest(self._engine)
         guess = max(FIRST_REVISION, now - len(entries))
         for _ in range(GUESSES):
             base = _base(self._engine, guess, entries)
-            replica = self._replayed(base, conf_state, entries)
-            reached = _newest(replica.engine)
+            offline = self._replayed(base, conf_state, entries)
+            reached = _newest(offline.engine)
             if reached == now:
                 break
             guess += now - reached
@@ -257,25 +261,25 @@ class Replay:
         else:
             reached = -1
         if reached != now:
-            verdict.fault("the log since the snapshot does not lead to the database's revision")
+            report.fault("the log since the snapshot does not lead to the database's revision")
             return
         compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
         if compacted > guess:
-            verdict.notes.append("not replayed: history is compacted beyond the snapshot")
+            report.notes.append("not replayed: history is compacted beyond the snapshot")
             return
-        compared = compare(KEY, self._engine, replica.engine, guess, verdict)
-        verdict.notes.append(
+        compared = compare(KEY, self._engine, offline.engine, guess, report)
+        report.notes.append(
             f"replayed from the snapshot on: {compared} rows since revision {guess} compared"
         )
 
     def _replayed(self, engine: Engine, conf_state: ConfState, entries: list[Entry]) -> Backend:
         times = self._election_timeout, self._heartbeat_interval
-        replica = Replica(engine, self._cluster_id, conf_state, *times)
+        offline = OfflineState(engine, self._cluster_id, conf_state, *times)
         for at in range(0, len(entries), STEP_ENTRIES):
-            replica.apply(entries[at : at + STEP_ENTRIES])
-        replica.compact()
-        replica.commit()
-        return replica.rows
+            offline.apply(entries[at : at + STEP_ENTRIES])
+        offline.compact()
+        offline.commit()
+        return offline.rows
 
 
 def _base(engine: Engine, revision: int, entries: Sequence[Entry]) -> Engine:
@@ -350,57 +354,61 @@ def verify(
     since_snapshot: bool = False,
     election_timeout: float = 1.0,
     heartbeat_interval: float = 0.1,
-) -> Verdict:
+) -> DirectoryReport:
     """Replay the log and compare; `since_snapshot`: from the newest snapshot, even if all is there.
 
     The times are the member's, in seconds: the shortest TTL of leases follows from them.
     """
-    verdict = Verdict()
-    snapshots = list(_snapshots(disk, snap, verdict))
-    log = _read(disk, wal, snapshots, verdict, since_snapshot and bool(snapshots))
-    check_rows(engine, verdict)
+    report = DirectoryReport()
+    snapshots = list(_snapshots(disk, snap, report))
+    log = _read(disk, wal, snapshots, report, since_snapshot and bool(snapshots))
+    check_rows(engine, report)
     if log is None:
-        return verdict
+        return report
     start, last = log.snapshot.index, log.snapshot.index + len(log.entries)
     applied = int.from_bytes(engine.get(META, CONSISTENT_INDEX) or b"", "big")
     shown = f"entries {start + 1} to {last}" if last > start else f"no entry after {start}"
     # The log records its commit index only at times; applied entries are committed, too.
     committed = max(log.hard_state.commit, start, min(applied, last))
     qualified = "up to" if committed == last else "at least up to"
-    verdict.notes.append(
+    report.notes.append(
         f"log: {shown}, committed {qualified} {committed}; database: up to {applied}"
     )
     if not start <= applied <= last:
-        verdict.fault(f"the database is at entry {applied}, the log has {start + 1} to {last}")
-        return verdict
+        report.fault(f"the database is at entry {applied}, the log has {start + 1} to {last}")
+        return report
     if not applied and not any(engine.scan(name, b"", None, 1) for name in ALL if name != META):
-        return verdict  # the member was killed before its first commit: the log has everything
+        return report  # the member was killed before its first commit: the log has everything
     entries = log.entries[: applied - start]
     metadata = etcdserverpb.Metadata.FromString(log.metadata)
     replay = Replay(engine, metadata.ClusterID, election_timeout, heartbeat_interval)
     if start == 0:
-        replay.compare_all(entries, verdict)
+        replay.compare_all(entries, report)
     else:
         assert log.snapshot.conf_state is not None
-        replay.compare_since(entries, log.snapshot.conf_state, verdict)
-    return verdict
+        replay.compare_since(entries, log.snapshot.conf_state, report)
+    return report
 
 
 # The log and its snapshots
 
 
-def _snapshots(disk: Disk, snap: str, verdict: Verdict) -> Iterator[Snapshot]:
+def _snapshots(disk: Disk, snap: str, report: DirectoryReport) -> Iterator[Snapshot]:
     """The snapshots, newest first; a file that cannot be read is a fault."""
     for name in sorted(disk.list(snap), reverse=True):
         if name.endswith(".snap"):
             try:
                 yield files.read(disk, f"{snap}/{name}")
             except files.SnapshotBroken as error:
-                verdict.fault(str(error))
+                report.fault(str(error))
 
 
 def _read(
-    disk: Disk, wal: str, snapshots: Iterable[Snapshot], verdict: Verdict, since_snapshot: bool
+    disk: Disk,
+    wal: str,
+    snapshots: Iterable[Snapshot],
+    report: DirectoryReport,
+    since_snapshot: bool,
 ) -> LogContents | None:
     """Read the log from its first entry, or else from the newest valid snapshot."""
     try:
@@ -408,7 +416,7 @@ def _read(
             raise SegmentsBroken("as asked for")
         return _since_restore(disk, wal, read_log(disk, wal, SnapshotRecord(0, 0)))
     except LogCorrupt as error:
-        verdict.fault(str(error))
+        report.fault(str(error))
         return None
     except SegmentsBroken as beginning:
         for snapshot in snapshots:
@@ -417,9 +425,9 @@ def _read(
             except SnapshotUnknown:
                 continue
             except (LogCorrupt, SegmentsBroken) as error:
-                verdict.fault(str(error))
+                report.fault(str(error))
                 return None
-        verdict.fault(f"no snapshot leads into the log: {beginning}")
+        report.fault(f"no snapshot leads into the log: {beginning}")
         return None
 
 

@@ -59,7 +59,7 @@ from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.links import Links
 from trioetcd.server.storage.disk_policy import DiskPolicy, Peers
 from trioetcd.server.storage.disk_space import DiskSpace
-from trioetcd.server.storage.old_revisions import HistoryMeter
+from trioetcd.server.storage.old_revisions import OldRevisionMeter
 from trioetcd.server.storage.rebuild import Rebuilder
 from trioetcd.server.storage.recovery import Storage, log_quota, log_recovered
 from trioetcd.server.storage.repair import Repair
@@ -172,7 +172,7 @@ class Components:
             settings.election_timeout,
         )
         self.shipper = _make_shipper(self, seams)
-        self.history = HistoryMeter(self.store, self.clients.own, self.gate)
+        self.old_revisions = OldRevisionMeter(self.store, self.clients.own, self.gate)
         self.reclaimer = Reclaimer(self)
 
     def _skips_history(self, peer: int) -> bool:

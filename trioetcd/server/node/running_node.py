@@ -342,7 +342,7 @@ def _add_lazy_endpoints(
     pages.add("/debug/backup-histories", made_late(backup_histories))
     pages.add("/debug/clients", made_late(clients))
     pages.add("/debug/lease-holders", made_late(lease_holders))
-    pages.add("/debug/history", parts.history.page)
+    pages.add("/debug/history", parts.old_revisions.page)
     pages.add("/debug/reused-leases", made_late(reused_leases))
     pages.add("/debug/revisions", made_late(revisions))
     pages.add("/debug/vars", made_late(variables))

@@ -45,7 +45,7 @@ from trioetcd.actors.raft.types import Entry
 from trioetcd.actors.snapshot.transfer import store_all
 from trioetcd.actors.wal.disk import RealDisk, write_file
 from trioetcd.server.offline.scratch import scratch_directory
-from trioetcd.server.storage.offline_state import Replica
+from trioetcd.server.storage.offline_state import OfflineState
 
 Progress = Callable[[str, int, int], None]
 """Receives what is being done, how much of it is done, and the total."""
@@ -82,7 +82,7 @@ class Broken(BackupError):
 class Replay:
     """Replays one history in a temporary directory; see `open_replay`."""
 
-    replica: Replica  # after `restore`
+    offline: OfflineState  # after `restore`
 
     def __init__(self, archive: Archive, chain: Chain, directory: Path, progress: Progress) -> None:
         self._archive = archive
@@ -98,13 +98,13 @@ class Replay:
     def close(self) -> None:
         engine, self._engine = self._engine, None
         if engine is not None:
-            del self.replica
+            del self.offline
             engine.close()
 
     # -- Restoring
 
     def restore(self, stretch: Stretch, target: Target) -> None:
-        """Bring `replica` to a target within a stretch, and commit it.  Raises Broken."""
+        """Bring `offline` to a target within a stretch, and commit it.  Raises Broken."""
         usable = [file for file in stretch.snapshots if target.allows(file.end)]
         try:
             start = self._load_latest(usable or stretch.snapshots[:1])
@@ -112,7 +112,7 @@ class Replay:
         except BadFile as error:
             last = self._reached or self._chain.last_point_before(stretch)
             raise Broken(error, self._chain, last) from error
-        self.replica.commit()
+        self.offline.commit()
 
     def _load_latest(self, snapshots: list[File]) -> Position:
         for file in reversed(snapshots[1:]):
@@ -123,7 +123,7 @@ class Replay:
         return self._load(snapshots[0])
 
     def _load(self, file: File) -> Position:
-        """Replace the replica by a snapshot."""
+        """Replace the state by a snapshot."""
         self.close()
         database, copy = self._directory / "database", str(self._directory / "base.db")
         shutil.rmtree(database, ignore_errors=True)
@@ -140,7 +140,7 @@ class Replay:
                 raise BoltCorrupt("it is a snapshot of another moment")
             conf_state = conf_state_from_json(engine.get(META, CONF_STATE) or b"{}")
             cluster_id = self._history.cluster_id
-            self.replica = Replica(engine, cluster_id, conf_state, *[SHORTEST_TIMEOUT] * 2)
+            self.offline = OfflineState(engine, cluster_id, conf_state, *[SHORTEST_TIMEOUT] * 2)
         except BaseException as error:
             engine.close()
             if isinstance(error, SnapshotRefused | BoltCorrupt):
@@ -167,25 +167,25 @@ class Replay:
         self._progress("loading the snapshot", reader.size, reader.size)
 
     def _apply(self, start: Position, target: Target) -> None:
-        replica, store = self.replica, self.replica.state.store
+        offline, store = self.offline, self.offline.state.store
         total = target.index - start.index
         if not self._room(target):
             return
         earlier = self._beyond_keys() if start.index == target.same_from else None
         for file, header, entries in self._archive.entries(self._chain, start, target.index):
-            replica.state.leases.min_ttl = header.min_ttl
+            offline.state.leases.min_ttl = header.min_ttl
             while entries and (count := self._room(target)):
                 self._apply_some(file, entries[:count])
                 entries = entries[count:]
-                if replica.rows.applied_index == target.same_from:
+                if offline.rows.applied_index == target.same_from:
                     earlier = self._beyond_keys()
-            if replica.rows.applied_index == header.end.index:
+            if offline.rows.applied_index == header.end.index:
                 self._check(file, header)
             if not self._room(target):
                 break
             if store.is_compaction_due:
-                replica.compact()
-            self._progress("replaying entries", replica.rows.applied_index - start.index, total)
+                offline.compact()
+            self._progress("replaying entries", offline.rows.applied_index - start.index, total)
         self._progress("replaying entries", total, total)
         if earlier is not None and (changed := _differences(earlier, self._beyond_keys())):
             raise BackupError(
@@ -195,21 +195,21 @@ class Replay:
 
     def _room(self, target: Target) -> int:
         """The number of entries that cannot pass the target: each makes one revision at most."""
-        applied = self.replica.rows.applied_index
+        applied = self.offline.rows.applied_index
         same_from = target.same_from or 0
         room = (same_from if applied < same_from else target.index) - applied
         if target.revision is None:
             return room
-        return min(room, target.revision - self.replica.state.store.revision)
+        return min(room, target.revision - self.offline.state.store.revision)
 
     def _apply_some(self, file: File, entries: list[Entry]) -> None:
         try:
-            self.replica.apply(entries)
+            self.offline.apply(entries)
         except UnknownEntry as error:
             raise BackupError(f"{self._history.path(file)}: {error}") from error
 
     def _check(self, file: File, header: Header) -> None:
-        applier = self.replica.state.applier
+        applier = self.offline.state.applier
         is_same = header.hash is None or header.hash == state_hash(applier)
         if not is_same or applier.store.revision != header.end.revision:
             why = f"the replay differs from the hash recorded at revision {header.end.revision}"
@@ -219,17 +219,17 @@ class Replay:
 
     # -- Verifying
 
-    def verify(self) -> Verdict:
+    def verify(self) -> ArchiveReport:
         """Replay every stretch, and read every other file."""
-        verdict, chain = Verdict(), self._chain
+        report, chain = ArchiveReport(), self._chain
         for stretch in chain.stretches:
             is_last = stretch is chain.stretches[-1]
             lacks_snapshot = not stretch.snapshots and is_last
             lost = stretch.missing or (snapshot_at(stretch.start) if lacks_snapshot else None)
             if lost is not None:
                 cause = BadFile(self._archive, self._history, lost)
-                verdict.faults.append(Broken(cause, chain, chain.last_point_before(stretch)))
-            self._verify_stretch(stretch, verdict)
+                report.faults.append(Broken(cause, chain, chain.last_point_before(stretch)))
+            self._verify_stretch(stretch, report)
         replayed = {
             file
             for stretch in chain.stretches
@@ -238,11 +238,11 @@ class Replay:
         }
         for file in chain.files:
             if file not in replayed and file.kind != SNAPSHOT:
-                self._verify_checksums(file, verdict)
-        verdict.hashes = self.hashes
-        return verdict
+                self._verify_checksums(file, report)
+        report.hashes = self.hashes
+        return report
 
-    def _verify_stretch(self, stretch: Stretch, verdict: Verdict) -> None:
+    def _verify_stretch(self, stretch: Stretch, report: ArchiveReport) -> None:
         """Replay from each snapshot to the next, and compare the result with that snapshot."""
         expected = None
         self._reached = self._chain.last_point_before(stretch)
@@ -250,21 +250,21 @@ class Replay:
         for file, end in zip(stretch.snapshots, ends, strict=False):
             try:
                 self._load(file)
-                verdict.snapshots += 1
+                report.snapshots += 1
                 if expected is not None and (different := _differences(expected, self._summary())):
                     why = f"the entries before it lead to other {different}"
-                    verdict.faults.append(BadFile(self._archive, self._history, file, why))
+                    report.faults.append(BadFile(self._archive, self._history, file, why))
                 expected = None
                 self._apply(file.end, Target(end.index))
-                verdict.entries += end.index - file.end.index
+                report.entries += end.index - file.end.index
                 for log in stretch.logs:
                     if log.end == end != file.end:  # the replay has stopped before its last bytes
-                        self._verify_checksums(log, verdict)
+                        self._verify_checksums(log, report)
                 expected = None if file == stretch.snapshots[-1] else self._summary()
             except BadFile as error:
                 expected = None
                 if not self._has_expired(error):
-                    verdict.faults.append(Broken(error, self._chain, self._reached))
+                    report.faults.append(Broken(error, self._chain, self._reached))
 
     def _has_expired(self, error: BadFile) -> bool:
         """Whether retention has removed a file since the history was listed."""
@@ -274,30 +274,30 @@ class Replay:
         return bool(files) and error.file.start.index < files[0].end.index
 
     def _summary(self) -> dict[str, object]:
-        keys = KVHash(self.replica.state.store)
+        keys = KVHash(self.offline.state.store)
         while keys.step():
             pass
         return {"keys": keys.result, **self._beyond_keys()}
 
     def _beyond_keys(self) -> dict[str, object]:
-        state = self.replica.state
+        state = self.offline.state
         return {
             "leases": sorted(lease for lease, _, _ in state.leases.leases()),
             "users and roles": [state.rows.scan(name) for name in (AUTH, AUTH_USERS, AUTH_ROLES)],
             "alarms and quotas": state.rows.scan(ALARM),
         }
 
-    def _verify_checksums(self, file: File, verdict: Verdict) -> None:
+    def _verify_checksums(self, file: File, report: ArchiveReport) -> None:
         try:
             for _ in self._archive.headers(self._history, file):
                 pass
         except BadFile as error:
             if not error.is_missing:  # otherwise retention has removed it meanwhile
-                verdict.faults.append(error)
+                report.faults.append(error)
 
 
 @dataclass
-class Verdict:
+class ArchiveReport:
     """What `Replay.verify` has checked, and the faults."""
 
     snapshots: int = 0

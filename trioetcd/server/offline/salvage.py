@@ -38,7 +38,7 @@ from trioetcd.actors.wal.records import Kind, parse_entry, parse_snapshot, parse
 from trioetcd.actors.wal.remainder import Remainder
 from trioetcd.actors.wal.segments import LogCorrupt, SegmentScan, segments
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.storage.offline_state import Replica
+from trioetcd.server.storage.offline_state import OfflineState
 from trioetcd.server.storage.rebuild import CannotRebuild, require_beginning
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
@@ -146,10 +146,10 @@ class Salvager:
     def _with_log(self, found: Salvaged) -> Salvaged:
         """Apply the entries that the database lacks, also those not known to be committed."""
         times = self.settings.election_timeout, self.settings.heartbeat_interval
-        replica = Replica(found.engine, 0, ConfState(), *times)
-        rows, log = replica.rows, _ReadableLog(self.disk, self.wal, self.log_end)
+        offline = OfflineState(found.engine, 0, ConfState(), *times)
+        rows, log = offline.rows, _ReadableLog(self.disk, self.wal, self.log_end)
         start, start_term = rows.applied_index, rows.applied_term
-        found.members.update(replica.state.membership.members)
+        found.members.update(offline.state.membership.members)
         if stored := rows.get(META, CONF_STATE):  # a second witness, if that bucket is damaged
             with suppress(ValueError):
                 state = conf_state_from_json(stored)
@@ -164,22 +164,22 @@ class Salvager:
                     found.doubts.append("the log does not belong to the database, and was ignored")
                     break
                 if entry.index > start:
-                    _apply(replica, entry, found)
+                    _apply(offline, entry, found)
             else:
                 found.doubts += log.doubts
-        for row in replica.state.alarms.get(CORRUPT):  # the members are those of the old cluster
-            replica.state.alarms.deactivate(
+        for row in offline.state.alarms.get(CORRUPT):  # the members are those of the old cluster
+            offline.state.alarms.deactivate(
                 etcdserverpb.AlarmMember.FromString(row).memberID, CORRUPT
             )
         found.index, found.term = rows.applied_index, rows.applied_term
-        found.revision = replica.state.store.revision
-        replica.free_state()
+        found.revision = offline.state.store.revision
+        offline.free_state()
         return found
 
 
-def _apply(replica: Replica, entry: Entry, found: Salvaged) -> None:
+def _apply(offline: OfflineState, entry: Entry, found: Salvaged) -> None:
     doubts = found.doubts
-    if entry.index > (wanted := replica.rows.applied_index + 1):
+    if entry.index > (wanted := offline.rows.applied_index + 1):
         doubts.append(
             f"log entries {wanted} to {entry.index - 1} are lost: their writes are missing, and "
             "later ones may have other revisions and outcomes"
@@ -192,10 +192,10 @@ def _apply(replica: Replica, entry: Entry, found: Salvaged) -> None:
                 found.members.add(change.node_id)
         entry = Entry(EntryType.NORMAL, entry.term, entry.index, b"")
     try:
-        replica.apply([entry])
+        offline.apply([entry])
     except UnknownEntry as error:
         doubts.append(f"log entry {entry.index} was skipped: {error}")
-    replica.compact()
+    offline.compact()
 
 
 class _Readable:

@@ -111,7 +111,9 @@ def lack_of_room_to_join(
     return max(needed - data.free, 0) + max(segment - wal.free, 0)
 
 
-class Standing(IntEnum):
+class SpaceLevel(IntEnum):
+    """Whether a member has enough disk space."""
+
     ROOMY = 0
     SHORT = 1
     BEHIND = 2  # short, and has stepped aside since it last had room
@@ -123,7 +125,7 @@ class Report(NamedTuple):
     That holds for etcd and for earlier releases, which raise an alarm of their own.
     """
 
-    standing: Standing = Standing.ROOMY
+    level: SpaceLevel = SpaceLevel.ROOMY
     room: int = UNLIMITED
 
 
@@ -159,7 +161,7 @@ class DiskPolicy:
         """The members, this one included, that cannot be relied on to append entries."""
         reports = {peer: report for peer, (report, _) in self._reports.items()}
         reports[self._own] = self.report
-        return {member for member, one in reports.items() if one.standing is Standing.BEHIND}
+        return {member for member, one in reports.items() if one.level is SpaceLevel.BEHIND}
 
     def heard(self, peer: NodeID, report: Report | None, written: int) -> None:
         """Record another member's report; None if it runs a program that makes none."""
@@ -168,9 +170,9 @@ class DiskPolicy:
         else:
             self._reports[peer] = report, written
 
-    def asked(self, told: Standing) -> None:
-        """Record that every connected member was told a standing, and had the time to respond."""
-        self._has_asked |= told is self.report.standing
+    def asked(self, told: SpaceLevel) -> None:
+        """Record that every connected member was told a level, and had the time to respond."""
+        self._has_asked |= told is self.report.level
 
     def snapshot_announced(self, index: int, size: int, room: int) -> None:
         """A member that needs a snapshot is short while it has no room for that."""
@@ -183,21 +185,21 @@ class DiskPolicy:
         own = self._own_report(usage, is_stuck)
         others = self._others(peers, written)
         asks = peers.has_alarm or any(one.room < TIGHT_BYTES for one in (own, *others.values()))
-        has_become_short = self.report.standing is Standing.ROOMY is not own.standing
+        has_become_short = self.report.level is SpaceLevel.ROOMY is not own.level
         self._has_asked &= asks and not has_become_short
         voting = [report for peer, report in others.items() if peer in peers.voters]
         quorum = len(peers.voters) // 2 + 1
         is_aside, snapshot_room = False, 0
-        if usage is None or own.standing is Standing.ROOMY:
+        if usage is None or own.level is SpaceLevel.ROOMY:
             self._aside_at = None
         elif is_aside := is_stuck or self._steps_aside(usage, peers, voting, quorum, written):
             self._aside_at = written if self._aside_at is None else self._aside_at
-            own = own._replace(standing=Standing.BEHIND)
+            own = own._replace(level=SpaceLevel.BEHIND)
             snapshot_room = _curing_snapshot(usage, is_awaited=awaited > 0)
         self.report = own
         if self._own in peers.voters:
             voting.append(own)
-        rooms = sorted((one.room for one in voting if one.standing is Standing.ROOMY), reverse=True)
+        rooms = sorted((one.room for one in voting if one.level is SpaceLevel.ROOMY), reverse=True)
         is_refusing = len(rooms) < min(quorum, len(voting))
         allowance = 0 if is_refusing else min(rooms[:quorum], default=UNLIMITED)
         is_due = is_refusing != peers.has_alarm and not is_aside and self._owns_alarm(peers)
@@ -207,12 +209,12 @@ class DiskPolicy:
         """`is_stuck`: it needs a snapshot that does not fit."""
         if usage is None:
             return Report()
-        room, standing = min(usage.room()), self.report.standing
+        room, level = min(usage.room()), self.report.level
         if is_stuck:
             room = min(room, 0)
-        if room >= (SHORT_BYTES if standing is Standing.ROOMY else RESUME_BYTES):
-            return Report(Standing.ROOMY, room)
-        return Report(max(standing, Standing.SHORT), room)
+        if room >= (SHORT_BYTES if level is SpaceLevel.ROOMY else RESUME_BYTES):
+            return Report(SpaceLevel.ROOMY, room)
+        return Report(max(level, SpaceLevel.SHORT), room)
 
     def _others(self, peers: Peers, written: int) -> dict[NodeID, Report]:
         """The connected members' reports, less what was written since.  Others are forgotten."""
@@ -230,12 +232,12 @@ class DiskPolicy:
         """Whether this member, which is short, stops writing.  `others` are the other voters."""
         if usage.is_exhausted or self._own not in peers.voters:
             return True
-        if sum(one.standing is Standing.ROOMY for one in others) >= quorum:
+        if sum(one.level is SpaceLevel.ROOMY for one in others) >= quorum:
             return self._has_asked  # the others may have filled up in the same moment
         if self._aside_at is None or written - self._aside_at <= CATCH_UP_BYTES:
             return False
         # It has missed more than it can make up.  It goes on only if nothing commits without it.
-        is_needed = sum(one.standing is not Standing.BEHIND for one in others) < quorum
+        is_needed = sum(one.level is not SpaceLevel.BEHIND for one in others) < quorum
         return not is_needed or second_database_room(usage.data) <= usage.unwritten
 
     def _owns_alarm(self, peers: Peers) -> bool:

@@ -103,11 +103,11 @@ class DiskSpace:
 
     def check(self) -> Decision:
         """Measure and decide."""
-        before, standing = self.decision, self.policy.report.standing
+        before, level = self.decision, self.policy.report.level
         applied = self._backend.backend.applied_index
         after = self.policy.step(self.usage(), self._peers(), self._wal.written_bytes, applied)
         self.decision, self._unmeasured = after, MEASURED_BYTES
-        if _actions(before) != _actions(after) or standing != self.policy.report.standing:
+        if _actions(before) != _actions(after) or level != self.policy.report.level:
             self._on_change()
         return after
 

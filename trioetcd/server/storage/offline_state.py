@@ -1,4 +1,4 @@
-"""A replica outside a running member: applies log entries to a database with the real applier."""
+"""The replicated state without a running member: applies entries with the real applier."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ COMMIT_BYTES = 8 << 20  # of changes in memory
 COMPACTED_KEYS = 2000  # between two checks of that limit
 
 
-class Replica:
+class OfflineState:
     """The replicated state in a database.  Everything blocks."""
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Measures a store's history: how much a compaction to each revision would free.
+"""Measures a store's old revisions: how much a compaction to each revision would free.
 
 A row is freed by the compaction that reaches its key's next revision.
 """
@@ -28,7 +28,7 @@ STEPS = 1000  # into which the revisions are divided
 ROW_OVERHEAD_BYTES = 10  # of a row in its page
 
 
-class History(NamedTuple):
+class OldRevisions(NamedTuple):
     """What compactions would free, in shares of all rows' bytes."""
 
     steps: list[tuple[int, float]]  # a revision, and what a compaction to it frees; both ascend
@@ -47,7 +47,7 @@ class History(NamedTuple):
         return found
 
 
-def measure(store: Store) -> Slices[History]:
+def measure(store: Store) -> Slices[OldRevisions]:
     """Read all rows up to the present revision.  Writes may continue meanwhile.
 
     Rows that a compaction is still removing count as gone.
@@ -79,11 +79,11 @@ def measure(store: Store) -> Slices[History]:
     for revision in sorted(freed):
         so_far += freed[revision]
         steps.append((revision, so_far / total))
-    return History(steps)
+    return OldRevisions(steps)
 
 
-class HistoryMeter:
-    """Measures one member's history, once for all callers; also the endpoint /debug/history."""
+class OldRevisionMeter:
+    """Measures a member's old revisions once for all callers, and serves /debug/history."""
 
     def __init__(self, store: Store, client: Client, gate: CallFilter) -> None:
         """The rows are read in the turns of `client`."""
@@ -91,22 +91,22 @@ class HistoryMeter:
         self._client = client
         self._gate = gate
         self._turn = trio.Semaphore(1)
-        self._known: tuple[tuple[int, int], History] | None = None
+        self._known: tuple[tuple[int, int], OldRevisions] | None = None
 
-    async def measure(self) -> History:
-        """The history as of this call or later.  Raises MemberDamaged."""
+    async def measure(self) -> OldRevisions:
+        """The old revisions as of this call or later.  Raises MemberDamaged."""
         store = self._store
         wanted = store.compact_revision, store.revision
         async with self._turn:
             if self._known is None or self._known[0] < wanted:
                 state = store.compact_revision, store.revision
                 try:
-                    history = await in_turns(measure(store), self._client)
+                    found = await in_turns(measure(store), self._client)
                 except DatabaseDamaged as error:
                     raise self._gate.unreadable_row() from error
                 if self._gate.damage:
                     raise MemberDamaged
-                self._known = state, history
+                self._known = state, found
             return self._known[1]
 
     async def page(self, request: HTTPRequest) -> HTTPResponse:

@@ -26,7 +26,7 @@ from trioetcd.actors.wal.segments import LogCorrupt, SegmentScan, contiguous_tai
 from trioetcd.actors.wal.tail import committed_entries
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.storage.disk_policy import lack_of_room, second_database_room
-from trioetcd.server.storage.offline_state import Replica
+from trioetcd.server.storage.offline_state import OfflineState
 
 FIRST_TERM = 1  # of the entries that add the first members; it has no election
 
@@ -95,7 +95,7 @@ class Rebuilder:
 
     def _apply(self, engine: Engine, index: int, term: int) -> Generator[None, None, ConfState]:
         settings, stored = self.settings, engine.get(META, CONF_STATE)
-        replica = Replica(
+        offline = OfflineState(
             engine,
             self.cluster_id,
             ConfState() if stored is None else conf_state_from_json(stored),
@@ -103,14 +103,14 @@ class Rebuilder:
             settings.heartbeat_interval,
             release=settings.release,
         )
-        for entries in self._entries_after(replica.rows, index, term):
+        for entries in self._entries_after(offline.rows, index, term):
             if entries:
-                replica.apply(entries)
-                replica.compact()
-                self._require_room(replica.rows.pending_bytes)
+                offline.apply(entries)
+                offline.compact()
+                self._require_room(offline.rows.pending_bytes)
             yield
-        replica.commit()
-        return replica.conf_state
+        offline.commit()
+        return offline.conf_state
 
     def _entries_after(self, rows: Backend, index: int, term: int) -> Iterator[list[Entry]]:
         """Slices of the entries after the database's last one, whose term the log must confirm."""

@@ -11,7 +11,7 @@ from tests.server.api.streams import FakeStream
 from tests.server.node.caller import Caller
 from trioetcd import Node, open_node
 from trioetcd.actors.apply.operation import tag_of
-from trioetcd.actors.auth.tokens import Identity
+from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN
 from trioetcd.server.config.node_settings import JWTSettings, NodeSettings
@@ -132,6 +132,6 @@ async def test_a_range_stream_ends_when_permissions_change(node: Node, autojump_
 async def test_an_entry_is_checked_even_if_its_proposer_has_allowed_it(
     node: Node, tag, message, autojump_clock
 ):
-    proposals, bob = node.parts.proposals, Identity("bob", node.parts.auth.revision)
+    proposals, bob = node.parts.proposals, Principal("bob", node.parts.auth.revision)
     with pytest.raises(PermissionDenied):
         await proposals.propose_entry(proposals.entry(tag, message.SerializeToString(), bob))

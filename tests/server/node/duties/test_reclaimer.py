@@ -24,7 +24,7 @@ from trioetcd.server.node.duties.reclaimer import (
     compaction_target,
     to_defragment,
 )
-from trioetcd.server.storage.old_revisions import History, measure
+from trioetcd.server.storage.old_revisions import OldRevisions, measure
 
 QUOTA = 2 << 20
 VALUE = bytes(20_000)
@@ -176,8 +176,8 @@ async def test_the_history_is_what_compactions_remove(autojump_clock):
     ],
 )
 def test_a_compaction_goes_no_further_than_needed(in_use, share, old_revision, target):
-    history = History([(revision, share * revision / 100) for revision in range(1, 101)])
-    assert compaction_target(DatabaseSize(in_use, in_use, 100), history, old_revision) == target
+    old = OldRevisions([(revision, share * revision / 100) for revision in range(1, 101)])
+    assert compaction_target(DatabaseSize(in_use, in_use, 100), old, old_revision) == target
 
 
 def test_members_are_defragmented_one_at_a_time_the_leader_last_and_only_if_it_helps():

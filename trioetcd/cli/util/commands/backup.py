@@ -256,10 +256,10 @@ def _verified(archive: Archive, chain: Chain, since: float, progress: _Progress)
     try:
         with explained(), open_replay(archive, chain, progress) as replay:
             broken = list(broken_promises(archive, chain, since))
-            verdict = replay.verify()
+            report = replay.verify()
     except CommandFailed as error:  # such as a wrong key; other histories may have this one
         return result | {"faults": [error.text]}
-    return result | vars(verdict) | {"faults": [*map(describe, verdict.faults), *broken]}
+    return result | vars(report) | {"faults": [*map(describe, report.faults), *broken]}
 
 
 # -- restore
@@ -306,7 +306,7 @@ def _bump(found: Restored, members: list[int], given: int | None) -> int:
     An earlier attempt may have served clients without reaching the archive, so the time decides.
     Members that restore separately must agree, so for them only the archive does.
     """
-    revision = found.replica.state.store.revision
+    revision = found.offline.state.store.revision
     newest = max((one.lost_end or one.files[-1]).end.revision for one in found.chains)
     if given is not None:
         if given and revision + given <= newest:
@@ -377,10 +377,10 @@ def _given_bump(parsed: Parsed) -> int | None:
 
 def _write_snapshot(found: Restored, disk: Disk, path: str, progress: _Progress) -> int:
     """Returns the snapshot's revision."""
-    revision = found.replica.state.store.revision
-    for row in found.replica.state.alarms.get():  # of the old members; etcdutl would keep them
-        found.replica.rows.delete(ALARM, row)
-    engine = found.replica.free_state()
+    revision = found.offline.state.store.revision
+    for row in found.offline.state.alarms.get():  # of the old members; etcdutl would keep them
+        found.offline.rows.delete(ALARM, row)
+    engine = found.offline.free_state()
     total = engine.size_in_use()
 
     def shown(pieces: Iterator[bytes]) -> Iterator[bytes]:

@@ -9,7 +9,7 @@ from trioetcd.cli.errors import CommandFailed, Exit
 from trioetcd.cli.pflag import Flag
 from trioetcd.cli.util.command import Command, Invocation
 from trioetcd.cli.util.data_dir import opened
-from trioetcd.cli.util.verification import Verdict, verify
+from trioetcd.cli.util.verification import DirectoryReport, verify
 from trioetcd.wire.net.network import reason
 
 TIMING = {  # the shortest TTL of a lease depends on them
@@ -23,26 +23,26 @@ def run_verify(invocation: Invocation) -> None:
     if invocation.format not in ("simple", "json"):
         raise CommandFailed(f"{invocation.format} not supported as output format", Exit.BAD_FEATURE)
     try:
-        verdict = _verdict(invocation, path)
+        report = _check(invocation, path)
     except CommandFailed as error:
         if not isinstance(error.__cause__, DatabaseDamaged):
             raise
-        verdict = Verdict()
-        verdict.fault(str(error))
+        report = DirectoryReport()
+        report.fault(str(error))
     if invocation.format == "json":
-        shown = {"ok": not verdict.fault_count, "notes": verdict.notes, "faults": verdict.faults}
-        invocation.print(json.dumps({**shown, "faultCount": verdict.fault_count}) + "\n")
+        shown = {"ok": not report.fault_count, "notes": report.notes, "faults": report.faults}
+        invocation.print(json.dumps({**shown, "faultCount": report.fault_count}) + "\n")
     else:
-        invocation.print("".join(f"{note}\n" for note in verdict.notes))
-    if verdict.fault_count:
-        named = "\n       ".join(verdict.faults)
-        more = verdict.fault_count - len(verdict.faults)
+        invocation.print("".join(f"{note}\n" for note in report.notes))
+    if report.fault_count:
+        named = "\n       ".join(report.faults)
+        more = report.fault_count - len(report.faults)
         raise CommandFailed(f"{named}{f' and {more} more' if more else ''}")
     if invocation.format == "simple":
         invocation.print(f"{path} is whole\n")
 
 
-def _verdict(invocation: Invocation, path: str) -> Verdict:
+def _check(invocation: Invocation, path: str) -> DirectoryReport:
     """Opening the database verifies its pages and checksums.  Raises CommandFailed."""
     parsed = invocation.parsed
     with opened(invocation.disk, path, parsed.text("wal-dir")) as found:

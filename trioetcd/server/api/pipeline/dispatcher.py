@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 import trio
 
-from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
+from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.backend.errors import DatabaseDamaged
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.mvcc.checks import KEY_BYTES
@@ -86,7 +86,7 @@ class Batch:
         self.latest_user = ANONYMOUS
         self._shared: tuple[object, bytes] = None, b""
 
-    def user(self, call: UnaryCall) -> Identity:
+    def user(self, call: UnaryCall) -> Principal:
         """`Permissions.identify`, once for calls with the same headers.
 
         Users and tokens cannot change within a step, so the result is never outdated.
@@ -96,7 +96,7 @@ class Batch:
             self._metadata = call.context.metadata
         return self.latest_user
 
-    def known_user(self, call: UnaryCall) -> Identity:
+    def known_user(self, call: UnaryCall) -> Principal:
         """Like `user`, but raises EtcdError if authentication is on and there is none."""
         return self._permissions.known(self.user(call)) if self.auth_enabled else ANONYMOUS
 

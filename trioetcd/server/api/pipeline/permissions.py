@@ -14,7 +14,7 @@ from typing import Protocol
 import trio
 
 from trioetcd.actors.auth.access_checks import AccessChecks
-from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
+from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.wire.errors import AuthOldRevision, EtcdError, InvalidAuthToken, Stopped, UserEmpty
 from trioetcd.wire.grpc.server.service import Context, ServerStream, UnaryCall
@@ -90,7 +90,7 @@ class NotYetApplied(Exception):
 class TokenLookup(Protocol):
     """Looks up tokens: `SimpleTokens` or `JWTTokens`."""
 
-    def identify(self, token: str, revision: int) -> Identity | None: ...
+    def identify(self, token: str, revision: int) -> Principal | None: ...
 
     def known_at(self, token: str) -> int: ...
 
@@ -121,7 +121,7 @@ class Permissions:
 
     # -- Identifying the user
 
-    def identify(self, context: Context) -> Identity:
+    def identify(self, context: Context) -> Principal:
         """The user of a call; ANONYMOUS without credentials, or while authentication is off.
 
         Raises:
@@ -155,14 +155,14 @@ class Permissions:
         except (EtcdError, NotYetApplied):
             return ""
 
-    def _by_certificate(self, context: Context) -> Identity:
+    def _by_certificate(self, context: Context) -> Principal:
         """The user named by the client's certificate; none for gateways, which call for others."""
         peer = context.peer
         if not self._trusts_certificates or not peer.secure or GATEWAY in context.metadata:
             return ANONYMOUS
-        return Identity(peer.common_name, self.auth.revision)
+        return Principal(peer.common_name, self.auth.revision)
 
-    async def who(self, context: Context) -> Identity:
+    async def who(self, context: Context) -> Principal:
         """`identify`, after waiting for entries that must be applied first."""
         try:
             return self.identify(context)
@@ -170,7 +170,7 @@ class Permissions:
             await self.reached(early.index)
         return self.identify_now(context)
 
-    def identify_now(self, context: Context) -> Identity:
+    def identify_now(self, context: Context) -> Principal:
         """`identify`, for a call that cannot wait for entries any more."""
         try:
             return self.identify(context)
@@ -200,11 +200,11 @@ class Permissions:
 
     # -- Permissions of the user.  Without authentication, everything is allowed
 
-    async def require_known(self, context: Context) -> Identity:
+    async def require_known(self, context: Context) -> Principal:
         """Return the call's user.  Raises EtcdError if authentication is on and there is none."""
         return self.known(await self.who(context))
 
-    def known(self, who: Identity) -> Identity:
+    def known(self, who: Principal) -> Principal:
         """Like `require_known`, for a user that has been identified."""
         if self.auth.enabled and who is ANONYMOUS:
             raise UserEmpty
@@ -215,7 +215,7 @@ class Permissions:
         if self.auth.enabled:
             self.auth.require_root(await self.who(context))
 
-    async def require_read(self, context: Context, key: bytes, range_end: bytes) -> Identity:
+    async def require_read(self, context: Context, key: bytes, range_end: bytes) -> Principal:
         """Check that the user may read a range, when a watch is created.  Raises EtcdError."""
         who = await self.who(context)
         self.auth.require_read(who, key, range_end)
@@ -226,7 +226,7 @@ class Permissions:
         if self.auth.enabled and self.auth.revision != revision:
             raise AuthOldRevision
 
-    def recheck(self, who: Identity) -> None:
+    def recheck(self, who: Principal) -> None:
         """Check after a long read.  Raises AuthOldRevision if permissions changed meanwhile."""
         if who.revision and who.revision != self.auth.revision:
             raise AuthOldRevision

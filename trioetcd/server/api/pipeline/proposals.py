@@ -18,7 +18,7 @@ import trio
 from trioetcd.actors.apply.applier import ApplyTimes
 from trioetcd.actors.apply.operation import header_field, header_fields, tag_of, wrap
 from trioetcd.actors.auth.store import ROOT
-from trioetcd.actors.auth.tokens import ANONYMOUS, Identity
+from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.kernel import ActorStopped, Reply
 from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.raft.actor import Propose, RaftActor
@@ -63,7 +63,7 @@ class Proposals:
         self.times = RequestTimes()
 
     def entry(
-        self, tag: bytes, payload: bytes, user: Identity = ANONYMOUS, *, is_own: bool = False
+        self, tag: bytes, payload: bytes, user: Principal = ANONYMOUS, *, is_own: bool = False
     ) -> bytes:
         """The data of an entry, with the request's bytes as the client sent them.
 
@@ -122,9 +122,9 @@ class Proposals:
         entry = self.entry(tag_of(name), payload, self._itself(), is_own=True)
         return await self.propose_entry(entry)
 
-    def _itself(self) -> Identity:
+    def _itself(self) -> Principal:
         auth = self._permissions.auth
-        return Identity(ROOT, auth.revision) if auth.enabled else ANONYMOUS
+        return Principal(ROOT, auth.revision) if auth.enabled else ANONYMOUS
 
     async def propose_entry(self, data: bytes, term: int | None = None) -> tuple[int, bytes]:
         """`propose` an entry that `entry` has made; `term` as in `propose_as_leader`."""

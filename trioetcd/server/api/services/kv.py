@@ -17,7 +17,7 @@ import trio
 
 from trioetcd.actors.apply.applier import CheckedTxns
 from trioetcd.actors.apply.operation import tag_of
-from trioetcd.actors.auth.tokens import Identity
+from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.mvcc.checks import (
     DEFAULT_MAX_TXN_OPS,
     KEY_BYTES,
@@ -308,7 +308,7 @@ class KVService:
             cursor.close()  # a call that waits for its client pins no revision
 
     def _finish_range(
-        self, user: Identity, note: Callable[[bool], None], call: UnaryCall, cursor: Cursor
+        self, user: Principal, note: Callable[[bool], None], call: UnaryCall, cursor: Cursor
     ) -> None:
         """Answer a long range, unless the user's permissions changed while it was read."""
         try:

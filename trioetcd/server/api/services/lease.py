@@ -12,7 +12,7 @@ from functools import partial
 from itertools import groupby
 
 from trioetcd.actors.apply.operation import tag_of
-from trioetcd.actors.auth.tokens import Identity
+from trioetcd.actors.auth.tokens import Principal
 from trioetcd.actors.lease.actor import KEYS, RENEW, TIME_LEFT, TimeLeft
 from trioetcd.actors.lease.ids import IDGenerator
 from trioetcd.actors.lease.table import NO_LEASE, LeaseID
@@ -101,7 +101,7 @@ class LeaseService:
         self,
         call: UnaryCall,
         lease_id: LeaseID,
-        user: Identity,
+        user: Principal,
         checked_at: int,
         left: TimeLeft | EtcdError,
     ) -> None:
@@ -155,7 +155,7 @@ class LeaseService:
         leases = await self._lessors.leases()
         return self._encode(leases, await self._permissions.require_known(call.context))
 
-    def _encode(self, leases: list[LeaseID], user: Identity) -> Slices[bytes]:
+    def _encode(self, leases: list[LeaseID], user: Principal) -> Slices[bytes]:
         pieces = [self._header(self._revision())]
         for start in range(0, len(leases), SLICE_LEASES):
             if start:
@@ -185,7 +185,7 @@ class LeaseService:
         self,
         call: UnaryCall,
         lease_id: LeaseID,
-        user: Identity,
+        user: Principal,
         header: bytes,
         left: TimeLeft | EtcdError,
     ) -> None:

@@ -38,7 +38,7 @@ from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import DISK_SPACE
-from trioetcd.server.storage.disk_policy import UNLIMITED, Decision, Report, Standing
+from trioetcd.server.storage.disk_policy import UNLIMITED, Decision, Report, SpaceLevel
 from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.pb import etcdserverpb
@@ -47,7 +47,7 @@ from trioetcd.wire.support.log import Log
 INBOX_CALLS = 65_536  # refused requests whose clients wait for the alarm
 CHECK_SECONDS = 1.0  # other programs fill disks and set clocks, too
 UNLIMITED_SECONDS = 60.0  # for a member in memory, under whose mock clock days may pass
-_REPORT = struct.Struct("<QBq")  # sender, standing, room; a later release may append fields
+_REPORT = struct.Struct("<QBq")  # sender, level, room; a later release may append fields
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +146,7 @@ class _Monitor:
         self._log = parts.log_to
         self._nursery = nursery
         self._running: set[Callable[[], Awaitable[None]]] = set()
-        self._told: Standing | None = None  # to the other members, in this check interval
+        self._told: SpaceLevel | None = None  # to the other members, in this check interval
         self.deadline = -math.inf
 
     def step(self, messages: list[SpaceExceeded | DecisionChanged]) -> Continuation | None:
@@ -165,7 +165,7 @@ class _Monitor:
             self._start(self._update_disk_alarm)
         if decision.asks_peers:
             self.deadline = min(self.deadline, now + CHECK_SECONDS)
-            if self._told != space.policy.report.standing:
+            if self._told != space.policy.report.level:
                 self._start(self._exchange_reports)
         if parts.snapshotter.can_free_log and not parts.log.is_abandoned:
             self._start(self._free_log)
@@ -235,8 +235,8 @@ class _Monitor:
 
     async def _exchange_reports(self) -> None:
         policy, links = self._space.policy, self._parts.links
-        while self._told != policy.report.standing:
-            self._told = policy.report.standing
+        while self._told != policy.report.level:
+            self._told = policy.report.level
             request = _encode(self._parts.member_id, policy.report)
             with trio.move_on_after(CHECK_SECONDS):
                 async with trio.open_nursery() as asking:
@@ -272,7 +272,7 @@ def _encode(sender: NodeID, report: Report) -> bytes:
 def _decode(data: bytes) -> tuple[NodeID, Report]:
     """Raises Refused."""
     try:
-        sender, standing, room = _REPORT.unpack_from(data)
-        return sender, Report(Standing(standing), room)
+        sender, level, room = _REPORT.unpack_from(data)
+        return sender, Report(SpaceLevel(level), room)
     except (struct.error, ValueError):
         raise Refused(Status.INVALID_ARGUMENT, "not a report of disk space") from None

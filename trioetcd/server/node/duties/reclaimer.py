@@ -34,7 +34,7 @@ from trioetcd.server.node.duties.monitor import change_no_space
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import DATABASE_SIZE, DEFRAGMENT
 from trioetcd.server.storage.disk_space import DiskSpace
-from trioetcd.server.storage.old_revisions import History, HistoryMeter
+from trioetcd.server.storage.old_revisions import OldRevisionMeter, OldRevisions
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.support.log import Log
 
@@ -44,7 +44,7 @@ STEP_SHARE = 0.01  # of the quota: the least that a compaction frees
 ROUND_SECONDS = 1.0
 IDLE_ROUNDS = 30  # that are skipped while nothing is applied
 LAGGING_ROUNDS = 10  # for which defragmentations wait until all members have compacted
-REMEASURE_SECONDS = 60.0  # after which history is measured again, though the size has not changed
+REMEASURE_SECONDS = 60.0  # after which old revisions are measured again, even at the same size
 RETRY_SECONDS = 60.0  # before a member is defragmented again after a failure
 ALARMED_RETRY_SECONDS = 5.0  # the same while NOSPACE stops all writes
 DEFRAGMENT_SECONDS = 3600.0  # limit for one member; a large database takes minutes
@@ -85,12 +85,12 @@ def fullest(states: Mapping[NodeID, MemberState], compacted: int) -> DatabaseSiz
     return max(needy, key=lambda one: one.in_use / one.quota, default=None)
 
 
-def compaction_target(database: DatabaseSize, history: History, old_revision: int) -> int:
+def compaction_target(database: DatabaseSize, old: OldRevisions, old_revision: int) -> int:
     """The revision to compact to, at most `old_revision`; 0 if no compaction would help."""
-    if not database.is_filled_by_history(history.share):
+    if not database.is_filled_by_history(old.share):
         return 0
     excess = 1 - TARGET_SHARE * database.quota / database.in_use
-    revision, freed = history.oldest(excess, old_revision)
+    revision, freed = old.oldest(excess, old_revision)
     return revision if freed * database.in_use >= STEP_SHARE * database.quota else 0
 
 
@@ -122,7 +122,7 @@ class Parts(Protocol):
     quota: Quota
     gate: CallFilter
     disk_space: DiskSpace
-    history: HistoryMeter
+    old_revisions: OldRevisionMeter
     revision_times: RevisionTimes
     membership: Membership
     alarms: Alarms
@@ -139,7 +139,7 @@ class Reclaimer:
         self._log = parts.log_to
         self._failed_at: dict[NodeID, float] = {}  # of defragmentations
         # The last measurement: when, at which compaction, and with how many bytes in use.
-        self._measured: tuple[float, int, int, History] | None = None
+        self._measured: tuple[float, int, int, OldRevisions] | None = None
         self._is_reclaiming = False  # from a nearly full database until nothing more helps
         self._lagging_rounds = 0
         self._obstacle = ""  # that was logged last
@@ -190,14 +190,14 @@ class Reclaimer:
         database = fullest(states, compacted)
         if database is None:
             return False
-        history = await self._history(database)
+        old = await self._measure(database)
         if parts.store.compact_revision != compacted:
             return True  # a client has compacted meanwhile, which may be enough
-        if not database.is_filled_by_history(history.share):
+        if not database.is_filled_by_history(old.share):
             self._cannot("live keys fill the database; `trioetcd ctl doctor` names the largest")
             return False
         old_revision = max(one.old_revision for one in states.values())
-        revision = compaction_target(database, history, old_revision)
+        revision = compaction_target(database, old, old_revision)
         if revision <= max(compacted, 0):
             self._cannot("the revisions of the last five minutes fill the database")
             return False
@@ -209,17 +209,17 @@ class Reclaimer:
         self.actions["compaction"] += 1
         return True
 
-    async def _history(self, database: DatabaseSize) -> History:
+    async def _measure(self, database: DatabaseSize) -> OldRevisions:
         """Measuring reads every row, so a result serves until the database has changed enough."""
         now, compacted = trio.current_time(), self._parts.store.compact_revision
         if self._measured is not None:
-            at, compacted_then, in_use, history = self._measured
+            at, compacted_then, in_use, old = self._measured
             is_alike = abs(database.in_use - in_use) < STEP_SHARE * database.quota
             if is_alike and compacted == compacted_then and now - at < REMEASURE_SECONDS:
-                return history
-        history = await self._parts.history.measure()
-        self._measured = trio.current_time(), compacted, database.in_use, history
-        return history
+                return old
+        old = await self._parts.old_revisions.measure()
+        self._measured = trio.current_time(), compacted, database.in_use, old
+        return old
 
     async def _defragment(self, states: Mapping[NodeID, MemberState]) -> bool:
         """Defragment the next member that it helps; returns False if there is none."""
