@@ -427,6 +427,13 @@ class WatchResponses(Watching["etcdserverpb.WatchResponse"]):
         super().__init__(endpoints, wanted)
         self.farewell: etcdserverpb.WatchResponse | None = None  # the server's cancel response
 
+    def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
+        is_periodic = answer.watch_id != _ALL_WATCHES and not answer.events
+        if is_periodic and self._wanted.progress and answer.header.revision < self.next_revision:
+            self._ready.append(answer)  # an idle store repeats its revision, as a sign of life
+        else:
+            super()._handle(answer)
+
     async def _canceled(self, answer: etcdserverpb.WatchResponse) -> None:
         self.farewell = answer
         await super()._canceled(answer)
