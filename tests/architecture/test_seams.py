@@ -45,6 +45,7 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/ctl/commands/export_import.py": "a file of keys that is read",
         "trioetcd/cli/standard_streams.py": "the null device",
         "trioetcd/cli/text_lines.py": "configuration files",
+        "trioetcd/compat/etcd3/client.py": "checks that certificates can be read",
     },
     "threads": {
         "actors/kernel/worker.py": "the one door to threads",
@@ -64,6 +65,8 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/cli/ctl/commands/watch.py": "reads what is typed while watches go on",
         "trioetcd/cli/ctl/ui/keys.py": "compares long texts beside the page's other requests",
         "trioetcd/trio_internals.py": "a generator for each thread, and none made",
+        "trioetcd/compat/etcd3/watch.py": "a thread for each watch's callback",
+        "trioetcd/compat/etcd3/locks.py": "a timer that cancels a watch",
     },
     "clock": {
         "actors/backup/s3.py": "pauses between the attempts of a request, on its thread",
@@ -102,6 +105,8 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/server/audit.py": "words for a time handed in",
         "trioetcd/server/peer/rafthttp/handlers.py": "words for a time handed in",
         "wire/tls/self_signed.py": "the type of a time handed in",
+        "trioetcd/compat/etcd3/endpoints.py": "when an endpoint has failed",
+        "trioetcd/compat/etcd3/locks.py": "the timeout of a call that blocks",
     },
     "chance": {
         "actors/backup/destination.py": "names of temporary files",
@@ -112,6 +117,8 @@ ALLOWED: dict[str, dict[str, str]] = {
         "trioetcd/testing/simulation.py": "makes all generators from the seed",
         "trioetcd/trio_internals.py": "seeds the scheduler of a simulation",
         "trioetcd/cli/ctl/ui/command.py": "the secrets that open the page",
+        "trioetcd/compat/etcd3/endpoints.py": "python-etcd3 begins at a random endpoint",
+        "trioetcd/compat/etcd3/locks.py": "the unique value of a lock's holder",
     },
 }
 MODULES = {

@@ -15,7 +15,7 @@ from pathlib import Path
 
 MODULES = (
     *("trioetcd", "trioetcd.client", "trioetcd.op", "trioetcd.aio", "trioetcd.blocking"),
-    *("trioetcd.errors", "trioetcd.testing"),
+    *("trioetcd.errors", "trioetcd.testing", "trioetcd.compat.etcd3"),
 )
 
 

@@ -1,0 +1,68 @@
+"""Locks: their keys, their leases, and waiting."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+
+from tests.compat.conftest import PATIENCE
+from trioetcd.compat.etcd3 import exceptions, locks
+
+
+@pytest.mark.parametrize("name", ["report", b"report"])
+def test_a_lock_is_one_leased_key_below_locks(client, name):
+    with client.lock(name) as lock:
+        [(value, metadata)] = client.get_all()
+        assert (metadata.key, value) == (b"/locks/report", lock.uuid)
+        assert metadata.lease_id == lock.lease.id
+    assert list(client.get_all()) == []
+
+
+def test_failed_attempts_leave_no_lease_and_keep_the_holders(server, client):
+    holder = client.lock("a")
+    assert holder.acquire()
+    assert not holder.acquire(0)
+    assert not client.lock("a").acquire(0.01)
+    assert server.client.leases() == [holder.lease.id]
+
+
+def test_an_attempt_whose_response_is_lost_is_undone(client, monkeypatch):
+    transaction = client.transaction
+
+    def unanswered(*arguments):
+        transaction(*arguments)
+        raise exceptions.ConnectionFailedError
+
+    monkeypatch.setattr(client, "transaction", unanswered)
+    with pytest.raises(exceptions.ConnectionFailedError):
+        client.lock("a").acquire()
+    assert list(client.get_all()) == []
+
+
+def test_with_waits_however_long_the_lock_is_held(client, monkeypatch):
+    holder, watch = client.lock("a"), client.watch
+    assert holder.acquire()
+
+    def release_and_watch(*arguments, **named):
+        holder.release()  # before the watch exists, which must still see it
+        return watch(*arguments, **named)
+
+    monkeypatch.setattr(locks, "time", SimpleNamespace(monotonic=count(step=3600).__next__))
+    monkeypatch.setattr(client, "watch", release_and_watch)
+    with client.lock("a") as lock:
+        assert lock.is_acquired()
+
+
+def test_threads_exclude_each_other(client):
+    def add(_):
+        lock = client.lock("counter")
+        assert lock.acquire(PATIENCE)
+        client.put("counter", (client.get("counter")[0] or b"") + b"|")
+        assert lock.release()
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(add, range(8)))
+    assert client.get("counter")[0] == b"|" * 8

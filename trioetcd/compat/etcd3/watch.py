@@ -1,0 +1,217 @@
+"""Watches: a thread for each reads a watch of the blocking client, and calls its callback."""
+
+from __future__ import annotations
+
+import logging
+import queue
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import nullcontext
+from contextvars import Context
+from dataclasses import dataclass
+from itertools import count
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from weakref import WeakSet
+
+from trioetcd.client.errors import CallTimeout, WatchCompacted
+from trioetcd.client.values import Data
+from trioetcd.client.watch import WatchRange
+from trioetcd.compat.etcd3.endpoints import Connections
+from trioetcd.compat.etcd3.events import Event, new_event
+from trioetcd.compat.etcd3.exceptions import (
+    RevisionCompactedError,
+    WatchTimedOut,
+    rpc_error,
+    translated,
+)
+from trioetcd.compat.etcd3.utils import to_bytes
+from trioetcd.wire.errors import Status
+from trioetcd.wire.pb import etcdserverpb as pb
+from trioetcd.wire.support import portability
+
+if TYPE_CHECKING:
+    from trioetcd.blocking.interface import WatchResponses
+    from trioetcd.compat.etcd3.client import MultiEndpointEtcd3Client
+
+STAYS_IN_PARENT = "a watch stays with the parent process: start it after the fork"
+Callback: TypeAlias = Callable[[Any], object]  # gets a WatchResponse, or the error that ends it
+log = logging.getLogger("etcd3.watch")  # python-etcd3's logger, which programs configure
+
+
+@dataclass(eq=False)
+class WatchResponse:
+    """One message of a watch.  It has no events if it reports progress."""
+
+    header: pb.ResponseHeader
+    events: list[Event]
+
+
+@dataclass(eq=False)
+class Watch:
+    """A handle with which a program can cancel a watch.  No method of the client returns one."""
+
+    watch_id: int
+    iterator: Iterator[Any] | None = None
+    etcd_client: MultiEndpointEtcd3Client | None = None
+
+    def cancel(self) -> None:
+        if self.etcd_client is None:
+            raise ValueError("the watch has no `etcd_client`")
+        self.etcd_client.cancel_watch(self.watch_id)
+
+
+class ResponseQueue:
+    """The callback behind an iterator.  As in python-etcd3, it buffers without a limit."""
+
+    def __init__(self) -> None:
+        self._items: queue.SimpleQueue[WatchResponse | Exception | None] = queue.SimpleQueue()
+        self._has_ended = False
+
+    def __call__(self, item: WatchResponse | Exception) -> None:
+        self._items.put(item)
+
+    def __iter__(self) -> Iterator[WatchResponse]:
+        while (item := self._items.get()) is not None and not self._has_ended:
+            yield _unwrapped(item)
+
+    def first(self, timeout: float | None) -> WatchResponse:
+        """Wait for a response.  Raises WatchTimedOut, or the watch's error."""
+        try:
+            item = self._items.get(timeout=timeout)
+        except queue.Empty:
+            raise WatchTimedOut from None
+        assert item is not None
+        return _unwrapped(item)
+
+    def end(self) -> None:
+        """Stop the iteration, without the responses that are still buffered."""
+        self._has_ended = True
+        self._items.put(None)
+
+
+def _unwrapped(item: WatchResponse | Exception) -> WatchResponse:
+    if isinstance(item, Exception):
+        raise translated(item)
+    return item
+
+
+class _Subscription(NamedTuple):
+    stream: WatchResponses
+    callback: Callback
+
+
+class Watcher:
+    """The watches of one client.  Their callbacks run one at a time, as in python-etcd3."""
+
+    def __init__(self, connections: Connections) -> None:
+        self._connections = connections
+        self._ids = count()
+        self._active: dict[int, _Subscription] = {}
+        self._callback_lock = threading.Lock()
+        _watchers.add(self)
+
+    def add_callback(
+        self,
+        key: Data,
+        callback: Callback,
+        range_end: Data | None = None,
+        start_revision: int | None = None,
+        progress_notify: bool = False,
+        filters: Iterable[Any] | None = None,
+        prev_kv: bool = False,
+    ) -> int:
+        """Start a watch, and return its id once the server has confirmed it.
+
+        Raises:
+            WatchTimedOut: the server has not confirmed it within the client's `timeout`.
+            RpcError: the watch is not permitted, or no server can be reached.
+        """
+        excluded = set(pb.WatchCreateRequest(filters=filters).filters)  # names become numbers
+        if excluded - {pb.WatchCreateRequest.NOPUT, pb.WatchCreateRequest.NODELETE}:
+            raise ValueError(f"the filters are NOPUT and NODELETE, not {filters!r}")
+        wanted = WatchRange(
+            to_bytes(key),
+            to_bytes(range_end or b""),
+            start_revision or 0,
+            previous=bool(prev_kv),
+            progress=bool(progress_notify),
+            puts=pb.WatchCreateRequest.NOPUT not in excluded,
+            deletes=pb.WatchCreateRequest.NODELETE not in excluded,
+        )
+        stream = self._start(wanted)
+        watch_id = next(self._ids)
+        self._active[watch_id] = _Subscription(stream, callback)
+        # An empty context keeps the thread out of the caller's `trioetcd.blocking.timeout`.
+        arguments = self._read, watch_id, stream, callback
+        name = "trioetcd-watch"
+        threading.Thread(target=Context().run, args=arguments, name=name, daemon=True).start()
+        return watch_id
+
+    def cancel(self, watch_id: int) -> None:
+        """Stop a watch, if it is active.  A callback that is running is not awaited."""
+        if (subscription := self._active.pop(watch_id, None)) is not None:
+            subscription.stream.close()
+
+    def close(self) -> None:
+        """End all watches.  Their callbacks and iterators get an RpcError, as from grpcio."""
+        for subscription in self._active.copy().values():
+            subscription.stream.close()
+
+    def _start(self, wanted: WatchRange) -> WatchResponses:
+        with self._connections.rpc_errors():
+            stream = self._connections.for_watches.watch_responses(wanted)
+            try:
+                stream.start()
+            except CallTimeout as error:
+                raise WatchTimedOut from error
+            except WatchCompacted as error:
+                raise RevisionCompactedError(error.compact_revision) from error
+        return stream
+
+    def _read(self, watch_id: int, stream: WatchResponses, callback: Callback) -> None:
+        """The thread of a watch.  Unless the watch is cancelled, its last item is an error."""
+        ending: Exception = rpc_error(Status.CANCELLED, "Channel closed!")
+        try:
+            with self._connections.rpc_errors():
+                try:
+                    for message in stream:
+                        events = [new_event(event) for event in message.events]
+                        self._deliver(watch_id, callback, WatchResponse(message.header, events))
+                except WatchCompacted as error:
+                    ending = RevisionCompactedError(error.compact_revision)
+                except RuntimeError:  # the client is closed
+                    pass
+        except Exception as error:
+            ending = error
+        self._deliver(watch_id, callback, ending)
+        self.cancel(watch_id)
+
+    def _deliver(self, watch_id: int, callback: Callback, item: WatchResponse | Exception) -> None:
+        # Queues need no lock, so a callback can wait for an iterator or for `Lock.acquire`.
+        with nullcontext() if isinstance(callback, ResponseQueue) else self._callback_lock:
+            try:
+                if watch_id in self._active:
+                    callback(item)
+            except Exception:
+                log.exception("a watch's callback failed")
+
+    def _stay_in_parent(self) -> None:
+        """In a forked child the threads are gone: report that, or iterators would wait for ever."""
+        inherited, self._active = self._active, {}
+        self._callback_lock = threading.Lock()
+        for _, callback in inherited.values():
+            if isinstance(callback, ResponseQueue):
+                callback(RuntimeError(STAYS_IN_PARENT))
+            else:
+                log.warning(STAYS_IN_PARENT)
+
+
+_watchers = WeakSet[Watcher]()
+
+
+def _after_fork() -> None:
+    for watcher in tuple(_watchers):
+        watcher._stay_in_parent()
+
+
+portability.after_fork(_after_fork)
