@@ -16,8 +16,10 @@ from tests.actors.backup.world import StampingDirectory, World, true_time
 from trioetcd.actors.apply.operation import tag_of
 from trioetcd.actors.auth.tokens import ANONYMOUS, Principal
 from trioetcd.actors.backup import actor, backlog
+from trioetcd.actors.backup.access import actor as access
 from trioetcd.actors.backup.destination import DestinationError, FileLocked
 from trioetcd.actors.backup.layout import LOG, SNAPSHOT
+from trioetcd.actors.backup.leader.shipping import actor as shipping
 from trioetcd.actors.snapshot.actor import Retention, Snapshotter
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import At
@@ -56,9 +58,9 @@ async def cause_faults(world: World, rounds: int) -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 def test_every_revision_is_restored_after_leader_changes_and_outages(world, seed, monkeypatch):
-    monkeypatch.setattr(actor, "CHECK_INTERVAL", 5.0)  # so that files are merged
-    monkeypatch.setattr(actor, "SNAPSHOT_INTERVAL", 12.0)
-    monkeypatch.setattr(actor, "PART_BYTES", 2000)
+    monkeypatch.setattr(access, "CHECK_INTERVAL", 5.0)  # so that files are merged
+    monkeypatch.setattr(shipping, "SNAPSHOT_INTERVAL", 12.0)
+    monkeypatch.setattr(access, "PART_BYTES", 2000)
     # After the last quota is removed, a member may get a snapshot, and then lack entries to ship.
     monkeypatch.setattr(Snapshotter, "drop_log", lambda _: None)
 
@@ -159,7 +161,7 @@ def test_an_idle_leader_notices_that_the_destination_is_gone(world):
     async def play(world):
         await world.write(3)
         world.directory.rename(world.directory.with_name("away"))
-        await trio.sleep(actor.CHECK_INTERVAL + 20)
+        await trio.sleep(access.CHECK_INTERVAL + 20)
         status = await world.status()
         assert "no such file" in status.errors["shipping"]
         assert trio.current_time() - status.current_at > 15
@@ -223,7 +225,7 @@ def test_a_leader_repairs_an_archive_that_has_lost_files(world, lost):
         await world.write(4, pause=1)
         for path in list(world.directory.glob(f"*/{lost}"))[: None if lost == "*" else 1]:
             path.unlink()
-        await trio.sleep(actor.CHECK_INTERVAL + 5)
+        await trio.sleep(access.CHECK_INTERVAL + 5)
 
     world.run(7, play, members=1)
     assert world.state_at(None) == (5, world.states[5])
@@ -260,7 +262,7 @@ def test_a_merge_that_is_interrupted_at_any_step_loses_nothing(world, monkeypatc
     async def play(world):
         await world.write(10, pause=0.6)
         monkeypatch.setattr(world.worker, "run", checking)
-        await trio.sleep(actor.CHECK_INTERVAL)
+        await trio.sleep(access.CHECK_INTERVAL)
 
     world.run(9, play, members=1)
     assert len(checked) > 8
@@ -399,7 +401,7 @@ def test_a_clock_that_is_a_day_ahead_for_three_seconds_harms_neither_times_nor_f
             revisions[unix_seconds() - jump - 0.5] = revision
 
     revisions = {}
-    monkeypatch.setattr(actor, "CHECK_INTERVAL", 1.0)
+    monkeypatch.setattr(access, "CHECK_INTERVAL", 1.0)
     world.run(16, play, members=1, backup_retention=3600.0)
     assert {time: world.state_at(At(time))[0] for time in revisions} == revisions
 
@@ -408,7 +410,7 @@ def test_a_restore_follows_files_that_are_merged_meanwhile(world, tmp_path):
     async def play(world):
         await world.write(12, pause=0.6)
         shutil.copytree(world.directory, tmp_path / "before")
-        await trio.sleep(actor.CHECK_INTERVAL)
+        await trio.sleep(access.CHECK_INTERVAL)
 
     world.run(17, play, members=1)
     before = World(tmp_path / "before")
@@ -456,7 +458,7 @@ def test_a_longer_interval_makes_fewer_files_and_a_stop_loses_nothing(world):
         await world.cluster.members[0].ended()
 
     revisions = []
-    with patch.object(actor, "CHECK_INTERVAL", 1000.0):  # so that no file is merged
+    with patch.object(access, "CHECK_INTERVAL", 1000.0):  # so that no file is merged
         world.run(19, play, members=1, backup_interval=10.0)
     assert world.state_at(At(revisions[1]))[0] == revisions[0]
 

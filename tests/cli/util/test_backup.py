@@ -17,8 +17,9 @@ import trio
 from tests.actors.backup.world import World
 from tests.interop.etcd_process import program
 from trioetcd import NodeSettings, open_node
-from trioetcd.actors.backup import actor, retention
+from trioetcd.actors.backup import retention
 from trioetcd.actors.backup.layout import SNAPSHOT
+from trioetcd.actors.backup.leader.shipping import actor as shipping
 from trioetcd.actors.cluster.member import cluster_id, member_id
 from trioetcd.cli.moments import format_time
 from trioetcd.client import put
@@ -39,7 +40,7 @@ def shipped(directory: Path, key_file: str = "", seed: int = 1) -> World:
 
     world = World(directory, key_file)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(actor, "SNAPSHOT_INTERVAL", 8.0)
+        patch.setattr(shipping, "SNAPSHOT_INTERVAL", 8.0)
         world.run(seed, play, members=1)
     return world
 
@@ -195,7 +196,7 @@ def test_verify_misses_the_oldest_snapshot_that_retention_keeps(
 ):
     world = World(tmp_path / "archive")
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(actor, "SNAPSHOT_INTERVAL", 3.0)
+        patch.setattr(shipping, "SNAPSHOT_INTERVAL", 3.0)
         settings = {"backup_retention": 6.0 if has_expired else 0}
         world.run(1, lambda world: world.write(14, pause=1), members=1, **settings)
     chain = world.chain

@@ -11,7 +11,8 @@ import trio
 from trioetcd.server.metrics.families import Family, counter, gauge
 
 if TYPE_CHECKING:
-    from trioetcd.actors.backup.actor import BackupStatus, Shipper
+    from trioetcd.actors.backup.access.status import BackupStatus
+    from trioetcd.actors.backup.actor import Shipper
 
 NAME = "trioetcd_backup"
 
@@ -19,13 +20,14 @@ NAME = "trioetcd_backup"
 def families(shipper: Shipper | None) -> Iterator[Family]:
     if shipper is None:
         return
-    archive, status, now = shipper.archive, shipper.status, trio.current_time()
+    access, status, now = shipper.access, shipper.status, trio.current_time()
+    archive = access.archive
     yield gauge(f"{NAME}_info", "Where this member archives, and the id of its key.").add(
         1, destination=archive.destination.url, key=archive.key.id if archive.key else ""
     )
     retention = 0 if math.isinf(shipper.retention) else shipper.retention
     yield gauge(f"{NAME}_retention_seconds", "The value of --backup-retention.", retention)
-    yield gauge(f"{NAME}_interval_seconds", "The value of --backup-interval.", shipper.interval)
+    yield gauge(f"{NAME}_interval_seconds", "The value of --backup-interval.", access.interval)
     errors = gauge(f"{NAME}_error", "Activities whose last attempt failed; 1 each.")
     for activity, reason in sorted(status.errors.items()):
         errors.add(1, activity=activity, reason=reason)

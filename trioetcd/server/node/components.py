@@ -496,7 +496,8 @@ class Components:
 def _make_shipper(parts: Components, seams: Seams) -> Shipper | None:
     if seams.backup is None:
         return None
-    from trioetcd.actors.backup.actor import Shipper, Source  # only for members with a backup
+    from trioetcd.actors.backup.access.actor import Source  # only for members with a backup
+    from trioetcd.actors.backup.actor import Shipper
 
     source = Source(
         parts.cluster_id,

@@ -310,7 +310,8 @@ def _add_lazy_endpoints(
 
         # Without a backup now, the member may have had one before its startup.
         noted = read_own_histories(parts.disk, parts.log.directory).histories
-        return BackupHistoriesPage(lambda: parts.shipper.own_histories if parts.shipper else noted)
+        shipper = parts.shipper
+        return BackupHistoriesPage(lambda: shipper.access.own_histories if shipper else noted)
 
     def reused_leases() -> Page:
         from trioetcd.server.api.pages.debug import ReusedLeasesPage

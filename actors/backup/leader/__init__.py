@@ -1,0 +1,1 @@
+"""The two tasks of a leader's backup, and the state that they share."""

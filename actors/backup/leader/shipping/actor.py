@@ -1,0 +1,415 @@
+"""The leader's task that ships applied entries and snapshots to the archive.
+
+After any failure it drops its backlog and *attaches* again: it lists the archive, finds the history
+whose last position is in its own log, and ships what follows from the log on disk.  If the log has
+moved on, it continues a history that it has found there before, with a gap and a snapshot.  If no
+history is its own, it begins one.
+
+An idle leader writes coverage files, which tell an idle cluster from a backup that has stopped.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable
+from contextlib import ExitStack, closing
+
+import trio
+
+from trioetcd.actors.backend.engine import Snapshot
+from trioetcd.actors.backup.access.actor import (
+    ATTACH_GRACE,
+    CHECK_INTERVAL,
+    POLL_INTERVAL,
+    ArchiveAccess,
+)
+from trioetcd.actors.backup.backlog import Backlog, LogMovedOn, OtherLog, Point, entries_after
+from trioetcd.actors.backup.chain import MAX_COVERAGE_INTERVAL, MIN_COVERAGE_INTERVAL, Chain
+from trioetcd.actors.backup.destination import BackupError, DestinationError
+from trioetcd.actors.backup.layout import (
+    GAP,
+    LOG,
+    ORIGIN,
+    RESTORED_FROM,
+    CoverageFile,
+    File,
+    History,
+    Position,
+    request_digest,
+    snapshot_at,
+)
+from trioetcd.actors.backup.leader.shipment import Shipment
+from trioetcd.actors.backup.records import (
+    Coverage,
+    Header,
+    coverage_frame,
+    record_frames,
+    snapshot_frames,
+)
+from trioetcd.actors.backup.retention import Retention
+from trioetcd.actors.backup.state_hash import state_hash
+from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.raft.types import Entry
+from trioetcd.actors.snapshot.transfer import metadata_of
+from trioetcd.wire.errors import EtcdError
+
+# Times in seconds.
+MAX_RETRY_INTERVAL = 4.0
+# A snapshot that has failed is followed by a pause so many times as long, up to a limit.
+SNAPSHOT_PAUSES, MAX_SNAPSHOT_PAUSE = 3, 600.0
+FAREWELL_READ = 0.5  # for the read index of a leadership's last coverage file
+SNAPSHOT_INTERVAL = 24 * 3600.0  # or half the retention, if that is shorter
+# A snapshot is also due after so many entries, and so many for each of its rows.  A row costs the
+# member about a sixth as much as a put, so snapshots take less than 2 % of its time.
+SNAPSHOT_ENTRIES, ENTRIES_PER_ROW = 1_000_000, 10
+
+
+class ArchiveWriter:
+    """Writes the log files, coverage files and snapshots of one leadership."""
+
+    _tasks: trio.Nursery
+
+    def __init__(
+        self,
+        access: ArchiveAccess,
+        backlog: Backlog,
+        shipment: Shipment,
+        retention_seconds: float,
+        resigned: trio.Event,
+        is_stopping: Callable[[], bool],
+    ) -> None:
+        """`resigned` is set when the leadership ends; `is_stopping` tells if the member exits."""
+        self._access = access
+        self._source = source = access.source
+        self._archive = access.archive
+        self._destination = access.archive.destination
+        self._status = access.status
+        self._backlog = backlog
+        self._shipment = shipment
+        self._retention_seconds = retention_seconds
+        self._resigned = resigned
+        self._is_stopping = is_stopping
+        self._shipped_at = self._stored_at = -math.inf  # of the last log file; of the last file
+        self._covered = -math.inf  # steady time until which the tip was the last entry
+        self._coverage_files = 0  # of this term
+        self._inherited_at: float | None = access.reached_at  # `current_at`, until the first file
+        self._refused_since: float | None = None  # the destination is listed, but takes no log
+        self._snapshot_after = -math.inf  # Trio's time before which a failed one is not repeated
+        self._clock_changes = source.times.clock_changes  # at the last file
+        self._new_history = self._name_history()  # the same for all attempts to begin one
+
+    async def run(self, tasks: trio.Nursery) -> None:
+        """Ship until the leadership has ended.  Snapshots are uploaded in `tasks`."""
+        self._tasks = tasks
+        self._status.current_at = trio.current_time()
+        if self._access.is_failing:
+            self._inherit_lag()
+        tasks.start_soon(self._end_grace)
+        await self._ship_at_intervals()
+
+    def _name_history(self) -> History:
+        source, key = self._source, self._archive.key
+        nonce = f"{source.secrets.getrandbits(32):08x}"
+        return History(source.cluster_id, nonce, key.id if key else "")
+
+    async def _end_grace(self) -> None:
+        await trio.sleep(ATTACH_GRACE)
+        self._inherit_lag()
+
+    def _inherit_lag(self) -> None:
+        """Count the lag from before this leadership, unless the archive has become current."""
+        if self._inherited_at is not None:
+            self._status.current_at = min(self._inherited_at, self._status.current_at or math.inf)
+
+    async def _ship_at_intervals(self) -> None:
+        access = self._access
+        usual = interval = min(access.interval, POLL_INTERVAL)
+        while True:
+            began, is_last = trio.current_time(), self._resigned.is_set()
+            try:
+                is_current = await self._ship()
+            except (EtcdError, ActorStopped):  # the leadership is ending, or the member
+                pass
+            except BackupError as error:
+                self._backlog.stop()
+                access.failed("shipping", error)
+                self._inherit_lag()
+                await access.note_failing(self._status.current_at or began)
+                interval = min(2 * interval, MAX_RETRY_INTERVAL)
+            else:
+                interval = usual
+                if self._backlog.is_complete:
+                    access.succeeded("shipping")
+                    if is_current and self._shipment.snapshot is not None:
+                        self._status.current_at, self._inherited_at = began, None
+                        await access.note_reached(began)
+            if is_last:
+                return
+            with trio.move_on_at(began + interval):
+                await self._resigned.wait()
+
+    async def _ship(self) -> bool:
+        """Store what is due; returns False if entries wait for the next log file."""
+        backlog, is_last = self._backlog, self._resigned.is_set()
+        if not backlog.is_complete:
+            if self._is_stopping() or not is_last:
+                await self._attach()
+                if backlog.is_complete:
+                    await self._access.note_own(self._shipment.history)
+        elif self._is_snapshot_due():
+            await self._ship_snapshot()
+        elif backlog.latest.index > self._shipment.tip.index:
+            waited = trio.current_time() - self._shipped_at + POLL_INTERVAL  # at the next look
+            if waited < self._access.interval and not (is_last or backlog.is_half_full):
+                return False
+            await self._ship_backlog(backlog.latest.index)
+        if backlog.is_complete and (is_last or self._is_coverage_due()):
+            await self._cover()
+        return True
+
+    # -- Attaching
+
+    async def _attach(self) -> None:
+        """Continue this cluster's history, or begin one."""
+        histories = await self._access.list_histories()
+        chains = [await self._access.read_chain(history) for history in histories]
+        # After the listing: whatever an earlier leader has stored is then applied here.
+        await self._source.wait_current()
+        if self._backlog.latest.request is None:  # a member that starts is about to publish itself
+            await self._source.propose_no_change()
+        moved_on = []
+        for chain in self._candidates(chains):
+            is_own = chain.history in self._access.own_histories
+            try:
+                await self._catch_up(chain)
+                return
+            except OtherLog:
+                pass
+            except LogMovedOn:
+                moved_on += [chain] if is_own else []
+            except DestinationError:
+                await self._adopt(chain)  # so that retention makes space
+                if not self._is_hopeless():
+                    raise
+                moved_on.append(chain)
+        self._backlog.stop()
+        if self._shipment.uploading is not None:
+            return  # let it finish, or a slow destination would never get a whole snapshot
+        if moved_on:
+            await self._adopt(moved_on[0])
+            await self._begin_after(moved_on[0].history, moved_on[0].head)
+        else:
+            await self._begin_history(chains)
+
+    def _is_hopeless(self) -> bool:
+        """Whether the entries that the archive lacks have not fitted for a whole retention.
+
+        They only grow, while a gap and a snapshot let all earlier files expire.
+        """
+        now = trio.current_time()
+        self._refused_since = self._refused_since or now
+        return now - self._refused_since > max(self._retention_seconds, CHECK_INTERVAL)
+
+    async def _adopt(self, chain: Chain) -> None:
+        """Take over retention and lag from the earlier leaders of a history."""
+        kept = self._shipment.retention
+        if kept is not None and kept.history == chain.history:
+            return
+        recorded = await self._access.call(self._archive.last_coverage, chain)
+        now = trio.current_time()
+        self._shipment.retention = Retention(chain, recorded, now)
+        own = [file.number for file in chain.coverage if file.end.term == self._shipment.term]
+        self._coverage_files = max([self._coverage_files, *own])
+        if self._inherited_at is not None and chain.files:
+            lag = self._source.unix_seconds() - chain.covered_until(chain.head) - 1
+            self._inherited_at = now - max(lag, 0.0)
+
+    def _candidates(self, chains: list[Chain]) -> list[Chain]:
+        """The histories that may be this cluster's and have its key, the likeliest first."""
+        found = [chain for chain in chains if self._backlog.may_follow(chain.head)]
+        own = self._status.history
+        found.sort(key=lambda one: (one.history == own, one.head.revision), reverse=True)
+        if found and found[0].history.key_id and self._archive.key is None:
+            raise BackupError(
+                f"{self._destination.url}: the archive is encrypted, and this member has no "
+                "--backup-key-file; an unencrypted backup needs another destination"
+            )
+        return [chain for chain in found if chain.history.key_id == self._new_history.key_id]
+
+    async def _catch_up(self, chain: Chain) -> None:
+        """Ship what follows a chain from the log on disk.  Raises OtherLog, LogMovedOn."""
+        source, head = self._source, chain.head
+        end = self._backlog.start()
+        header = self._header(head, end)
+        batches = entries_after(source.disk, source.wal_directory, head, end)
+        if end.index > head.index:
+            await self._store_link(chain.history, LOG, header, batches)
+        elif (end.term, header.end.request) != (head.term, head.request):
+            raise OtherLog
+        else:
+            self._continue_at(chain.history, head)
+        await self._adopt(chain)
+        self._shipment.snapshot = chain.last_snapshot
+        self._access.log.info("continuing backup", history=chain.history.id, index=head.index)
+
+    async def _begin_history(self, others: list[Chain]) -> None:
+        if any(chain.history == self._new_history and chain.files for chain in others):
+            self._new_history = self._name_history()  # a copy of this cluster has taken it over
+        access, folder = self._access, self._new_history.name
+        await access.call(self._destination.make_folder, folder)
+        earlier = (chain.ancestor for chain in others if chain.history in access.own_histories)
+        ancestor = access.ancestor or next(earlier, self._source.cluster_id)
+        if ancestor != self._source.cluster_id:
+            await access.call(self._destination.put, f"{folder}/{RESTORED_FROM}{ancestor:x}", b"")
+        await self._adopt(Chain(self._new_history, {}))
+        await self._begin_after(self._new_history, ORIGIN)
+
+    async def _begin_after(self, history: History, head: Position) -> None:
+        """Record a gap from `head` to a new snapshot, and start to upload the snapshot."""
+        start = self._backlog.start()
+        with ExitStack() as opened:
+            snapshot, index = await self._open_snapshot(opened)
+            end, _ = self._backlog.take(index) or (start, None)
+            if end.index != index or index <= head.index:  # the backlog has overflowed meanwhile
+                self._backlog.stop()
+                return
+            await self._store_link(history, GAP, self._header(head, end, is_gap=True), [])
+            self._shipment.snapshot = None
+            self._start_upload(snapshot, opened)
+        log = self._access.log.bind(history=history.id, revision=end.revision)
+        if head == ORIGIN:
+            log.info("beginning a new backup history")
+        else:
+            self._status.gaps += 1
+            log.warning("the backup has a gap: the log has moved on", after_revision=head.revision)
+
+    # -- Log files
+
+    async def _ship_backlog(self, index: int) -> None:
+        taken = self._backlog.take(index)
+        if taken is not None:
+            end, entries = taken
+            header = self._header(self._shipment.tip, end)
+            await self._store_link(self._shipment.history, LOG, header, [entries])
+
+    def _header(self, start: Position, end: Point, *, is_gap: bool = False) -> Header:
+        source, applier = self._source, self._source.applier
+        time = max(math.ceil(source.unix_seconds()), 0)
+        position = Position(end.index, end.term, end.revision, time, request_digest(end.request))
+        is_latest = end.index == self._backlog.latest.index and not source.backend.damage
+        times = source.times.excerpt(end.index if is_gap else start.index, end.index)
+        self._clock_changes = source.times.clock_changes
+        hashed = state_hash(applier) if is_latest else None
+        return Header(start, position, hashed, applier.leases.min_ttl, times)
+
+    async def _store_link(
+        self, history: History, kind: str, header: Header, batches: Iterable[list[Entry]]
+    ) -> None:
+        began = trio.current_time()
+        self._shipment.begin_file(header.end)
+        path = history.path(File(kind, header.start, header.end))
+        await self._access.store(path, record_frames(header, batches))
+        self._continue_at(history, header.end)
+        self._status.archived_at = self._shipped_at = self._stored_at = began
+        self._covered, self._refused_since = -math.inf, None
+
+    def _continue_at(self, history: History, tip: Position) -> None:
+        status = self._status
+        if history != status.history:
+            status.history, status.history_since = history, trio.current_time()
+        status.archived = tip
+        self._shipment.continue_at(history, tip)
+
+    # -- Coverage files
+
+    def _is_coverage_due(self) -> bool:
+        if self._backlog.latest.index != self._shipment.tip.index:
+            return False
+        times, now = self._source.times, trio.current_time()
+        times.read_clock()
+        idle = self._stored_at - self._shipped_at if self._shipped_at > -math.inf else math.inf
+        pause = min(max(idle, MIN_COVERAGE_INTERVAL), MAX_COVERAGE_INTERVAL)
+        is_time = now - self._stored_at >= max(pause, self._access.interval)
+        return is_time or times.clock_changes != self._clock_changes
+
+    async def _cover(self) -> None:
+        """Record that the archive has all that is committed by now, if that is so."""
+        if self._source.current_term() != self._shipment.term:
+            return
+        with trio.move_on_after(FAREWELL_READ if self._resigned.is_set() else math.inf):
+            covered = await self._source.wait_current()
+            if self._backlog.latest.index == self._shipment.tip.index:
+                self._covered = covered
+        if self._backlog.latest.index == self._shipment.tip.index:
+            began = trio.current_time()
+            await self.store_coverage()
+            self._stored_at = began
+
+    async def store_coverage(self) -> None:
+        """Write a coverage file for the tip, which also records the state of retention."""
+        shipment, times, now = self._shipment, self._source.times, trio.current_time()
+        tip, kept = shipment.tip, shipment.retention
+        if kept is None or kept.history != shipment.history or tip.term != shipment.term:
+            return
+        excerpt = times.excerpt(tip.index, tip.index, self._covered)
+        self._clock_changes = times.clock_changes
+        self._coverage_files += 1
+        until = tip.time - 1 if excerpt.covered is None else times.unix_time(excerpt.covered)
+        file = CoverageFile(tip, self._coverage_files, max(int(until), 0))
+        frame = coverage_frame(Coverage(excerpt, kept.kept_from, kept.ages(now)))
+        await self._access.store(shipment.history.path(file), iter([frame]))
+        shipment.recorded_at = now
+
+    # -- Snapshots
+
+    def _is_snapshot_due(self) -> bool:
+        last, tip, store = self._shipment.snapshot, self._shipment.tip, self._source.applier.store
+        is_busy = self._shipment.uploading is not None or trio.current_time() < self._snapshot_after
+        if is_busy or self._resigned.is_set():
+            return False
+        if last is None:
+            return True
+        rows = len(store.index) + store.revision - store.compact_revision  # an estimate
+        is_long = tip.index - last.index >= max(SNAPSHOT_ENTRIES, ENTRIES_PER_ROW * rows)
+        interval = min(SNAPSHOT_INTERVAL, self._retention_seconds / 2)
+        is_old = abs(self._source.unix_seconds() - last.time) >= interval
+        return is_long or (is_old and tip.index > last.index)
+
+    async def _ship_snapshot(self) -> None:
+        """End a log file where a new snapshot is, and start to upload the snapshot."""
+        with ExitStack() as opened:
+            snapshot, index = await self._open_snapshot(opened)
+            await self._ship_backlog(index)
+            if index == self._shipment.tip.index:  # otherwise the backlog has overflowed meanwhile
+                self._start_upload(snapshot, opened)
+
+    async def _open_snapshot(self, opened: ExitStack) -> tuple[Snapshot, int]:
+        snapshot = await self._source.backend.open_snapshot(read_ahead=False)
+        opened.callback(snapshot.close)
+        return snapshot, metadata_of(snapshot).index
+
+    def _start_upload(self, snapshot: Snapshot, opened: ExitStack) -> None:
+        """Upload the snapshot of the tip in a task of its own, which closes it."""
+        opened.pop_all()
+        self._shipment.uploading = self._shipment.tip
+        self._tasks.start_soon(self._upload, self._shipment.history, self._shipment.tip, snapshot)
+
+    async def _upload(self, history: History, position: Position, snapshot: Snapshot) -> None:
+        backend, began = self._source.backend, trio.current_time()
+        try:
+            with closing(snapshot):
+                await backend.read_ahead()
+                path = history.path(snapshot_at(position))
+                await self._access.store(path, snapshot_frames(snapshot))
+        except (BackupError, EtcdError, ActorStopped) as error:
+            self._access.failed("snapshot", error)
+            pause = min(SNAPSHOT_PAUSES * (trio.current_time() - began), MAX_SNAPSHOT_PAUSE)
+            self._snapshot_after = trio.current_time() + max(pause, MAX_RETRY_INTERVAL)
+        else:
+            self._access.succeeded("snapshot")
+            self._access.log.info("archived a snapshot", revision=position.revision)
+            if history == self._shipment.history and self._shipment.retention is not None:
+                self._shipment.snapshot = position
+                self._shipment.retention.add(position, began)
+        finally:
+            self._shipment.uploading = None
