@@ -31,3 +31,7 @@ async def test_only_the_named_errors_are_ignored(autojump_clock):
 async def test_enough_responses_cancel_the_remaining_calls(autojump_clock):
     responses = await ask_all([9, 1, 3], respond_after, until=lambda so_far: len(so_far) == 2)
     assert (list(responses), trio.current_time()) == ([1, 3], 3)
+
+
+async def test_responses_can_be_returned_in_the_order_of_their_arrival(autojump_clock):
+    assert list(await ask_all([9, 1, 3], respond_after, fastest_first=True)) == [1, 3, 9]

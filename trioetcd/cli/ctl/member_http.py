@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
+from functools import partial
 
 import h11
 import trio
@@ -13,6 +14,7 @@ from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.net.network import BadURL, Network, look_up, parse_url, reason
 from trioetcd.wire.net.proxy import with_proxy_note
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.errors import handshake_words
 from trioetcd.wire.tls.factory import ClientTLS, TLSError
@@ -109,24 +111,22 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
 
 async def explain_unreachable(session: Session, said: str) -> None:
     """Print why endpoints have not answered, unless the error has said so already."""
-    reasons = dict.fromkeys(session.silent or session.endpoints, "")
-
-    async def ask(endpoint: str) -> None:
-        why = await unreachable_reason(session, endpoint)
-        if why.startswith(TIMED_OUT):
-            why = why.replace(TIMED_OUT, "no answer")
-        elif why == "EOF" or "first record" in why:
-            why += "; is it at http://?"
-        elif why.startswith("remote error") and not session.access.tls.client_cert_file:
-            why += "; no --cert was given"
-        reasons[endpoint] = why
-
-    async with trio.open_nursery() as nursery:
-        for endpoint in reasons:
-            nursery.start_soon(ask, endpoint)
+    reasons = await ask_all(session.silent or session.endpoints, partial(_explanation, session))
     for endpoint, why in reasons.items():
         if why and why not in said:
             session.console.complain(f"{endpoint}: {why}")
+
+
+async def _explanation(session: Session, endpoint: str) -> str:
+    """The result of `unreachable_reason`, with a hint at the likely mistake."""
+    why = await unreachable_reason(session, endpoint)
+    if why.startswith(TIMED_OUT):
+        return why.replace(TIMED_OUT, "no answer")
+    if why == "EOF" or "first record" in why:
+        return f"{why}; is it at http://?"
+    if why.startswith("remote error") and not session.access.tls.client_cert_file:
+        return f"{why}; no --cert was given"
+    return why
 
 
 async def _get(

@@ -10,6 +10,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
 from typing import Any, NamedTuple
 
@@ -21,13 +22,13 @@ from trioetcd.actors.mvcc.revision_times import (
     UnknownTime,
 )
 from trioetcd.cli.ctl.arguments import BadNumber, parse_signed
-from trioetcd.cli.ctl.batches import run_parallel
 from trioetcd.cli.ctl.member_http import fetch_page
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.cli.moments import Ago, At, ambiguous, format_time, in_the_future, parse_time
 from trioetcd.client import Client, KeyValue
 from trioetcd.wire.errors import Compacted
+from trioetcd.wire.support.fan_out import ask_all
 
 FIRST_PAGE_KEYS, PAGE_KEYS = 16, 500
 PAGE_BYTES = 8 << 20  # that a page has if its values are as large as the largest of the one before
@@ -158,16 +159,9 @@ async def _ask_member(session: Session, endpoint: str, query: str) -> dict[str, 
 
 async def own_histories(session: Session) -> set[str]:
     """The names of the backup histories that the endpoints know to be their cluster's."""
-    found: set[str] = set()
-
-    async def ask(endpoint: str) -> None:
-        with suppress(CommandFailed, ValueError):  # what no endpoint confirms is not used
-            page = await fetch_page(session, endpoint, "/debug/backup-histories")
-            if page.status == HTTPStatus.OK:
-                found.update(json.loads(page.body))
-
-    await run_parallel(len(session.endpoints), session.endpoints, ask)
-    return found
+    ask = partial(_listed_at, session, "/debug/backup-histories")
+    found = await ask_all(session.endpoints, ask, ignoring=(CommandFailed, ValueError))
+    return {name for names in found.values() for name in names}
 
 
 class ReusedLeases(NamedTuple):
@@ -177,20 +171,26 @@ class ReusedLeases(NamedTuple):
 
 async def reused_leases(session: Session, revision: int) -> ReusedLeases:
     """Ask all endpoints, since each remembers only what it has seen since its startup."""
-    found = ReusedLeases(set(), [])
+    ask = partial(_reused_at, session, revision)
+    found = await ask_all(session.endpoints, ask, ignoring=(CommandFailed, ValueError, TypeError))
+    silent = [endpoint for endpoint in session.endpoints if endpoint not in found]
+    return ReusedLeases({lease_id for ids in found.values() for lease_id in ids}, silent)
 
-    async def ask(endpoint: str) -> None:
-        try:
-            page = await fetch_page(session, endpoint, f"/debug/reused-leases?after={revision}")
-            if page.status == HTTPStatus.OK:
-                found.ids.update(int(lease_id, 16) for lease_id in json.loads(page.body))
-            elif page.status != HTTPStatus.NOT_FOUND:  # Go's etcd keeps no such record
-                found.silent.append(endpoint)
-        except (CommandFailed, ValueError, TypeError):
-            found.silent.append(endpoint)
 
-    await run_parallel(len(session.endpoints), session.endpoints, ask)
-    return found
+async def _reused_at(session: Session, revision: int, endpoint: str) -> list[int]:
+    listed = await _listed_at(session, f"/debug/reused-leases?after={revision}", endpoint)
+    return [int(lease_id, 16) for lease_id in listed]
+
+
+async def _listed_at(session: Session, target: str, endpoint: str) -> list[str]:
+    """The JSON list at an HTTP endpoint.  Raises CommandFailed or ValueError."""
+    page = await fetch_page(session, endpoint, target)
+    if page.status == HTTPStatus.NOT_FOUND:  # Go's etcd keeps no such records
+        return []
+    if page.status != HTTPStatus.OK:
+        raise CommandFailed(f"{endpoint}{target}: HTTP {page.status}")
+    listed: list[str] = json.loads(page.body)
+    return listed
 
 
 # Keys at a revision

@@ -12,7 +12,6 @@ from contextlib import (
     AsyncExitStack,
     asynccontextmanager,
     contextmanager,
-    suppress,
 )
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -45,6 +44,7 @@ from trioetcd.wire.net.network import (
     parse_url,
 )
 from trioetcd.wire.net.proxy import with_proxy
+from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import NullLog
 from trioetcd.wire.tls.factory import ClientTLS, TLSError, TLSSettings
 
@@ -182,16 +182,13 @@ class Session:
 
         If the user has set --command-timeout, that limit includes the lookup instead.
         """
-
-        async def wait(endpoint: str) -> None:
-            with suppress(BadURL, LookupFailed, CommandFailed):  # connecting reports these
-                await look_up(self.dialing_network, parse_url(access.url(endpoint)))
-                nursery.cancel_scope.cancel()
-
         if not self._has_own_limit:
-            async with trio.open_nursery() as nursery:
-                for endpoint in endpoints:
-                    nursery.start_soon(wait, endpoint)
+            await ask_all(
+                endpoints,
+                lambda endpoint: look_up(self.dialing_network, parse_url(access.url(endpoint))),
+                ignoring=(BadURL, LookupFailed, CommandFailed),  # connecting reports these
+                until=lambda found: len(found) > 0,
+            )
 
     @asynccontextmanager
     async def _connect(self, access: Access, endpoints: Sequence[str]) -> AsyncIterator[Client]:

@@ -152,6 +152,19 @@ class Links:
         """Metadata for an RPC to a member."""
         return self._settings.introduction(peer)
 
+    async def call_connected(
+        self, peer: NodeID, path: str, request: bytes, seconds: float | None = None
+    ) -> bytes:
+        """Make an RPC over the open connection to a member.
+
+        Raises:
+            EtcdError: the call has failed, or the member is not connected.
+        """
+        channel = self.channel(peer)
+        if channel is None:
+            raise Refused(Status.UNAVAILABLE, "it is not connected")
+        return await channel.unary(path, request, metadata=self.introduction(peer), timeout=seconds)
+
     async def call(
         self,
         peer: NodeID,

@@ -7,9 +7,7 @@ asks the others what they recall.
 from __future__ import annotations
 
 import struct
-from contextlib import suppress
-
-import trio
+from functools import partial
 
 from trioetcd.actors.cluster.membership import Membership
 from trioetcd.actors.cluster.versions import Formats
@@ -17,6 +15,7 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import VOTER_FORMATS
 from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support.fan_out import ask_all
 
 _ROW = struct.Struct(">QI")  # member id, format version
 
@@ -31,16 +30,15 @@ async def voter_formats(links: Links, formats: Formats, voters: list[NodeID]) ->
     """The version of each of these other voters; if it is down, the earliest that any recalls."""
     known = formats.last_known(voters)
     down = {voter for voter in voters if links.active_since(voter) is None}
-
-    async def ask(peer: NodeID) -> None:
-        with suppress(EtcdError, struct.error):  # it is down, too, or of an earlier release
-            response = await links.call(peer, VOTER_FORMATS, b"", links.timeouts.connect)
-            for voter, version in _ROW.iter_unpack(response):
-                if voter in down:
-                    known[voter] = min(version, known.get(voter, version))
-
-    async with trio.open_nursery() as nursery:
-        for voter in voters:
-            if down and voter not in down:
-                nursery.start_soon(ask, voter)
+    running = [voter for voter in voters if voter not in down] if down else []
+    recalled = await ask_all(running, partial(_recalled, links), ignoring=(EtcdError, struct.error))
+    for versions in recalled.values():
+        for voter in down & versions.keys():
+            known[voter] = min(versions[voter], known.get(voter, versions[voter]))
     return known
+
+
+async def _recalled(links: Links, peer: NodeID) -> dict[NodeID, int]:
+    """Raises EtcdError or struct.error if the member is down, or runs an earlier release."""
+    response = await links.call(peer, VOTER_FORMATS, b"", links.timeouts.connect)
+    return dict(_ROW.iter_unpack(response))

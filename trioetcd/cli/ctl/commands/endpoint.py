@@ -25,6 +25,7 @@ from trioetcd.cli.pflag import Flag
 from trioetcd.wire.errors import EtcdError, PermissionDenied
 from trioetcd.wire.go import show_duration, show_size
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.fan_out import ask_all
 
 _NO_ARGUMENTS = "endpoint {} command accepts no arguments; use --endpoints or --cluster"
 M = TypeVar("M", etcdserverpb.StatusResponse, etcdserverpb.HashKVResponse)
@@ -41,16 +42,13 @@ class Health:
 
 async def health(invocation: Invocation) -> None:
     invocation.no_arguments(_NO_ARGUMENTS.format("health"))
-    endpoints = await chosen_endpoints(invocation)
-    found: list[Health] = []
-
-    async def ask(endpoint: str) -> None:
-        found.append(await health_of(invocation.session, endpoint))
-
-    async with trio.open_nursery() as nursery:
-        for endpoint in endpoints:
-            nursery.start_soon(ask, endpoint)
-    _show_health(invocation.session, found)
+    session, endpoints = invocation.session, await chosen_endpoints(invocation)
+    # Like etcdctl, ask an endpoint as often as it is named, and list the fastest first.
+    answers = await ask_all(
+        range(len(endpoints)), lambda at: health_of(session, endpoints[at]), fastest_first=True
+    )
+    found = list(answers.values())
+    _show_health(session, found)
     if any(one.error for one in found):
         raise CommandFailed("unhealthy cluster")
 

@@ -7,8 +7,7 @@ and `member list` a remark on standard error, if that is a terminal.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-
-import trio
+from functools import partial
 
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.member_http import fetch_page
@@ -17,6 +16,7 @@ from trioetcd.cli.ctl.monitor.prometheus import Samples, parse
 from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.fan_out import ask_all
 
 PAGE_SECONDS = 2.0  # for the metrics of one member; a slower one is omitted
 
@@ -67,21 +67,9 @@ async def remark(session: Session, members: Iterable[etcdserverpb.Member]) -> No
     console = session.console
     if not console.stderr.isatty():
         return
-    pages: list[tuple[str, Samples]] = []
-
-    async def ask(member: etcdserverpb.Member) -> None:
-        try:
-            found = await fetch_page(
-                session, member.clientURLs[0], "/metrics", seconds=PAGE_SECONDS
-            )
-        except CommandFailed:
-            return
-        if found.status == 200:
-            pages.append((member.name, parse(found.text)))
-
-    async with trio.open_nursery() as nursery:
-        for member in members:
-            if member.clientURLs:
-                nursery.start_soon(ask, member)
-    if shown := programs(sorted(pages, key=lambda named: named[0])):
+    started = [(member.name, member.clientURLs[0]) for member in members if member.clientURLs]
+    fetch = partial(fetch_page, session, target="/metrics", seconds=PAGE_SECONDS)
+    pages = await ask_all(started, lambda member: fetch(member[1]), ignoring=(CommandFailed,))
+    found = [(name, parse(page.text)) for (name, _), page in pages.items() if page.status == 200]
+    if shown := programs(found):
         console.complain(f"the cluster is moving between etcd and trioetcd: {shown}")

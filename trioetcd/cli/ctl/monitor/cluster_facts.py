@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import product
 
 import trio
@@ -17,6 +18,7 @@ from trioetcd.cli.ctl.session import Session
 from trioetcd.cli.errors import CommandFailed
 from trioetcd.wire.errors import Compacted, EtcdError, LogIncomplete, MemberDamaged, OtherHistory
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.fan_out import ask_all
 
 PROBE_KEY = b"\0trioetcd ctl: nobody's key"
 GO = "etcd_server_go_version"  # a metric that only etcd has
@@ -25,7 +27,7 @@ ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 Statuses = dict[str, etcdserverpb.StatusResponse]  # by endpoint, the first to answer first
 
 
-@dataclass
+@dataclass(eq=False)
 class MemberFacts:
     """What is known about one member, or about an endpoint that does not respond."""
 
@@ -102,9 +104,8 @@ async def gather_facts(session: Session, *, hashes: bool = False) -> ClusterFact
     session.is_monitor = True
     facts = ClusterFacts()
     places = await _member_list(session, facts)
-    async with trio.open_nursery() as nursery:
-        for one in (*places, *(replica for replica in facts.replicas if replica.endpoint)):
-            nursery.start_soon(_ask, session, one, facts)
+    replicas = [replica for replica in facts.replicas if replica.endpoint]
+    await ask_all([*places, *replicas], lambda one: _ask(session, one, facts))
     facts.members = places
     _add_lags(facts)
     _add_silent_outsiders(session, facts)
@@ -180,22 +181,22 @@ async def _named(session: Session, facts: ClusterFacts) -> tuple[Statuses, list[
 
     Also returns the endpoints of another history, whose URLs the members may never have known.
     """
-    found: Statuses = {}
-    apart: list[str] = []
+    ask = partial(_status_or_reason, session, facts)
+    answers = await ask_all(session.endpoints, ask, fastest_first=True)
+    found = {endpoint: one for endpoint, one in answers.items() if not isinstance(one, str)}
+    return found, sorted(endpoint for endpoint, one in answers.items() if one == OtherHistory.text)
 
-    async def ask(endpoint: str) -> None:
-        if await _unreachable_reason(session, endpoint, facts):
-            return
-        try:
-            found[endpoint] = await status_of(session, endpoint)
-        except (EtcdError, CommandFailed) as error:
-            if reason_of(error) == OtherHistory.text:
-                apart.append(endpoint)
 
-    async with trio.open_nursery() as nursery:
-        for endpoint in session.endpoints:
-            nursery.start_soon(ask, endpoint)
-    return found, sorted(apart)
+async def _status_or_reason(
+    session: Session, facts: ClusterFacts, endpoint: str
+) -> etcdserverpb.StatusResponse | str:
+    """An endpoint's status, or the reason why it has given none."""
+    if reason := await _unreachable_reason(session, endpoint, facts):
+        return reason
+    try:
+        return await status_of(session, endpoint)
+    except (EtcdError, CommandFailed) as error:
+        return reason_of(error)
 
 
 async def _unreachable_reason(session: Session, endpoint: str, facts: ClusterFacts) -> str:
@@ -207,12 +208,14 @@ async def _unreachable_reason(session: Session, endpoint: str, facts: ClusterFac
 
 
 async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
-    one.error = await _unreachable_reason(session, one.endpoint, facts)
-    if one.error:
+    status = await _status_or_reason(session, facts, one.endpoint)
+    if isinstance(status, str):
+        one.error = status
+        if one.error in (OtherHistory.text, MemberDamaged.text, LogIncomplete.text):
+            await _ask_metrics(session, one)  # they have its origin and its disks
         return
-    try:
-        one.status = await status_of(session, one.endpoint)
-        one.member_id = one.member_id or one.status.header.member_id
+    one.status, one.member_id = status, one.member_id or status.header.member_id
+    with suppress(EtcdError, CommandFailed):
         began = trio.current_time()
         await session.call_at(
             one.endpoint,
@@ -221,12 +224,6 @@ async def _ask(session: Session, one: MemberFacts, facts: ClusterFacts) -> None:
             etcdserverpb.RangeResponse,
         )
         one.probe_seconds = trio.current_time() - began
-    except (EtcdError, CommandFailed) as error:
-        if one.status is None:
-            one.error = reason_of(error)
-            if one.error in (OtherHistory.text, MemberDamaged.text, LogIncomplete.text):
-                await _ask_metrics(session, one)  # they have its origin and its disks
-            return
     if one.status.leader:  # without a leader reads are not answered
         await _ask_alarms(session, one, facts)
     await _ask_metrics(session, one)
@@ -278,27 +275,25 @@ async def add_hashes(session: Session, facts: ClusterFacts) -> None:
     asked = [*facts.members, *(one for one in facts.replicas if one.status is not None)]
     revisions = [one.status.header.revision for one in facts.members if one.status is not None]
     is_needed = len(asked) > 1 or any(kind == "CORRUPT" for _, kind in facts.alarms)
-
-    async def ask(one: MemberFacts, revision: int) -> None:
-        try:
-            try:
-                one.hash = await _hash_at(session, one.endpoint, revision)
-            # etcd up to 3.5 also fails for the latest revision, if that is the compacted one.
-            except Compacted:
-                one.hash = await _hash_at(session, one.endpoint, 0)
-        except (EtcdError, CommandFailed) as error:
-            one.hash_error = reason_of(error)
-
-    async with trio.open_nursery() as nursery:
-        for one in asked if revisions else ():
-            if one.status is not None and (is_needed or one.metrics is None):
-                nursery.start_soon(ask, one, min(revisions))
+    if revisions:
+        needed = [one for one in asked if one.status and (is_needed or one.metrics is None)]
+        await ask_all(needed, partial(_ask_hash, session, min(revisions)))
     # For its compact revision, a member that hashes compactions gives the hash from before.
-    compacted = {one.hash[2] for one in asked if one.hash}
-    async with trio.open_nursery() as nursery:
-        for one in asked:
-            if one.hash and one.hash[2] < one.hash[1] and one.hash[1] in compacted:
-                nursery.start_soon(ask, one, 0)
+    hashes = {one: one.hash for one in asked if one.hash}
+    compacted = {compact for _, _, compact in hashes.values()}
+    again = [one for one, (_, at, compact) in hashes.items() if compact < at and at in compacted]
+    await ask_all(again, partial(_ask_hash, session, 0))
+
+
+async def _ask_hash(session: Session, revision: int, one: MemberFacts) -> None:
+    try:
+        try:
+            one.hash = await _hash_at(session, one.endpoint, revision)
+        # etcd up to 3.5 also fails for the latest revision, if that is the compacted one.
+        except Compacted:
+            one.hash = await _hash_at(session, one.endpoint, 0)
+    except (EtcdError, CommandFailed) as error:
+        one.hash_error = reason_of(error)
 
 
 async def _hash_at(session: Session, endpoint: str, revision: int) -> tuple[int, int, int]:

@@ -26,6 +26,7 @@ from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import VERSION
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import membershippb
+from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import Log
 
 CHECK_SECONDS = 5.0  # between checks of the members' versions; etcd's value
@@ -49,7 +50,8 @@ class VersionDuty:
         checks = 0
         while True:
             checks += 1
-            versions = list((await self._versions()).values())
+            members = self._membership.without_replicas
+            versions = list((await ask_all(members, self._version_of)).values())
             undecided = not self._membership.version
             if undecided and None in versions and checks < QUICK_CHECKS:
                 await trio.sleep(QUICK_SECONDS)
@@ -60,31 +62,13 @@ class VersionDuty:
                 await self._propose(decided)
             await trio.sleep(CHECK_SECONDS)
 
-    async def _versions(self) -> dict[int, str | None]:
-        """The versions of all members but replicas; None for those that do not respond."""
-        versions: dict[int, str | None] = {}
-
-        async def ask(member: int) -> None:
-            versions[member] = await self._version_of(member)
-
-        async with trio.open_nursery() as nursery:
-            for member in self._membership.without_replicas:
-                nursery.start_soon(ask, member)
-        return versions
-
     async def _version_of(self, member: int) -> str | None:
+        """A member's version; None if it does not respond."""
         if member == self._own:
             return self._membership.own_release
-        channel = self._links.channel(member)
-        if channel is None:
-            return None
+        links = self._links
         try:
-            response = await channel.unary(
-                VERSION,
-                b"",
-                metadata=self._links.introduction(member),
-                timeout=self._links.timeouts.request,
-            )
+            response = await links.call_connected(member, VERSION, b"", links.timeouts.request)
         except EtcdError:
             return None
         return response.decode("ascii", "replace")

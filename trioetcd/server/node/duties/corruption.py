@@ -15,8 +15,7 @@ Source: etcd server/etcdserver/corrupt.go.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable, Collection, Hashable, Iterable, Mapping
 from functools import partial
 
 import trio
@@ -30,9 +29,10 @@ from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import HASH_KV, VERIFIED_HASH_KV
-from trioetcd.wire.errors import Compacted, EtcdError, MemberDamaged, Refused, Status
+from trioetcd.wire.errors import Compacted, EtcdError, MemberDamaged, Status
 from trioetcd.wire.go import show_duration
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import Log
 
 HASH_SECONDS = 30.0  # for a member to compute its hash; the request timeout is added for the link
@@ -365,16 +365,8 @@ class CorruptionChecks:
 
     async def _request_hashes(self, revision: int, members: Iterable[int]) -> Mapping[int, Hash]:
         """The hashes of all members that respond."""
-        answers: dict[int, Hash] = {}
-
-        async def ask(other: int) -> None:
-            with self._ignoring_refusal(other):
-                answers[other] = await self._ask(other, HASH_KV, revision, self._timeout)
-
-        async with trio.open_nursery() as nursery:
-            for other in members:
-                nursery.start_soon(ask, other)
-        return answers
+        ask = partial(self._hash_of, HASH_KV, revision, self._timeout)
+        return await ask_all(members, ask, ignoring=(EtcdError,))
 
     async def _request_verified(
         self, revision: int, others: Iterable[int]
@@ -383,45 +375,34 @@ class CorruptionChecks:
 
         This member comes last: if it is damaged it stops leading, which cancels the check.
         """
-        answers: dict[int, Hash] = {}
-        unable: set[int] = set()
-
-        async def ask(other: int) -> None:
-            with self._ignoring_refusal(other):
-                try:
-                    timeout = VERIFY_SECONDS + self._timeout
-                    answers[other] = await self._ask(other, VERIFIED_HASH_KV, revision, timeout)
-                except EtcdError as error:
-                    if error.status is not Status.UNIMPLEMENTED:
-                        raise
-                    unable.add(other)
-
-        async with trio.open_nursery() as nursery:
-            for other in others:
-                if other in self._links.etcd_members:
-                    unable.add(other)
-                else:
-                    nursery.start_soon(ask, other)
+        ask = partial(self._verified_hash_of, revision)
+        responses = await ask_all(others, ask, ignoring=(EtcdError,))
+        answers = {other: one for other, one in responses.items() if one is not None}
+        unable = [other for other, one in responses.items() if one is None]
         request = etcdserverpb.HashKVRequest(revision=revision).SerializeToString()
         answers[self._own] = Hash.FromString(await self.verified_hash(request))
-        return {**answers, **await self._request_hashes(revision, sorted(unable))}, set(answers)
+        return {**answers, **await self._request_hashes(revision, unable)}, set(answers)
 
-    async def _ask(self, other: int, path: str, revision: int, seconds: float) -> Hash:
-        channel = self._links.channel(other)
-        if channel is None:
-            raise Refused(Status.UNAVAILABLE, "it is not connected")
-        request = etcdserverpb.HashKVRequest(revision=revision).SerializeToString()
-        metadata = self._links.introduction(other)
-        return Hash.FromString(
-            await channel.unary(path, request, metadata=metadata, timeout=seconds)
-        )
-
-    @contextmanager
-    def _ignoring_refusal(self, other: int) -> Iterator[None]:
+    async def _verified_hash_of(self, revision: int, other: int) -> Hash | None:
+        """None if the member cannot verify its database.  Raises EtcdError."""
+        if other in self._links.etcd_members:
+            return None
+        seconds = VERIFY_SECONDS + self._timeout
         try:
-            yield
-        except EtcdError as error:  # it is damaged, has not reached the revision, or compacted it
+            return await self._hash_of(VERIFIED_HASH_KV, revision, seconds, other)
+        except EtcdError as error:
+            if error.status is not Status.UNIMPLEMENTED:
+                raise
+            return None
+
+    async def _hash_of(self, path: str, revision: int, seconds: float, other: int) -> Hash:
+        """Raises EtcdError: the member is down or damaged, or does not have the revision."""
+        request = etcdserverpb.HashKVRequest(revision=revision).SerializeToString()
+        try:
+            return Hash.FromString(await self._links.call_connected(other, path, request, seconds))
+        except EtcdError as error:
             self._log.debug("no hash of a member", peer_id=f"{other:x}", error=str(error))
+            raise
 
     async def _alarm(self, member: int) -> None:
         if self._alarms.is_raised(member, CORRUPT):

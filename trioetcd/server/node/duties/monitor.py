@@ -42,6 +42,7 @@ from trioetcd.server.storage.disk_policy import UNLIMITED, Decision, Report, Spa
 from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.wire.errors import EtcdError, Refused, Status
 from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import Log
 
 INBOX_CALLS = 65_536  # refused requests whose clients wait for the alarm
@@ -239,19 +240,16 @@ class _Monitor:
             self._told = policy.report.level
             request = _encode(self._parts.member_id, policy.report)
             with trio.move_on_after(CHECK_SECONDS):
-                async with trio.open_nursery() as asking:
-                    for peer in links.peers_without_replicas:
-                        asking.start_soon(self._ask, peer, request)
+                await ask_all(links.peers_without_replicas, partial(self._exchange_with, request))
             policy.asked(self._told)
             self._space.check()
 
-    async def _ask(self, peer: NodeID, request: bytes) -> None:
+    async def _exchange_with(self, request: bytes, peer: NodeID) -> None:
         links = self._parts.links
-        channel = links.channel(peer)
-        if channel is None or peer in links.etcd_members:
+        if peer in links.etcd_members:
             return
         try:
-            response = await channel.unary(DISK_SPACE, request, metadata=links.introduction(peer))
+            response = await links.call_connected(peer, DISK_SPACE, request)
             self._space.heard(peer, _decode(response)[1])
         except EtcdError as error:  # its last report counts for as long as it is connected
             if error.status is Status.UNIMPLEMENTED:

@@ -41,11 +41,10 @@ async def promote_learners(
         commit = raft_status().commit
         await trio.sleep(CHECK_SECONDS if learners() else IDLE_SECONDS)
         for member in learners():
-            progress, channel = raft_status().peers.get(member.id), links.channel(member.id)
-            if not (member.is_started and progress and progress.match >= commit and channel):
+            progress = raft_status().peers.get(member.id)
+            if not (member.is_started and progress and progress.match >= commit):
                 continue
             with suppress(EtcdError):  # `promote` counts and logs refusals
                 # A connection outlasts its machine by seconds; a dead voter may cost the quorum.
-                metadata = links.introduction(member.id)
-                await channel.unary(VERSION, b"", metadata=metadata, timeout=links.timeouts.ping)
+                await links.call_connected(member.id, VERSION, b"", links.timeouts.ping)
                 await cluster.promote(member.id)

@@ -11,7 +11,6 @@ import math
 import struct
 from collections import Counter
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import NamedTuple, Protocol
 
 import trio
@@ -35,7 +34,8 @@ from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import DATABASE_SIZE, DEFRAGMENT
 from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.server.storage.old_revisions import OldRevisionMeter, OldRevisions
-from trioetcd.wire.errors import EtcdError, Refused, Status
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import Log
 
 KEPT_SECONDS = 300.0  # the revisions of this time are never compacted
@@ -247,7 +247,7 @@ class Reclaimer:
             if member == self._parts.member_id:
                 await self.defragment(b"")
             else:
-                await self._call(member, DEFRAGMENT, DEFRAGMENT_SECONDS)
+                await self._parts.links.call_connected(member, DEFRAGMENT, b"", DEFRAGMENT_SECONDS)
         except EtcdError as error:
             self._failed_at[member] = trio.current_time()
             log.warning("failed auto reclaim defragmentation", error=str(error))
@@ -270,25 +270,16 @@ class Reclaimer:
 
     async def _ask_members(self) -> dict[NodeID, MemberState]:
         """The states of this member and of those that respond."""
-        parts, states = self._parts, {}
-
-        async def ask(member: NodeID) -> None:
-            with suppress(EtcdError, struct.error):  # it is down, or runs an earlier release
-                response = await self._call(member, DATABASE_SIZE, parts.links.timeouts.request)
-                states[member] = MemberState(*_STATE.unpack_from(response))
-
-        async with trio.open_nursery() as nursery:
-            for member in parts.membership.without_replicas.keys() - {parts.member_id}:
-                nursery.start_soon(ask, member)
+        parts = self._parts
+        others = parts.membership.without_replicas.keys() - {parts.member_id}
+        states = await ask_all(others, self._state_of, ignoring=(EtcdError, struct.error))
         return {**states, parts.member_id: await self._own_state()}
 
-    async def _call(self, member: NodeID, path: str, seconds: float) -> bytes:
-        """Raises EtcdError."""
+    async def _state_of(self, member: NodeID) -> MemberState:
+        """Raises EtcdError or struct.error if the member is down, or runs an earlier release."""
         links = self._parts.links
-        channel = links.channel(member)
-        if channel is None:
-            raise Refused(Status.UNAVAILABLE, "it is not connected")
-        return await channel.unary(path, b"", metadata=links.introduction(member), timeout=seconds)
+        response = await links.call_connected(member, DATABASE_SIZE, b"", links.timeouts.request)
+        return MemberState(*_STATE.unpack_from(response))
 
     async def report(self, request: bytes) -> bytes:
         """The RPC DATABASE_SIZE."""
