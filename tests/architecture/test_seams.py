@@ -49,6 +49,7 @@ ALLOWED: dict[str, dict[str, str]] = {
     },
     "threads": {
         "actors/kernel/worker.py": "the one door to threads",
+        "wire/net/network.py": "a reverse lookup, which Trio runs on a thread too",
         "wire/tls/pyopenssl_adapter.py": "a buffer for each thread, and none made",
         "trioetcd/server/api/pages/startup_probe.py": "responds while the event loop is blocked",
         "trioetcd/embedding/threaded_node.py": "waits for the end of the member's thread",

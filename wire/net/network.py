@@ -374,7 +374,10 @@ async def _addresses_of(name: str) -> Sequence[str]:
 async def reverse_lookup(address: str) -> str:
     """Return the name of an IP address; empty if DNS has none."""
     with suppress(OSError):
-        name, _ = await trio.socket.getnameinfo((address, 0), socket.NI_NAMEREQD)
+        # Not `getnameinfo`: CPython 3.11 holds the GIL in it, so slow DNS would stop all threads.
+        name, _, _ = await trio.to_thread.run_sync(
+            socket.gethostbyaddr, address, abandon_on_cancel=True
+        )
         return name.removesuffix(".")
     return ""
 

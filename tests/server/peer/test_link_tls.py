@@ -127,9 +127,10 @@ async def test_a_member_applies_its_restrictions_when_it_dials(tmp_path: Path, r
     ],
 )
 async def test_a_members_certificate_must_match_its_source_address(
-    tmp_path: Path, hosts: tuple[str, ...], why: str
+    tmp_path: Path, monkeypatch, hosts: tuple[str, ...], why: str
 ):
     """127.0.0.1 is called host.rack.test, and m1.test is there."""
+    monkeypatch.setattr(socket, "gethostbyaddr", lambda address: ("host.rack.test", [], [address]))
     trio.socket.set_custom_hostname_resolver(Names({"m1.test": "127.0.0.1", "m9.test": "10.9.9.9"}))
     authority = Authority(tmp_path)
     pair = authority.issue("m1", hosts=hosts)
@@ -163,7 +164,7 @@ class Names(trio.abc.HostnameResolver):
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (address, 0))]
 
     async def getnameinfo(self, sockaddr: Any, flags: int) -> tuple[str, str]:
-        return "host.rack.test", "0"
+        raise NotImplementedError
 
 
 async def refused(one: Member, two: Member) -> None:

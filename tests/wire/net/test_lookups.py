@@ -30,7 +30,7 @@ class Resolver(trio.abc.HostnameResolver):
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (one, 0)) for one in found]
 
     async def getnameinfo(self, sockaddr, flags):
-        await self.resolve(sockaddr[0])
+        raise NotImplementedError
 
 
 async def test_a_lookup_continues_for_the_next_attempt(autojump_clock):
@@ -69,7 +69,10 @@ async def test_a_recent_result_stands_in_for_a_slow_lookup(autojump_clock):
     assert await lookups.get("host.test") == ("newest",)
 
 
-async def test_a_certificates_names_are_looked_up_together_and_across_attempts(autojump_clock):
+async def test_a_certificates_names_are_looked_up_together_and_across_attempts(
+    autojump_clock, monkeypatch
+):
+    monkeypatch.setattr(socket, "gethostbyaddr", lambda address: ("other.test", [], [address]))
     trio.socket.set_custom_hostname_resolver(Resolver(5, "127.0.0.1"))
     names = ["a.test", "b.test", "host.test"]
     with trio.move_on_after(3):
