@@ -3,6 +3,8 @@
 Inbox     256 calls (waits for an index or a compaction); two notices (committed entries, which
           merge into one longer list; a leader's snapshot).
 Waits on  backend, to flush when more than BACKLOG_BYTES are not on disk, and to install a snapshot.
+          On a full disk it does not wait for a flush, so that deletions and reads continue; the
+          disk policy then limits the changes in memory.
 Restarts  no: half an entry may have been applied; the next startup replays the log.
 
 A step applies one slice of entries and changes everything that they change: keys, leases, alarms,
@@ -302,8 +304,9 @@ class _Apply:
 
     def _advance(self) -> Continuation | None:
         if self._entries:
-            if (pending_bytes := self._rows.pending_bytes) > BACKLOG_BYTES:
-                return self._backend.flush
+            pending_bytes = self._rows.pending_bytes
+            if pending_bytes > BACKLOG_BYTES and not self._backend.is_stalled:
+                return self._backend.flush_unless_stalled
             if not self._apply_slice(pending_bytes + SLICE_BYTES):
                 return partial(self._apply_incrementally, self._entries.pop(0))
         elif self._snapshot is not None:
@@ -364,7 +367,7 @@ class _Apply:
         The backend cannot commit meanwhile. So what was applied before is committed first, and
         callers that wait for its durability need not wait for this entry.
         """
-        await self._backend.flush()
+        await self._backend.flush_unless_stalled()
         if self._backend.damage:
             return
         self._rows.is_whole = False

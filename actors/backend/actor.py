@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -227,6 +227,13 @@ class BackendActor:
     async def flush(self) -> int:
         """Make everything that has been applied durable, and return its log index."""
         return await self.inbox.call(Flush())
+
+    async def flush_unless_stalled(self) -> None:
+        """Like `flush`, but return if a commit waits for disk space."""
+        while not self.is_stalled:
+            with suppress(Refused), self.unless_stalled():
+                await self.flush()
+                return
 
     async def open_snapshot(self, *, read_ahead: bool = True) -> Snapshot:
         """Open a snapshot of everything that has been applied.
@@ -516,6 +523,9 @@ class _Committer:
         """Begin the transaction again when the disk has space.  The wait can be cancelled.
 
         Every page of the transaction is written anew, so nothing relies on the failed writes.
+
+        A long entry may have begun meanwhile, without the usual commit before it.  The wait lasts
+        until that entry is applied, or a `Flush` would return without the changes before the entry.
         """
         self._log.warning(
             "the disk is full; the database's changes wait in memory", error=str(error)
@@ -524,10 +534,14 @@ class _Committer:
         self._handle.stall()
         shield.shield = False
         await trio.sleep(FULL_DISK_PAUSE)
-        while self._room.is_full(size):  # noqa: ASYNC110 - there is no event for it
+        while self._room.is_full(size) or self._is_applying():  # noqa: ASYNC110 - there is no event
             await trio.sleep(FULL_DISK_PAUSE)
         self._handle.is_stalled, shield.shield = False, True
         await self._worker.run(self._engine.begin)
+
+    def _is_applying(self) -> bool:
+        """Whether an entry is half applied.  One that has failed makes the database suspect."""
+        return not (self._backend.is_whole or self._handle.is_suspect)
 
     async def _grow(self) -> None:
         """Enlarge the map and begin the transaction again; open snapshots are copied first."""

@@ -118,3 +118,25 @@ async def test_pages_that_cannot_be_counted_make_the_database_suspect(engine):
         await handle.flush()
         assert handle.damage
         nursery.cancel_scope.cancel()
+
+
+async def test_a_flush_after_a_stall_waits_for_an_entry_that_is_half_applied(
+    engine, autojump_clock
+):
+    """Nothing can be committed during that entry, so the flush would return too early."""
+    async with trio.open_nursery() as nursery:
+        handle = await start(nursery, engine)
+        rows = handle.backend
+        for index in (1, 2):
+            rows.put_row(b"r%d" % index, b"v")
+            rows.applied_index = index
+            await handle.flush_unless_stalled()
+        rows.is_whole, engine.is_filled = False, False
+
+        async def finish_entry() -> None:
+            await trio.sleep(5)
+            rows.is_whole = True
+
+        nursery.start_soon(finish_entry)
+        assert await handle.flush() == 2
+        nursery.cancel_scope.cancel()

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import errno
+from collections.abc import Callable
+from functools import partial
+
 import pytest
 import trio
 
@@ -209,3 +213,35 @@ async def test_a_member_that_does_not_append_is_down_for_membership_changes(plac
             await client.cluster.remove(node_of(short).member_id)
             await client.cluster.add("http://d:2380")
             await client.put("a", "1")
+
+
+def commit_unless_full(member: Member, commit: Callable[[], None]) -> None:
+    if member.disk.room_bytes == 0:
+        raise OSError(errno.ENOSPC, "no space left on device")
+    commit()
+
+
+@pytest.mark.parametrize("limit", ["long entry", "backlog"])
+async def test_deletions_of_any_size_are_applied_while_commits_wait_for_space(
+    limit, monkeypatch, autojump_clock
+):
+    """Normally a long entry, or a large backlog, waits for a commit.  All reads would wait too."""
+    async with three_members() as cluster:
+        members = await with_limits(cluster)
+        for at in range(20):
+            await put(members[0], key=b"k%d" % at)
+        await set_free(members, 0)
+        if limit == "backlog":
+            monkeypatch.setattr("trioetcd.actors.apply.actor.BACKLOG_BYTES", 0)
+        for one in members:
+            one.engine.commit = partial(commit_unless_full, one, one.engine.commit)
+            if limit == "long entry":
+                node_of(one).parts.store.step_keys = 5
+        async with node_of(members[0]).client() as client:
+            await client.delete("k0")
+            await trio.sleep(SECONDS)
+            assert all(node_of(one).parts.backend.is_stalled for one in members)
+            await client.delete_prefix("k")
+            assert await client.count("k") == 0
+        await set_free(members, PLENTY)
+        await assert_whole(cluster)
