@@ -11,8 +11,10 @@ import trio
 from tests.server.peer.members import Member, Scene, append, indexes, scene, snapshot, url_of
 from tests.wire.ca_files import Authority
 from trioetcd.actors.raft.types import HEALING
+from trioetcd.server.peer.dialing.connector import failure_of_call
 from trioetcd.server.peer.protocol import PROBE
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, Status, from_status
+from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, UnansweredNotGRPC, Unavailable
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import Address, DialStep, LookupFailed
 from trioetcd.wire.support.log import NullLog
@@ -142,3 +144,18 @@ async def test_a_tunnel_has_the_tls_checks_of_a_dialed_connection(
         assert one.is_connected(2) == (not flaw)
         if "name" in flaw and not fault:
             assert one.links.link(2).reachability.failing_step is DialStep.TLS
+
+
+@pytest.mark.parametrize(
+    ("error", "step"),
+    [
+        (from_status(Status.UNAVAILABLE, "this member abstains"), DialStep.ADMISSION),
+        (from_status(Status.FAILED_PRECONDITION, "another history"), DialStep.ADMISSION),
+        (Unavailable("connection reset by peer", maybe_sent=True), DialStep.RESPONSE),
+        (TimedOut(maybe_sent=True), DialStep.RESPONSE),
+        (NotGRPC(Status.UNIMPLEMENTED, "HTTP status 404"), DialStep.RESPONSE),
+        (UnansweredNotGRPC(Status.UNAVAILABLE, "HTTP status 502"), DialStep.RESPONSE),
+    ],
+)
+def test_a_call_counts_as_rejected_only_if_a_member_has_sent_the_error(error, step):
+    assert failure_of_call(error).step is step

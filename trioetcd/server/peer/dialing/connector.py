@@ -17,8 +17,8 @@ from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.reachability import DialFailure
 from trioetcd.server.peer.dialing.tunnels import TunnelNetwork
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES, PROBE, TUNNEL
-from trioetcd.wire.errors import EtcdError, NoAnswer, Status
-from trioetcd.wire.grpc.client.errors import TimedOut, Unreachable
+from trioetcd.wire.errors import EtcdError, NoAnswer, Status, Unanswered
+from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, Unreachable
 from trioetcd.wire.net.network import (
     Address,
     BadURL,
@@ -183,5 +183,7 @@ class PeerConnector:
 
 def failure_of_call(error: EtcdError) -> DialFailure:
     """Classify the error of a call on an established connection."""
-    is_silent = isinstance(error, NoAnswer | TimedOut)
-    return DialFailure(DialStep.RESPONSE if is_silent else DialStep.ADMISSION, str(error))
+    # A status such as UNAVAILABLE is `Unanswered`, although the server has sent it.
+    is_sent = isinstance(error, Unanswered) or not isinstance(error, NoAnswer | TimedOut)
+    is_rejected = is_sent and not isinstance(error, NotGRPC)
+    return DialFailure(DialStep.ADMISSION if is_rejected else DialStep.RESPONSE, str(error))
