@@ -202,6 +202,7 @@ class RealDisk:
 
     def space(self, path: str) -> Space | None:
         free, size = portability.disk_usage(path)
+        free += portability.speculative_bytes(path)
         return Space(free, size, os.stat(path).st_dev) if size else None
 
     def lock(self, path: str) -> RealLock:
@@ -300,8 +301,8 @@ class RealFile:
 
     def truncate(self, size: int) -> None:
         with self._disk_full_errors:
-            if size > os.fstat(self._descriptor).st_size:
-                durable_files.allocate(self._descriptor, size)
+            if size > (present := os.fstat(self._descriptor).st_size):
+                durable_files.allocate(self._descriptor, size, present)
             else:
                 durable_files.truncate(self._descriptor, size)
         if self._fsync:  # never `DiskFull`, after which the caller may continue

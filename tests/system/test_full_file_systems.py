@@ -7,13 +7,14 @@ import signal
 import subprocess
 import sys
 import time
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 
 from tests.prerequisites import missing, require_program
 from trioetcd import blocking
+from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.errors import EtcdError, NoSpace
 from trioetcd.wire.support.portability import free_bytes
 
@@ -113,3 +114,27 @@ def test_the_reserved_blocks_of_ext4_are_free_only_for_their_owner(owner, tmp_pa
         assert (free > status.f_bavail * status.f_frsize) == (owner == os.geteuid())
         fill(volume)
         assert abs((volume / "filler").stat().st_size - free) < MIB or owner != os.geteuid()
+
+
+@pytest.mark.parametrize("kind", ["ext4", "xfs"])
+def test_a_segment_gets_back_the_space_that_a_restart_has_released(kind, tmp_path):
+    """The disk has space for the rest of the segment, but not for the whole segment."""
+    with (
+        mounted(tmp_path, kind) as volume,
+        closing(RealDisk().create(f"{volume}/segment", 64 * MIB)) as segment,
+    ):
+        with (volume / "filler").open("wb") as filler:
+            os.posix_fallocate(filler.fileno(), 0, free_bytes(volume) - 4 * MIB)
+        segment.truncate(32 * MIB)
+        segment.truncate(64 * MIB)
+        assert (volume / "segment").stat().st_blocks * 512 >= 64 * MIB
+
+
+def test_space_that_xfs_sets_aside_for_a_growing_file_counts_as_free(tmp_path):
+    with mounted(tmp_path, "xfs") as volume, (volume / "db").open("wb", buffering=0) as database:
+        before = RealDisk().space(str(volume)).free
+        for _ in range(40):
+            database.write(bytes(MIB))
+            os.fsync(database.fileno())
+        assert before - free_bytes(volume) > 50 * MIB
+        assert abs(before - RealDisk().space(str(volume)).free - 40 * MIB) < MIB

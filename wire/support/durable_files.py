@@ -44,10 +44,14 @@ def truncate(descriptor: int, size: int) -> None:
     os.ftruncate(descriptor, size)
 
 
-def allocate(descriptor: int, size: int) -> None:
-    """Reserve disk space for the first `size` bytes of a file, and keep its contents."""
+def allocate(descriptor: int, size: int, start: int = 0) -> None:
+    """Reserve disk space for the first `size` bytes of a file, and keep its contents.
+
+    The bytes before `start` have their space already.  They are left out, because XFS and btrfs
+    demand free space for the whole range.
+    """
     try:
-        portability.allocate(descriptor, size)
+        portability.allocate(descriptor, size, start)
     except OSError as error:
         if error.errno not in portability.UNSUPPORTED:
             raise

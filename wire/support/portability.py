@@ -135,10 +135,10 @@ def copy_range(source: int, target: int, size: int, offset: int) -> int:
     raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
 
-def allocate(descriptor: int, size: int) -> None:
-    """Reserve disk space for the first `size` bytes of a file; only Linux can."""
+def allocate(descriptor: int, size: int, start: int) -> None:
+    """Reserve disk space for the bytes of a file from `start` up to `size`; only Linux can."""
     if sys.platform == "linux":
-        os.posix_fallocate(descriptor, 0, size)
+        os.posix_fallocate(descriptor, start, size - start)
     else:
         raise OSError(errno.ENOSYS, os.strerror(errno.ENOSYS))
 
@@ -238,6 +238,27 @@ def _owns_reserve(path: str, file_system_id: int, user: int) -> bool:
             return ranges.read().split()[:2] == [b"0", b"0"]
     except FileNotFoundError:  # a kernel without user namespaces
         return True
+
+
+def speculative_bytes(directory: str) -> int:
+    """The space that XFS has set aside behind the ends of the growing files in a directory.
+
+    It may be as large as the files, and counts as used.  But the files grow into it, and XFS takes
+    it back when the disk is full.
+    """
+    total = 0
+    if sys.platform == "linux" and _is_xfs(directory, os.statvfs(directory).f_fsid):
+        for name in os.listdir(directory):
+            with suppress(FileNotFoundError):  # it was deleted meanwhile
+                status = os.lstat(f"{directory}/{name}")
+                total += max(status.st_blocks * 512 - status.st_size - status.st_blksize, 0)
+    return total
+
+
+@lru_cache(64)
+def _is_xfs(path: str, file_system_id: int) -> bool:
+    """The id is part of the cache's key."""
+    return _mount_of(path)[0] == "xfs"
 
 
 def is_copy_on_write(path: StrPath) -> bool:
