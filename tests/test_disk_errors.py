@@ -541,5 +541,5 @@ def test_only_durable_files_makes_the_raw_calls():
 
 
 def test_storage_code_has_no_ctypes():
-    folders = "actors", "wire/support", "trioetcd/server/node", "trioetcd/cli/util"
+    folders = "actors", "wire/support", "trioetcd/server", "trioetcd/cli/util"
     assert files_that_match("ctypes", *folders) == ["trioetcd/server/memory.py"]  # no files
