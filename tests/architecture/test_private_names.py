@@ -33,7 +33,7 @@ ADAPTERS = {
 INTERNAL_MODULES = ("google.protobuf.internal", "hpack.huffman_table", "hpack.table")
 # Python and py-lmdb document these in spite of the underscore.
 DOCUMENTED = {"_asdict", "_current_frames", "_exit", "_fields", "_getframe", "_make", "_replace"}
-DOCUMENTED |= {"_thread", "_Database"}
+DOCUMENTED |= {"_field_defaults", "_thread", "_Database"}
 # The built-in half of `signal`, which loads and runs faster.
 BUILT_IN = {"_signal"}
 

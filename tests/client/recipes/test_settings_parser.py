@@ -3,16 +3,17 @@
 import dataclasses
 import enum
 import json
+import re
 import subprocess
 import sys
 import traceback
-from collections import deque
+from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Mapping, Sequence
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import Annotated, Any, Literal, NamedTuple, NewType, NotRequired
+from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, NotRequired, TypeVar
 from uuid import UUID
 
 import pydantic
@@ -57,6 +58,7 @@ def error_of(kind, values, prefix="app/"):
 
 
 SECRET = "hunter2"
+T = TypeVar("T")
 Level = enum.Enum("Level", {"LOW": 1, "HIGH": 2})
 Codec = enum.Enum("Codec", {"PLAIN": "none", "ZIP": "gzip"})
 Rights = enum.IntFlag("Rights", {"READ": 1, "WRITE": 2})
@@ -70,6 +72,17 @@ class Point(NamedTuple):
 class Pool(TypedDict):
     size: int
     wait: "NotRequired[timedelta]"
+
+
+@dataclasses.dataclass(frozen=True)
+class Bounds(Generic[T]):
+    low: T
+    steps: tuple[T, ...] = ()
+
+
+@dataclasses.dataclass(frozen=True)
+class PortBounds(Bounds[int]):
+    pass
 
 
 VALID = [  # a type, a value, and the texts that mean it
@@ -92,7 +105,9 @@ VALID = [  # a type, a value, and the texts that mean it
     (timedelta, timedelta(1, 0.5), ["1d500ms", "P1DT0.5S", "1 day, 0:00:00.500000"]),
     (date, date(2030, 1, 2), ["2030-01-02", "20300102"]),
     (datetime, datetime(2023, 11, 26, 15, 6, 40, 0, UTC), ["2023-11-26t15:06:40z", "1701011200"]),
+    (datetime, datetime(1970, 1, 1, tzinfo=UTC), ["0"]),
     (time, time(3, 4), ["03:04"]),
+    (Literal["a", None], None, ["null", "None", ""]),
     (Path, Path("/srv/é x"), ["/srv/é x"]),
     (UUID, UUID(int=1), [str(UUID(int=1))]),
     (IPv4Address, IPv4Address("127.0.0.1"), ["127.0.0.1"]),
@@ -103,7 +118,14 @@ VALID = [  # a type, a value, and the texts that mean it
     (tuple[str, bool], ("1", True), ['[1, "on"]']),
     (frozenset[int], frozenset({1}), ["[1, 1]"]),
     (deque[int], deque([1]), ["[1]"]),
-    (Point, Point(1), ['["1"]', "[1, 0]"]),
+    (Point, Point(1), ['["1"]', "[1, 0]", '{"x": "1"}']),
+    (Bounds[Level], Bounds(Level.LOW, (Level.HIGH,)), ['{"low": "low", "steps": ["2"]}']),
+    (PortBounds, PortBounds(1), ['{"low": "1"}']),
+    (list[Decimal], [Decimal("0.12345678901234567891")], ["[0.12345678901234567891]"]),
+    (dict[str, str], {"version": "3.10"}, ['{"version": 3.10}']),
+    (list[int], [1000, 1], ["[1e3, 1.0]"]),
+    (Counter[str], Counter(a=1), ['{"a": "1"}']),
+    (OrderedDict[str, int], OrderedDict(a=1), ['{"a": "1"}']),
     (Mapping[int, Level], {1: Level.LOW}, ['{"1": "LOW"}']),
     (Pool, {"size": 1}, ['{"size": "1"}']),
 ]
@@ -161,6 +183,21 @@ def test_text_loses_only_what_an_editor_adds(make, hint):
 
 
 @each_kind
+@pytest.mark.parametrize(
+    ("hint", "wrap"), [(pydantic.SecretStr, pydantic.SecretStr), (re.Pattern[str], re.compile)]
+)
+def test_secrets_and_patterns_keep_their_quotes(make, hint, wrap):
+    assert_read_everywhere(config_with(make, hint), ' "a b" \n', wrap('"a b"'))
+
+
+@each_kind
+def test_numbers_in_json_are_plain_floats(make):
+    kind = make("Config", a=(list[float], ...), b=(dict[str, Any], ...))
+    found = parse(kind, {"a": "[1.50]", "b": '{"x": [{"y": 1.50}]}'})
+    assert [(type(one), one) for one in (found.a[0], found.b["x"][0]["y"])] == [(float, 1.5)] * 2
+
+
+@each_kind
 def test_bytes_stay_as_they_are(make):
     assert_read_everywhere(config_with(make, bytes), b"\xff\n", b"\xff\n")
 
@@ -179,6 +216,7 @@ def test_bytes_stay_as_they_are(make):
         (Level, SECRET, "one of LOW, HIGH"),
         (Literal["ab", "AB"], "Ab", "one of ab, AB"),
         (timedelta, "P", "1h30m"),
+        (timedelta, "3M", "1h30m"),  # it may mean months
         (timedelta, "1e99", "1h30m"),
         (date, "2030-01-02T03:00", "2030-01-02"),
         (IPv4Address, SECRET, "IPv4"),
@@ -238,6 +276,42 @@ def test_a_part_changes_only_that_part_of_the_default(make, make_inner):
     )
     assert parse(kind, {"dbs": "{}", "dbs/x/y": '{"port": 1}'}).dbs == {"x/y": db(port=1)}
     assert parse(kind, {}).dbs == {"a": db(host="prod"), "b": db(host="prod")}
+
+
+@each_kind
+def test_a_part_of_a_named_tuple_changes_only_that_part(make):
+    kind = make("Config", at=(Point, Point(1, 5)))
+    assert parse(kind, {"at/x": "3"}).at == parse(kind, {"at": '{"x": 3}'}).at == Point(3, 5)
+    assert error_of(kind, {"at/y": "x"}).startswith("Config.at.y: the value of 'app/at/y'")
+
+
+@each_kind
+def test_a_defaultdict_keeps_its_factory(make):
+    kind = make("Config", limits=(defaultdict[str, int], defaultdict(lambda: 7, a=1)))
+    limits = parse(kind, {"limits/b": "2"}).limits
+    assert [limits[name] for name in "abc"] == [1, 2, 7]
+
+
+@each_kind
+@pytest.mark.parametrize(("prefix", "slash"), [("app", "/"), ("app/", "")])
+def test_the_key_of_the_prefix_may_have_all_fields_as_json(make, prefix, slash):
+    kind = make("Config", a=(int, ...), b=(int, 0))
+    assert parse(kind, {"": '{"a": 1, "b": 1}', f"{slash}b": "2"}, prefix) == kind(a=1, b=2)
+    assert f"Config.a: the value of '{prefix}'" in error_of(kind, {"": '{"a": "x"}'}, prefix)
+    assert "the key 'app/a' is missing" in error_of(kind, {"": "{}"}, prefix)
+    assert f"'{prefix}' is no valid Config" in error_of(kind, {"": "{'a': 1}"}, prefix)
+
+
+def test_an_init_var_is_read_like_a_field():
+    @dataclasses.dataclass
+    class Config:
+        minutes: dataclasses.InitVar[int] = 0
+        seconds: int = dataclasses.field(init=False)
+
+        def __post_init__(self, minutes):
+            self.seconds = minutes * 60
+
+    assert parse(Config, {"minutes": "2"}).seconds == 120
 
 
 @each_kind

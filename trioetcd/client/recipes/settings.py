@@ -32,6 +32,7 @@ class Settings(Generic[T]):
         self._cache = cache
         self._kind = kind
         self._error: InvalidSettings | None = None
+        self._warnings: list[str] = []  # about the present keys; each is logged once
         if inherited is None:
             self._current = self._parse()
         else:
@@ -74,7 +75,12 @@ class Settings(Generic[T]):
     def _parse(self) -> T:
         prefix = self._cache.prefix
         values = {shown(key[len(prefix) :]): kv.value for key, kv in self._cache.items()}
-        return parse_settings(self._kind, values, shown(prefix))
+        warnings: list[str] = []
+        parsed = parse_settings(self._kind, values, shown(prefix), warnings.append)
+        for message in sorted({*warnings} - {*self._warnings}):
+            log.warning("%s", message)
+        self._warnings = warnings
+        return parsed
 
     def _update(self) -> None:
         try:

@@ -7,7 +7,8 @@ gets the values that could not be converted, since its own types and validators 
 from __future__ import annotations
 
 import inspect
-from collections.abc import Mapping, Set
+from collections import Counter, OrderedDict, defaultdict
+from collections.abc import Callable, Mapping, Set
 from contextlib import suppress
 from dataclasses import MISSING, dataclass, replace
 from types import NoneType
@@ -23,17 +24,26 @@ T = TypeVar("T")
 _NULLS = ("", "null", "none")
 
 
-def parse_settings(kind: type[T], values: Mapping[str, bytes], prefix: str) -> T:
-    """`values` are by key without the `prefix`, which messages add.  Raises InvalidSettings."""
+def parse_settings(
+    kind: type[T],
+    values: Mapping[str, bytes],
+    prefix: str,
+    warn: Callable[[str], object] = lambda _: None,
+) -> T:
+    """`values` are by key without the `prefix`, which messages add.  Raises InvalidSettings.
+
+    `warn` receives a message for each key that is ignored, although it nearly matches a field.
+    """
     try:
-        source = Source(
-            kind.__name__, root_entry(values, prefix, matching.key_names(kind)), separator=""
-        )
+        entry = root_entry(values, prefix, matching.key_names(kind))
+        source = Source(kind.__name__, entry, separator="/" * prefix[-1:].isalnum())
         found: T = _Conversion().instance(kind, source, MISSING)
     except InvalidSettings:
         raise
     except Exception as error:  # of the class itself, such as a hint that cannot be resolved
         raise InvalidSettings(f"{prefix!r} is no valid {kind.__name__}: {error}") from error
+    for message in source.all_warnings():
+        warn(message)
     return found
 
 
@@ -59,14 +69,14 @@ class _Conversion:
         source.parts.clear()
         if any(map(hints.is_structured, hints.alternatives(hint))):
             with suppress(Unreadable):
-                return source.entry.json(object)
+                return source.entry.json()
         return source.entry.untyped()
 
     def _union(self, kinds: list[Any], source: Source, default: Any) -> Any:
         entry = source.entry
-        is_scalar = isinstance(entry.value, bytes | str | int | float | None)
-        if is_scalar and type(entry.value) in kinds:
-            return entry.value
+        stored = float(entry.value) if isinstance(entry.value, float) else entry.value
+        if isinstance(stored, bytes | str | int | float | None) and type(stored) in kinds:
+            return stored
         if NoneType in kinds and _means_none(kinds, entry):
             return None
         kinds = [kind for kind in kinds if kind is not NoneType]
@@ -89,7 +99,11 @@ class _Conversion:
             elif type(default) is not kind and isinstance(default, kind):  # a subclass
                 return self.instance(type(default), source, default)
             build = self._arguments if self.for_pydantic else self.instance
-            return build(kind, source, default)
+            return build(kind if hints.is_pydantic(kind) else hint, source, default)
+        if hints.is_named_tuple(kind):
+            if entry.below or entry.is_object:
+                return self.instance(kind, source, default)
+            return self._collection(hint, source)
         if hints.has_parts(hint):
             return self._mapping(hint, source, default)
         if hints.is_structured(hint):
@@ -111,7 +125,7 @@ class _Conversion:
 
     def _collection(self, hint: Any, source: Source) -> Any:
         kind, types, entries = hints.class_of(hint), get_args(hint), source.entry.elements()
-        is_named = hasattr(kind, "_fields")
+        is_named = hints.is_named_tuple(kind)
         if is_named:
             types = tuple(
                 get_type_hints(kind).get(one.name, Any)
@@ -137,7 +151,8 @@ class _Conversion:
 
     def _mapping(self, hint: Any, source: Source, default: Any) -> dict[Any, Any]:
         """Keys below it change the default's items.  JSON replaces them, so it can remove some."""
-        of_keys, of_values, *_ = *get_args(hint), Any, Any
+        kind = hints.class_of(hint)
+        of_keys, of_values = hints.item_types(hint)
         required = getattr(hint, "__required_keys__", None)  # of a TypedDict
         by_name = {} if required is None else get_type_hints(hint)
         defaults = default if isinstance(default, Mapping) else {}
@@ -157,7 +172,9 @@ class _Conversion:
             part = source.part((name,), f"[{name!r}]", None)
             if not self.is_lenient and not hints.is_not_required(hint, name):
                 raise part.missing()
-        return items
+        if kind is defaultdict:
+            return defaultdict(getattr(default, "default_factory", None), items)
+        return kind(items) if kind in (Counter, OrderedDict) else items
 
     # -- Dataclasses and models
 
@@ -202,12 +219,17 @@ class _Conversion:
                 continue
             if value is not MISSING:
                 _put(given, field.locations[0], value)
+        known = set(map(matching.folded, names))
+        unknown = {name: one for name, one in parts.items() if matching.folded(name) not in known}
+        source.warnings = [
+            f"the setting {name!r} in the key {entry.key!r} has no field.  {advice}"
+            for name, entry in unknown.items()
+            if (advice := matching.near_miss(kind, name, source.name))
+        ]
         if hints.is_pydantic(kind):  # its configuration decides about keys without a field
             given = (getattr(default, "model_extra", None) or {}) | given
-            known = set(map(matching.folded, names))
-            for name, entry in parts.items():
-                if matching.folded(name) not in known:
-                    given[name] = source.part((name,), f".{name}", entry).entry.untyped()
+            for name, entry in unknown.items():
+                given[name] = source.part((name,), f".{name}", entry).entry.untyped()
         return given
 
     def _field(self, kind: Any, field: Field, source: Source, default: Any) -> Any:
@@ -232,7 +254,7 @@ def _construct(kind: Any, given: Any, source: Source) -> Any:
             return kind.model_validate(given, strict=False)
         if hints.is_pydantic(kind):
             return kind.__pydantic_validator__.validate_python(given, strict=False)
-        return kind(**given)
+        return hints.class_of(kind)(**given)
     except Exception as error:
         raise source.rejected(error) from (None if hints.is_pydantic(kind) else error)
 

@@ -15,6 +15,22 @@ class Unreadable(Exception):
     """A value does not fit its type.  The message omits the value, which may be a secret."""
 
 
+class _Fraction(float):
+    """A JSON number that keeps its digits, which a Decimal or a version such as 3.10 needs."""
+
+    def __init__(self, text: str) -> None:
+        self.text = json.dumps(self) if "e" in text.lower() else text
+
+
+def _plain(value: Any) -> Any:
+    """Parsed JSON with ordinary floats."""
+    if isinstance(value, list):
+        return list(map(_plain, value))
+    if isinstance(value, dict):
+        return {name: _plain(one) for name, one in value.items()}
+    return float(value) if isinstance(value, _Fraction) else value
+
+
 @dataclass(frozen=True)
 class Entry:
     """A key, or a part of a key's JSON value."""
@@ -32,10 +48,16 @@ class Entry:
         """Whether it has a value, other than an empty one that marks a folder of keys."""
         return self.has_value and not (self.below and self.value == b"")
 
+    @property
+    def is_object(self) -> bool:
+        """Whether its value is meant to be a JSON object, which may still be invalid."""
+        value = self.untyped() if self.has_value else None
+        return isinstance(value, dict) or (isinstance(value, str) and unquoted(value)[:1] == "{")
+
     def decoded(self) -> Any:
         """The value; a key's bytes become text, without what an editor or `echo` adds to it."""
         if not isinstance(self.value, bytes):
-            return self.value
+            return _plain(self.value)
         is_utf16 = self.value.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
             text = self.value.decode("utf-16" if is_utf16 else "utf-8-sig")
@@ -45,6 +67,8 @@ class Entry:
 
     def text(self) -> str:
         """A single value as text, even if JSON has it as a number or a boolean."""
+        if isinstance(self.value, _Fraction):
+            return self.value.text
         value = self.decoded()
         if value is _ABSENT:
             raise Unreadable("expected one key, not keys below it")
@@ -52,14 +76,19 @@ class Entry:
             raise Unreadable("expected a single value, not null, an array or an object")
         return value if isinstance(value, str) else json.dumps(value)
 
-    def json(self, kind: type) -> Any:
+    def json(self) -> Any:
+        """The value as any JSON."""
+        return _plain(self._json(object))
+
+    def _json(self, kind: type) -> Any:
         """The value as JSON of this kind: a `list`, a `dict`, or any `object`."""
-        value = self.decoded()
+        value = self.decoded() if isinstance(self.value, bytes) else self.value
         expected = f"expected a JSON {'array' if kind is list else 'object'}"
         if value is _ABSENT:
             raise Unreadable(f"{expected} in one key, not keys below it")
         try:
-            value = json.loads(unquoted(value)) if isinstance(value, str) else value
+            if isinstance(value, str):
+                value = json.loads(unquoted(value), parse_float=_Fraction)
         except ValueError as error:  # it names the position, not the text
             raise Unreadable(f"{expected} ({error})") from None
         except RecursionError:
@@ -70,14 +99,14 @@ class Entry:
 
     def elements(self) -> list[Entry]:
         """The elements of a JSON array."""
-        return [Entry(self.key, value) for value in self.json(list)]
+        return [Entry(self.key, value) for value in self._json(list)]
 
     def parts(self, is_whole: Callable[[str, Entry], bool] = lambda *_: False) -> dict[str, Entry]:
         """The members of the JSON object, and the keys below, which take precedence.
 
         The keys are grouped by their next segment, except those for which `is_whole` is true.
         """
-        members = self.json(dict) if self.is_document else {}
+        members = self._json(dict) if self.is_document else {}
         parts = {name: Entry(self.key, value) for name, value in members.items()}
         groups: dict[str, dict[str, Entry]] = {}
         for path, entry in self.below.items():
@@ -113,20 +142,22 @@ def root_entry(values: Mapping[str, bytes], prefix: str, names: set[str]) -> Ent
     """The entry of a whole prefix, whose class has fields with these `names`.
 
     With the prefix `app`, the field `limit` is `app/limit`, or else `applimit`, as for a prefix
-    like `app.`.  Keys like `apple/limit` belong to something else.
+    like `app.`.  Keys like `apple/limit` belong to something else.  The key `app` itself may have
+    the fields as a JSON object.
     """
     is_word = prefix[-1:].isalnum()
     direct, after_slash = {}, {}
     for path, value in values.items():
         entry = Entry(prefix + path, value)
-        if not value and entry.key.endswith("/"):  # some tools mark a folder in this way
+        if not path or (not value and path.endswith("/")):  # some tools mark a folder in this way
             continue
         if path.startswith("/"):
             after_slash[path[1:]] = entry
         elif not is_word or path.partition("/")[0] in names:
             direct[path] = entry
     below = direct | after_slash if is_word else after_slash | direct
-    return Entry(prefix + "/" * is_word, below=below)
+    whole = Entry(prefix, values.get("", _ABSENT), below)
+    return whole if whole.is_object else Entry(prefix, below=below)
 
 
 def unquoted(text: str) -> str:

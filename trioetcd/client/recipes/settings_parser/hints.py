@@ -5,15 +5,17 @@ from __future__ import annotations
 import dataclasses
 import re
 import sys
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import MISSING, dataclass
 from enum import Enum
 from functools import partial
-from types import UnionType
+from types import NoneType, UnionType
 from typing import (
     Annotated,
     Any,
     Final,
+    Literal,
     NotRequired,
     TypeVar,
     Union,
@@ -59,6 +61,10 @@ def is_model(kind: object) -> bool:
     return is_pydantic(kind) or (isinstance(kind, type) and dataclasses.is_dataclass(kind))
 
 
+def is_named_tuple(kind: object) -> bool:
+    return is_subclass(kind, tuple) and hasattr(kind, "_fields")
+
+
 def class_of(hint: Any) -> Any:
     """The class without its parameters."""
     return get_origin(hint) or hint
@@ -66,7 +72,8 @@ def class_of(hint: Any) -> Any:
 
 def has_parts(hint: Any) -> bool:
     """Whether values of the type can be stored as a key for each part."""
-    return is_model(class_of(hint)) or is_subclass(class_of(hint), Mapping)
+    kind = class_of(hint)
+    return is_model(kind) or is_named_tuple(kind) or is_subclass(kind, Mapping)
 
 
 def is_structured(hint: Any) -> bool:
@@ -76,12 +83,22 @@ def is_structured(hint: Any) -> bool:
     return is_model(kind) or (is_subclass(kind, Collection) and not is_scalar)
 
 
+def item_types(hint: Any) -> tuple[Any, Any]:
+    """The types of a mapping's keys and values."""
+    of_keys, of_values, *_ = *get_args(hint), Any, Any
+    return of_keys, int if class_of(hint) is Counter else of_values
+
+
 def alternatives(hint: Any) -> list[Any]:
     """The members of a union; of any other type, itself."""
     if get_origin(hint) in (Annotated, Final):
         return alternatives(get_args(hint)[0])
     if get_origin(hint) in (Union, UnionType):
         return [one for member in get_args(hint) for one in alternatives(member)]
+    if get_origin(hint) is Literal and None in get_args(hint) and len(get_args(hint)) > 1:
+        return [Literal[tuple(one for one in get_args(hint) if one is not None)], NoneType]
+    if isinstance(hint, dataclasses.InitVar):
+        return alternatives(hint.type)
     if hint is object or isinstance(hint, TypeVar | str):
         return [Any]
     inner = getattr(hint, "__supertype__", None) or getattr(hint, "__value__", None)
@@ -95,7 +112,7 @@ def type_name(hint: Any) -> str:
 
 
 def fields_of(kind: Any) -> list[Field]:
-    """The fields that the class's constructor accepts."""
+    """The fields that the class's constructor accepts.  A generic dataclass may have arguments."""
     if is_pydantic(kind):
         infos = kind.model_fields if hasattr(kind, "model_fields") else kind.__pydantic_fields__
         return [
@@ -103,8 +120,41 @@ def fields_of(kind: Any) -> list[Field]:
             for name, info in infos.items()
             if getattr(info, "init", None) is not False
         ]
-    hints = _resolved_hints(kind)
-    return [_dataclass_field(one, hints[one.name]) for one in dataclasses.fields(kind) if one.init]
+    variables, kind = _type_variables(kind), class_of(kind)
+    hints = {name: _bound(hint, variables) for name, hint in _resolved_hints(kind).items()}
+    if is_named_tuple(kind):
+        return [_tuple_field(kind, name, hints.get(name, Any)) for name in kind._fields]
+    ordinary = dataclasses.fields(kind)
+    return [
+        _dataclass_field(one, hints[name])
+        for name, one in kind.__dataclass_fields__.items()
+        if one.init and (one in ordinary or isinstance(hints[name], dataclasses.InitVar))
+    ]
+
+
+def _type_variables(hint: Any) -> dict[Any, Any]:
+    """The arguments of a generic class and of its bases, by their type variables."""
+    kind = class_of(hint)
+    own = dict(zip(getattr(kind, "__parameters__", ()), get_args(hint), strict=False))
+    variables: dict[Any, Any] = {}
+    for base in vars(kind).get("__orig_bases__", kind.__bases__):
+        if dataclasses.is_dataclass(class_of(base)):
+            variables |= _type_variables(_bound(base, own))
+    return variables | own
+
+
+def _bound(hint: Any, variables: dict[Any, Any]) -> Any:
+    """The hint with its type variables replaced."""
+    if isinstance(hint, TypeVar):
+        return variables.get(hint, hint)
+    if variables and get_origin(hint) and (parameters := getattr(hint, "__parameters__", ())):
+        return hint[tuple(variables.get(one, one) for one in parameters)]
+    return hint
+
+
+def _tuple_field(kind: Any, name: str, hint: Any) -> Field:
+    default = kind._field_defaults.get(name, MISSING)
+    return Field(name, hint, [(name,)], default is MISSING, lambda: default)
 
 
 def _resolved_hints(kind: Any) -> dict[str, Any]:
@@ -170,7 +220,7 @@ def _has_validator_method(kind: Any, name: str) -> bool:
 def is_in_environment(kind: Any, field: Field) -> bool:
     """Whether pydantic-settings has a value for the field, which then replaces its default."""
     package = sys.modules.get("pydantic_settings")
-    if package is None or not issubclass(kind, package.BaseSettings):
+    if package is None or not is_subclass(kind, package.BaseSettings):
         return False
     sources = package.EnvSettingsSource, package.DotEnvSettingsSource
     found = {name for source in sources for name in source(kind)()}

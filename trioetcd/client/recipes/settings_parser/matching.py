@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Collection
+from difflib import get_close_matches
 from itertools import chain
 from typing import Any
 
@@ -9,6 +12,8 @@ from trioetcd.client.recipes.settings_parser import hints
 from trioetcd.client.recipes.settings_parser.entries import Entry, Unreadable
 from trioetcd.client.recipes.settings_parser.hints import Field
 from trioetcd.client.recipes.settings_parser.problems import Source
+
+MIN_SIMILARITY = 0.75  # of a misspelled name; two swapped letters in a word of four reach it
 
 
 def key_names(kind: Any) -> set[str]:
@@ -60,4 +65,22 @@ def is_whole_item(hint: Any, path: str, entry: Entry) -> bool:
         hints.is_model(kind) and path.split("/")[1] not in key_names(kind) for kind in kinds
     ):
         return False
-    return str(entry.untyped()).lstrip().startswith("{")
+    return entry.is_object
+
+
+def near_miss(kind: Any, name: str, owner: str) -> str | None:
+    """Advice for a key without a field, if the key seems to be meant for the class."""
+    if getattr(kind, "model_config", {}).get("extra") == "allow":
+        return None
+    names = {folded(one): one for one in sorted(key_names(kind))}
+    first, *rest = re.split(r"\.|__", folded(name))
+    if rest and first in names:
+        path = [names[first], *rest]
+        return f"Did you mean {owner}.{'.'.join(path)}?  Its key ends with {'/'.join(path)!r}"
+    attribute = getattr(hints.class_of(kind), name, None)
+    if isinstance(attribute, int | float | str | Collection) and not name.startswith("_"):
+        return (
+            f"{owner}.{name} is a class attribute: a field needs a type, and its class @dataclass"
+        )
+    similar = get_close_matches(folded(name), names, n=1, cutoff=MIN_SIMILARITY)
+    return f"Did you mean {owner}.{names[similar[0]]}?" if similar else None

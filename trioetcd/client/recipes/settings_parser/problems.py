@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -21,10 +22,17 @@ class Source:
 
     name: str  # of the field, such as `Config.database.port`
     entry: Entry
-    separator: str = "/"  # before the names of its parts; a prefix ends with its own
+    separator: str = "/"  # before the names of its parts; a prefix may end with its own
     noun: str = "value"  # or "name", for the key of a dictionary's item
     parts: dict[Location, Source] = field(default_factory=dict)
     problem: InvalidSettings | None = None  # why pydantic got the value unconverted
+    warnings: list[str] = field(default_factory=list)  # about its keys that have no field
+
+    def all_warnings(self) -> Iterator[str]:
+        """Its own warnings, and those of its parts."""
+        yield from self.warnings
+        for part in {id(one): one for one in self.parts.values()}.values():
+            yield from part.all_warnings()
 
     def part(self, location: Location, suffix: str, entry: Entry | None) -> Source:
         """Add the source of a part; `entry` is None if nothing is stored for it."""

@@ -11,7 +11,7 @@ from enum import Enum
 from typing import Any, Literal, get_args, get_origin
 
 from trioetcd.client.recipes.settings_parser.entries import Unreadable, unquoted
-from trioetcd.client.recipes.settings_parser.hints import is_subclass
+from trioetcd.client.recipes.settings_parser.hints import class_of, is_subclass
 
 _BOOLEANS = {
     **dict.fromkeys(("true", "yes", "on", "1", "t", "y"), True),
@@ -20,12 +20,12 @@ _BOOLEANS = {
 _DURATIONS = [  # `<unit>` stands for a number, which becomes that argument of `timedelta`
     re.compile(re.sub(r"<\w+>", r"(?P\g<0>\\d+(?:\\.\\d+)?)", form), re.IGNORECASE)
     for form in (
-        r"(<weeks>w)?(<days>d)?(<hours>h)?(<minutes>m)?(<seconds>s)?(<milliseconds>ms)?",
+        r"(<weeks>w)?(<days>d)?(<hours>h)?(<minutes>(?-i:m))?(<seconds>s)?(<milliseconds>ms)?",
         r"P(<weeks>W)?(<days>D)?(T(<hours>H)?(<minutes>M)?(<seconds>S)?)?",  # ISO 8601
         r"(<days>d(ays?)?,?)?<hours>:<minutes>:<seconds>",  # as `str` prints it
     )
 ]
-_UNIX_TIME = re.compile(r"\d{9,}(\.\d+)?")  # eight digits are a date
+_UNIX_TIME = re.compile(r"(?!(\d{4}|\d{8})$)\d+(\.\d+)?")  # unless it looks like a year or a date
 
 
 def is_choice(hint: Any) -> bool:
@@ -34,7 +34,7 @@ def is_choice(hint: Any) -> bool:
 
 def has_reader(hint: Any) -> bool:
     """Whether `read_scalar` knows the type.  For any other type it calls the constructor."""
-    return hint is str or is_choice(hint) or hint in _READERS
+    return hint is str or is_choice(hint) or class_of(hint) in _READERS
 
 
 def read_scalar(hint: Any, text: str) -> Any:
@@ -44,7 +44,8 @@ def read_scalar(hint: Any, text: str) -> Any:
     if is_choice(hint):
         return _choice(hint, text)
     constructor = getattr(hint, "fromisoformat", hint)
-    read, expected = _READERS.get(hint, (constructor, "text that the type's constructor accepts"))
+    other = constructor, "text that the type's constructor accepts"
+    read, expected = _READERS.get(class_of(hint), other)
     try:
         return read(trimmed(hint, text))
     except Exception:  # a constructor may raise anything, and its message may show the value
@@ -52,10 +53,10 @@ def read_scalar(hint: Any, text: str) -> Any:
 
 
 def trimmed(hint: Any, text: str) -> str:
-    """The text without blanks and quotes.  Quotes may be part of a string or a secret."""
+    """The text without blanks and quotes.  Quotes may be part of a string, secret or pattern."""
     if hint is str:
         return text
-    is_text = hasattr(hint, "get_secret_value") or is_subclass(hint, str)
+    is_text = hasattr(hint, "get_secret_value") or is_subclass(class_of(hint), (str, re.Pattern))
     return text.strip() if is_text else unquoted(text)
 
 
@@ -112,4 +113,5 @@ _READERS: dict[Any, tuple[Callable[[str], Any], str]] = {
     datetime: (_datetime, "a date and time, such as 2030-01-02T03:04:05Z"),
     date: (_date, "a date, such as 2030-01-02"),
     time: (time.fromisoformat, "a time, such as 03:04"),
+    re.Pattern: (re.compile, "a regular expression"),
 }
