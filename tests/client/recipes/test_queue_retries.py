@@ -244,6 +244,23 @@ async def test_the_server_examines_few_keys_of_a_long_queue(
     assert 0 < len(examined) < 20
 
 
+async def test_a_longer_queue_of_arbitrary_keys_is_not_sorted_more_often(
+    local, autojump_clock, monkeypatch
+):
+    monkeypatch.setattr(search, "SORTED_KEYS", 2)
+    await local.txn(then=[op.put(f"jobs/{number}", "") for number in range(128)])
+    send, orders = local.range, []
+
+    def recorded(*arguments, **named):
+        orders.append(named.get("order_by"))
+        return send(*arguments, **named)
+
+    monkeypatch.setattr(local, "range", recorded)
+    for _ in range(128 // 32):
+        await local.queue("jobs").get()
+    assert orders.count("mod") == 1
+
+
 @pytest.mark.parametrize(
     "given",
     [{"max_attempts": 0}, {"max_attempts": "3"}, {"retry_delay": -1}, {"max_retry_delay": None}],

@@ -16,7 +16,8 @@ from trioetcd.client.txn import Operation
 from trioetcd.client.values import KeyValue, Listing, prefix_end
 from trioetcd.wire.pb import etcdserverpb
 
-SORTED_KEYS = 256  # that a client remembers after the server has sorted a queue by age
+SORTED_KEYS = 256  # that a client remembers at least, after the server has sorted a queue by age
+SORTS_PER_QUEUE = 32  # it remembers this share of a longer queue, so the cost per item is constant
 CHECKED_KEYS = 16  # of the remembered keys, read again in one transaction
 
 # The oldest items whose keys say nothing about their age, by the queue's full prefix and their id.
@@ -101,8 +102,9 @@ class QueueSearch:
             return sorted(head, key=attrgetter("mod_revision"))
         if remaining := await self._first_unchanged(self._oldest.get(queue, {}), held):
             return remaining
+        limit = len(held) + max(SORTED_KEYS, head.count // SORTS_PER_QUEUE)
         found = await self._client.range(
-            keys.items, keys.retries, limit=len(held) + SORTED_KEYS, keys_only=True, order_by="mod"
+            keys.items, keys.retries, limit=limit, keys_only=True, order_by="mod"
         )
         self._oldest[queue] = {kv.key.removeprefix(keys.items): kv for kv in found}
         return list(found)
