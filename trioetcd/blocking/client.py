@@ -36,7 +36,7 @@ from trioetcd.client.bridge.proxies import (
 )
 from trioetcd.client.bridge.thread import ENDED, Loop, Portal, current_call
 from trioetcd.client.lease import Lease
-from trioetcd.client.recipes.background import JobFunction, JobRunner, ScheduledJob
+from trioetcd.client.recipes.background import JobFunction, ScheduledJob
 from trioetcd.client.recipes.cache import Cache, open_cache
 from trioetcd.client.recipes.lock import DEFAULT_TTL, asking_task, enclosing_holders
 from trioetcd.client.recipes.settings import Settings, open_settings
@@ -527,7 +527,8 @@ class Opened(Proxy):
     @wraps(trio_client.Client.run_on_schedule)
     def run_on_schedule(self, name: Data, function: JobFunction, **times: Any) -> ScheduledJob:
         call, portal = blocking_job(function), self._portal
-        runner = portal.run(_at_once(JobRunner, self.schedule(name, **times)._target))
+        schedule = self.schedule(name, **times)._target
+        runner = portal.run(_at_once(self._target._jobs.new_runner, schedule))
         start_job(lambda: Block(portal, runner.next_run()), call)
         return ScheduledJob(runner)
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import gc
+from contextlib import suppress
+from dataclasses import dataclass
 
 import pytest
 import trio
 import trio.testing
 
-from trioetcd import LeaseLost, aio, open_node
+from trioetcd import LeaseLost, aio, blocking, open_client, open_node
 from trioetcd.client.recipes.blocks import ENTRY_SECONDS
 
 LOOPS = {"terms": lambda client: client.terms("x"), "runs": lambda client: client.schedule("x", 1)}
@@ -119,6 +121,36 @@ async def test_a_queue_that_takes_from_a_nested_queue_says_so(local, autojump_cl
         assert caplog.text.count("has taken an item of the queue") == warnings
 
 
+@pytest.mark.parametrize("recipe", ["lock", "schedule"])
+async def test_a_queue_that_takes_a_key_of_another_recipe_says_so(
+    local, autojump_clock, caplog, recipe
+):
+    block = local.lock("x") if recipe == "lock" else await anext(local.schedule("x", 60))
+    with suppress(LeaseLost):
+        async with block, local.queue("x").take():
+            assert f"has taken a key of the {recipe} 'x'" in caplog.text
+    assert "rename one of them" in caplog.text
+
+
+def test_two_jobs_of_one_client_with_the_same_name_are_logged(etcd, caplog):
+    def start_jobs(client):
+        caplog.clear()
+        client.run_on_schedule("x", int, cron="@yearly").stop()
+        for one in (client, client.namespace("other/"), client.namespace("other/")):
+            assert "two scheduled jobs" not in caplog.text
+            one.run_on_schedule("x", int, cron="@yearly")
+        assert "two scheduled jobs named 'x'" in caplog.text
+
+    async def main(open_client):
+        async with open_client(etcd.url) as client:
+            start_jobs(client)
+
+    with blocking.open_client(etcd.url) as client:
+        start_jobs(client)
+    asyncio.run(main(aio.open_client))
+    trio.run(main, open_client)
+
+
 async def test_a_write_after_the_end_of_an_stm_is_refused(local, autojump_clock):
     async def leak(stm):
         return stm
@@ -128,3 +160,38 @@ async def test_a_write_after_the_end_of_an_stm_is_refused(local, autojump_clock)
         stm.put("a", 1)
     with pytest.raises(RuntimeError, match="would be lost"):
         stm.delete("a")
+
+
+@dataclass(frozen=True)
+class Database:
+    port: int = 0
+
+
+@dataclass
+class Config:
+    timeout: int = 0
+    db: Database = Database()
+    limit = 5  # it has no annotation, so it is not a field
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "advice"),
+    [
+        ("app/time_out", "1", "Did you mean Config.timeout?"),
+        ("app/db/prot", "1", "Did you mean Config.db.port?"),
+        ("app/db", '{"prot": 1}', "Did you mean Config.db.port?"),
+        ("app/db.port", "1", "Did you mean Config.db.port?"),
+        ("app/DB__PORT", "1", "Did you mean Config.db.port?"),
+        ("app/limit", "1", "Config.limit is a class attribute"),
+        ("app/comment", "1", None),
+    ],
+)
+async def test_a_key_that_narrowly_misses_a_field_is_logged_once(
+    local, autojump_clock, caplog, key, value, advice
+):
+    await local.put(key, value)
+    async with local.settings("app/", Config) as config:
+        await config.wait_revision((await local.put("app/other", "")).revision)
+        assert config.current == Config()
+    found = [advice in text and repr(key) in text for text in caplog.messages]
+    assert found == ([True] if advice else [])

@@ -97,6 +97,20 @@ class BackgroundJobs:
     def __init__(self, nursery: trio.Nursery) -> None:
         self._nursery = nursery
         self._tasks: dict[trio.CancelScope, trio.Event] = {}  # the event is set at the task's end
+        self._runners: dict[bytes, JobRunner] = {}  # the latest one for each schedule's key
+
+    def new_runner(self, schedule: Schedule) -> JobRunner:
+        """Warns if the name has a job already, as after copying a line for another function."""
+        key = schedule._endpoints.prefix + schedule._last
+        if key in self._runners and not self._runners[key].is_stopped:
+            log.warning(
+                "this client has two scheduled jobs named %r, and each run goes to only one of "
+                "them: give different jobs different names",
+                schedule._name,
+            )
+        self._runners = {name: one for name, one in self._runners.items() if not one.is_stopped}
+        runner = self._runners[key] = JobRunner(schedule)
+        return runner
 
     def start(self, schedule: Schedule, call: Callable[[Run], Awaitable[object]]) -> ScheduledJob:
         """Raises RuntimeError if the client is closed, or belongs to the parent process."""
@@ -104,7 +118,7 @@ class BackgroundJobs:
         lifetime.require_own_process()
         if lifetime.is_closed:
             raise RuntimeError("the client is closed")
-        runner, scope = JobRunner(schedule), trio.CancelScope()
+        runner, scope = self.new_runner(schedule), trio.CancelScope()
         self._nursery.start_soon(self._run, runner, call, scope)
         self._tasks[scope] = trio.Event()
         return ScheduledJob(runner)

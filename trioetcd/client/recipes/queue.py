@@ -197,7 +197,7 @@ class _Queue(ABC):
             items, next_due = await self._search.next_items(claims.held, count)
             for item in items:
                 if (acquired := await acquire(item, claims)) is not None:
-                    self._warn_if_nested(item)
+                    self._warn_if_foreign(item)
                     return acquired
                 count = CONTENDED_BATCH  # another worker was faster: try the next ones
             if not items:
@@ -207,14 +207,22 @@ class _Queue(ABC):
                     continue
                 raise NotAcquired(self._keys.name, "the queue has nothing that is free")
 
-    def _warn_if_nested(self, item: Item) -> None:
-        owner = item.original_key.rpartition(b"/" + SEQUENCE)[0]
-        if owner.startswith(self._keys.items):
-            log.warning(
-                "the queue %r has taken an item of the queue %r, because all keys below a queue's "
-                "name count as its items: rename one of them",
-                *(shown(self._keys.name), shown(owner)),
-            )
+    def _warn_if_foreign(self, item: Item) -> None:
+        """Warn if the key seems to belong to another recipe."""
+        folder, _, name = item.original_key.rpartition(b"/")
+        if name.startswith(SEQUENCE) and folder != self._keys.name:
+            what = "an item of the queue"
+        elif name in (b"last", b"running"):
+            what = "a key of the schedule"
+        elif name == b"%x" % item.lease_id and item.lease_id:
+            what = "a key of the lock"
+        else:
+            return
+        log.warning(
+            "the queue %r has taken %s %r, because all keys below a queue's name count as its "
+            "items: rename one of them",
+            *(shown(self._keys.name), what, shown(folder)),
+        )
 
     async def _remove(self, item: Item, claims: Claims) -> bytes | None:
         then = [delete(item.key, previous=True)]

@@ -37,6 +37,7 @@ class Item(NamedTuple):
     priority: int
     attempts: int  # that have failed
     due: float  # the earliest time of the next attempt, in seconds since 1970
+    lease_id: int
 
 
 class QueueKeys:
@@ -56,7 +57,9 @@ class QueueKeys:
             item_id, attempts, due = retry[3], int(retry[2]), int(retry[1]) / MILLISECONDS
         found = _PRIORITY.match(item_id) if self.has_priorities else None
         priority = int(found[1]) if found else 0
-        return Item(kv.key, kv.mod_revision, self.items + item_id, priority, attempts, due)
+        return Item(
+            kv.key, kv.mod_revision, self.items + item_id, priority, attempts, due, kv.lease_id
+        )
 
     def retries_of(self, priority: int) -> bytes:
         """The prefix of the items with this priority that wait for a retry."""
