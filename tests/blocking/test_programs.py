@@ -190,6 +190,33 @@ with blocking.open_client(URL) as client, client.lock("a") as lock, client.watch
     ]
 
 
+def test_global_queues_and_barriers_work_in_a_forked_child(program):
+    printed = program(
+        """
+import logging, warnings
+warnings.simplefilter("ignore")
+logging.disable()  # dead letters are logged
+client = blocking.open_client(URL).namespace("app/")
+queues = client.queue("a", max_attempts=1), client.priority_queue("b", max_attempts=1)
+gate, meeting = client.barrier("c"), client.double_barrier("d", 1)
+child = os.fork()
+if not child:
+    gate.wait()
+    with meeting.inside():
+        for queue in queues:
+            queue.put("item")
+            try:
+                with queue.take():
+                    raise KeyError
+            except KeyError:
+                pass
+    sys.exit(3)
+print(exit_code(child), [queue.dead_count() for queue in queues])
+"""
+    )
+    assert printed.strip() == "3 [1, 1]"
+
+
 def test_its_names_load_no_server(program):
     program(
         """

@@ -9,8 +9,8 @@
 
 The client has the methods of `trioetcd.Client`, and any number of threads may share it.  It also
 works without `with`, as a global variable of a web application: a process that is forked later gets
-connections of its own, and leases are revoked when the program exits.  Caches and settings open
-themselves again in such a child; locks, leases and watches stay with the parent.
+connections of its own, and leases are revoked when the program exits.  Queues, barriers, caches and
+settings also work in such a child; locks, leases and watches stay with the parent.
 
 Code that blocks cannot be cancelled.  When a lock or lease is lost, the next call that is
 made in the block raises the block's error, such as `LeaseLost`, and so does a call that is under

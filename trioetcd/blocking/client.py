@@ -48,6 +48,7 @@ from trioetcd.wire.net.proxy import check_proxy, with_proxy
 from trioetcd.wire.support import portability
 
 READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
+STATELESS_RECIPES = {"queue", "priority_queue", "barrier", "double_barrier"}
 T = TypeVar("T")
 
 
@@ -79,10 +80,10 @@ class Leased(Proxy):
         return bool(lease.lost_because) or self._portal.loop.has_ended
 
 
-class LocalCopy(Proxy):
-    """A cache or settings.  In a forked child its first use opens it again."""
+class Reopened(Proxy):
+    """An object that its first use in a forked child makes again, such as a queue."""
 
-    _reopen: Callable[[], LocalCopy] | None = None  # while its block is open
+    _reopen: Callable[[], Reopened] | None = None
 
     def __init__(self, portal: Portal, target: Any) -> None:
         self._opened = portal, target
@@ -99,6 +100,10 @@ class LocalCopy(Proxy):
     @property
     def _target(self) -> Any:
         return self._own()[1]
+
+
+class LocalCopy(Reopened):
+    """A cache or settings, which can be reopened while its block is open."""
 
     def _property(self, name: str) -> Any:
         """Only `staleness` needs the loop, for Trio's clock."""
@@ -351,7 +356,7 @@ def proxy_of(kind: type) -> Callable[[Portal, Any], Any] | None:
         return proxy_class(kind, Leased, method)
     if not has_waiting_methods(kind):
         return None
-    return proxy_class(kind, {Cache: Collection, Settings: LocalCopy}.get(kind, Proxy), method)
+    return proxy_class(kind, {Cache: Collection, Settings: LocalCopy}.get(kind, Reopened), method)
 
 
 def method(function: Callable[..., Any]) -> Callable[..., Any]:
@@ -575,7 +580,20 @@ class Opened(Proxy):
         return f"<blocking client{' that is closed' * self._is_closed}>"
 
 
-Client: Any = proxy_class(trio_client.Client, Opened, method)
+def _client_method(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Like `method`.  A result that holds nothing in the store also works in a forked child."""
+    make = method(function)
+
+    @wraps(make)
+    def make_for_any_process(client: Opened, *arguments: Any, **named: Any) -> Reopened:
+        made: Reopened = make(client, *arguments, **named)
+        made._reopen = partial(make, client, *arguments, **named)
+        return made
+
+    return make_for_any_process if function.__name__ in STATELESS_RECIPES else make
+
+
+Client: Any = proxy_class(trio_client.Client, Opened, _client_method)
 
 
 def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
