@@ -13,7 +13,7 @@ import pytest
 import trio
 from hypothesis import HealthCheck, settings
 
-pytest_plugins = ["pytester", "tests.prerequisites", "tests.selection"]
+pytest_plugins = ["pytester", "tests.prerequisites", "tests.selection", "tests.timing"]
 
 CPU_SECONDS = 240  # for one test, without the processes that it starts
 

@@ -3,6 +3,8 @@
 import os
 import shutil
 import sys
+from importlib import import_module
+from types import ModuleType
 from typing import NoReturn
 
 import pytest
@@ -21,6 +23,15 @@ def require_program(name: str) -> str:
     __tracebackhide__ = True
     folders = os.pathsep.join([*os.get_exec_path(), os.path.dirname(sys.executable)])
     return shutil.which(name, path=folders) or missing(f"the program {name}")
+
+
+def require_module(name: str) -> ModuleType:
+    """Import a module of an optional dependency, or end the test with `missing`."""
+    __tracebackhide__ = True
+    try:
+        return import_module(name)
+    except ModuleNotFoundError as error:
+        missing(f"the Python package {error.name}")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,8 +1,10 @@
 """Each test is in exactly one of the two sets, and none drops out of CI."""
 
+import re
+
 import pytest
 
-from tests import prerequisites, selection
+from tests import prerequisites, selection, timing
 
 SUITE = """
 import pytest
@@ -22,7 +24,7 @@ def run(pytester, monkeypatch):
 
     def run(source, *arguments):
         pytester.makepyfile(source)
-        return pytester.runpytest_inprocess(*arguments, plugins=[selection, prerequisites])
+        return pytester.runpytest_inprocess(*arguments, plugins=[selection, prerequisites, timing])
 
     return run
 
@@ -47,15 +49,30 @@ def test_a_missing_program_skips_a_test_except_in_ci(run, monkeypatch, ci, outco
     monkeypatch.setenv("CI", ci)
     source = """
         import trio
-        from tests.prerequisites import require_program
+        from tests.prerequisites import require_module, require_program
 
         async def in_nursery():
             async with trio.open_nursery():
                 require_program("no-such-program")
 
         def test_directly(): require_program("no-such-program")
+        def test_module(): require_module("no_such_package.module")
         def test_in_nursery(): trio.run(in_nursery)
     """
     result = run(source, "-ra")
-    result.assert_outcomes(**{outcome: 2})
+    result.assert_outcomes(**{outcome: 3})
     assert "needs the program no-such-program" in result.stdout.str()
+    assert "needs the Python package no_such_package" in result.stdout.str()
+
+
+def test_the_slowest_files_are_listed_with_the_cpu_time_of_their_child_processes(run):
+    source = """
+        import subprocess, sys
+
+        def test_child():
+            spin = "import time\\nwhile time.process_time() < 0.2: pass"
+            subprocess.run([sys.executable, "-S", "-c", spin], check=True)
+    """
+    result = run(source, "--slowest-files=1")
+    [row] = [line for line in result.outlines if re.fullmatch(r" +\S+s +\S+s  \w+\.py", line)]
+    assert float(row.split()[1].removesuffix("s")) >= 0.2

@@ -363,7 +363,6 @@ def test_ctrl_c_interrupts_the_wait_for_other_founders():
 
 @pytest.mark.slow
 def test_under_gevent_a_data_directory_is_refused(tmp_path):
-    pytest.importorskip("gevent")
     program = """
         from gevent import monkey
         monkey.patch_all()

@@ -7,7 +7,7 @@ import trio
 
 from tests.actors.backup.minio import minio
 from tests.actors.backup.s3_server import s3_server
-from tests.prerequisites import require_program
+from tests.prerequisites import require_module, require_program
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backup.archive import open_archive
 from trioetcd.actors.backup.destination import FileMissing
@@ -19,7 +19,7 @@ def url(request, tmp_path):
     if request.param == "directory":
         yield str(tmp_path / "new" / "archive")
         return
-    pytest.importorskip("botocore", reason="needs the extra s3")
+    require_module("botocore")
     if request.param == "bucket":
         with s3_server() as server:
             yield f"{server.url}/some prefix/a+b/"

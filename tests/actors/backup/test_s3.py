@@ -9,6 +9,7 @@ import pytest
 
 from tests.actors.backup.s3_server import Refusal, s3_server
 from tests.free_port import free_port
+from tests.prerequisites import require_module
 from trioetcd.actors.backup import s3
 from trioetcd.actors.backup.archive import open_archive
 from trioetcd.actors.backup.destination import (
@@ -18,7 +19,7 @@ from trioetcd.actors.backup.destination import (
     FileMissing,
 )
 
-pytest.importorskip("botocore", reason="needs the extra s3")
+require_module("botocore")
 DATA = random.Random(0).randbytes(1 << 20)
 
 

@@ -12,6 +12,7 @@ import trio
 from tests.cli.util.conftest import live
 from tests.interop.etcd_process import program
 from tests.interop.processes import running
+from tests.prerequisites import missing
 from trioetcd import NodeSettings, open_client, open_node
 from trioetcd.cli.completion.scripts import script
 
@@ -41,9 +42,10 @@ async def test_a_defragmented_directory_can_be_started(run, life):
     assert run("defrag").err == 'Error: required flag(s) "data-dir" not set\n'
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can work on the files of others")
 async def test_what_root_does_keeps_no_member_out(run, life):
     """Also where a backup lacks the lock files."""
+    if os.geteuid() != 0:
+        missing("root, who alone can work on the files of others")
     data_dir, _, _ = life
     paths = [data_dir, *data_dir.rglob("*")]
     for path in paths:

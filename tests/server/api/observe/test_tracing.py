@@ -8,15 +8,18 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
-from opentelemetry.proto.collector.trace.v1 import trace_service_pb2, trace_service_pb2_grpc
 
 from tests.free_port import free_port
 from tests.interop.processes import running
+from tests.prerequisites import require_module
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
 from trioetcd import open_node
 from trioetcd.server.config.node_settings import NodeSettings, TracingSettings
 from trioetcd.wire.pb import etcdserverpb as pb
+
+trace_service_pb2 = require_module("opentelemetry.proto.collector.trace.v1.trace_service_pb2")
+trace_service_pb2_grpc = require_module(f"{trace_service_pb2.__name__}_grpc")
 
 TRACE, PARENT = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 
