@@ -9,6 +9,7 @@ import stat
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -128,7 +129,8 @@ def test_zeros_written_ahead_touch_neither_data_nor_size(tmp_path: Path):
         data = rng.randbytes(rng.choice((10, 4000, 20_000)))
         file.write(data)
         expected += data
-        assert disk.open(path).read(0, 2 * size) == expected.ljust(size, b"\0")
+        with closing(disk.open(path)) as reader:
+            assert reader.read(0, 2 * size) == expected.ljust(size, b"\0")
     file.write(bytes(30_000))
     assert disk.open(path).size == len(expected) + 30_000
 
