@@ -152,9 +152,10 @@ class Cluster:
         self.members: dict[str, Member] = {}
         self._nursery = nursery
 
-    async def add(self, name: str) -> Member:
-        """A member that does not run yet, with a way to it."""
+    async def add(self, name: str, proxy_port: int | None = None) -> Member:
+        """Add a member that does not run yet.  `proxy_port` is the port of its peer URL."""
         member = self.members[name] = Member(self, name)
+        member.proxy_port = proxy_port or member.proxy_port
         self._processes.append(member)
         await self.network.serve(name, member.proxy_port, member.peer_port, self._nursery)
         return member

@@ -48,6 +48,30 @@ async def count(member: Member) -> int | None:
             return None
 
 
+@pytest.fixture(scope="module")
+def stopped_members(tmp_path_factory: pytest.TempPathFactory) -> tuple[Member, Member, Member]:
+    """The leader and a follower that were killed with all keys, and a member that has none.
+
+    The follower's folder `earlier` is a copy of its files from before the first put.
+    """
+
+    async def prepare() -> tuple[Member, Member, Member]:
+        async with cluster_of("trioetcd", tmp_path_factory.mktemp("stopped"), 3, FLAGS) as cluster:
+            leader = await cluster.leader()
+            follower, away = (one for one in cluster.running if one is not leader)
+            await away.end(signal.SIGTERM)
+            shutil.copytree(follower.home / "data/member", follower.home / "earlier")
+            async with open_client(f"http://127.0.0.1:{leader.client_port}") as client:
+                for number in range(KEYS):
+                    await client.put(f"k/{number:04}", "v" * 200)
+            await trio.sleep(1.5)  # until the database has them
+            await follower.end()
+            await leader.end()
+        return leader, follower, away
+
+    return trio.run(prepare)
+
+
 @pytest.mark.parametrize(
     "faults",
     [
@@ -58,21 +82,14 @@ async def count(member: Member) -> int | None:
     ],
     ids=str,
 )
-async def test_no_write_is_lost_and_the_member_heals(faults, tmp_path: Path):
-    async with cluster_of("trioetcd", tmp_path, flags=FLAGS) as cluster:
-        intact = await cluster.leader()
-        damaged, away = (one for one in cluster.running if one is not intact)
-        files = damaged.home / "data/member"
-        await away.end(signal.SIGTERM)
-        shutil.copytree(files, tmp_path / "earlier")
-        async with open_client(f"http://127.0.0.1:{intact.client_port}") as client:
-            for number in range(KEYS):
-                await client.put(f"k/{number:04}", "v" * 200)
-        await trio.sleep(1.5)  # until the database has them
-        await damaged.end()
-        await intact.end()
+async def test_no_write_is_lost_and_the_member_heals(faults, stopped_members, tmp_path: Path):
+    async with cluster_of("trioetcd", tmp_path, 0, FLAGS) as cluster:
+        for original in stopped_members:
+            member = await cluster.add(original.name, original.proxy_port)
+            await trio.run_process(["cp", "-a", "--sparse=always", original.home, member.home])
+        intact, damaged, away = cluster.members.values()
         for file, kind in faults.items():
-            damage(files, tmp_path / "earlier", file, kind)
+            damage(damaged.home / "data/member", damaged.home / "earlier", file, kind)
         damaged.start()
         away.start()
 
