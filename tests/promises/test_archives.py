@@ -13,15 +13,15 @@ import pytest
 
 from tests.interop.processes import Server, clean_environment, running, serve_command
 from tests.interop.snapshots import PEER_URL, fill, restored, state_of
-from tests.promises.test_releases import PATIENCE, RELEASES, unpack
+from tests.promises.test_releases import PATIENCE, RELEASES
 
 pytestmark = pytest.mark.realtime
 
 
 @pytest.fixture(scope="module", params=RELEASES[2:])
-def earlier(request, tmp_path_factory: pytest.TempPathFactory) -> str:
+def earlier(request, sources) -> str:
     """The kind of a member of each release that writes archives."""
-    return f"trioetcd:{unpack(request.param, tmp_path_factory.mktemp(request.param))}"
+    return f"trioetcd:{sources[request.param]}"
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import pytest
 
 from tests.interop.processes import running
 from tests.interop.snapshots import PEER_URL, restored, save
-from tests.promises.test_releases import PATIENCE, RELEASES, client_of, replace, said, unpack
+from tests.promises.test_releases import PATIENCE, RELEASES, client_of, replace, said
 from tests.system.cluster import cluster_of, until
 from trioetcd import open_client
 from trioetcd.errors import EtcdError, QuotaExceeded
@@ -16,9 +16,8 @@ pytestmark = pytest.mark.realtime
 
 
 @pytest.mark.parametrize("release", RELEASES[:2])
-async def test_quotas_need_this_release_on_every_member(release: str, tmp_path: Path):
-    (tmp_path / release).mkdir()
-    earlier = f"trioetcd:{unpack(release, tmp_path / release)}"
+async def test_quotas_need_this_release_on_every_member(release: str, sources, tmp_path: Path):
+    earlier = f"trioetcd:{sources[release]}"
     async with cluster_of("trioetcd", tmp_path) as cluster:
         first, _, last = cluster.members.values()
         await replace(cluster, last, earlier)
@@ -45,9 +44,10 @@ async def test_quotas_need_this_release_on_every_member(release: str, tmp_path: 
         await said(last, "DecodeError")
 
 
-async def test_an_earlier_release_refuses_a_member_killed_right_after_a_quota_was_set(tmp_path):
-    (tmp_path / RELEASES[0]).mkdir()
-    earlier = f"trioetcd:{unpack(RELEASES[0], tmp_path / RELEASES[0])}"
+async def test_an_earlier_release_refuses_a_member_killed_right_after_a_quota_was_set(
+    sources, tmp_path
+):
+    earlier = f"trioetcd:{sources[RELEASES[0]]}"
     async with cluster_of("trioetcd", tmp_path, 1, ["--backend-batch-interval=1h"]) as cluster:
         [member] = cluster.members.values()
         async with client_of(member) as client:
@@ -76,10 +76,9 @@ async def test_a_snapshot_keeps_its_quotas_and_is_restorable_by_etcd(tmp_path: P
 
 
 @pytest.mark.parametrize("kind", [RELEASES[0], "etcd-3.5.1"])
-async def test_a_member_without_quotas_joins_only_after_they_are_removed(kind: str, tmp_path: Path):
+async def test_a_member_without_quotas_joins_only_after_they_are_removed(kind, sources, tmp_path):
     if kind in RELEASES:
-        (tmp_path / kind).mkdir()
-        kind = f"trioetcd:{unpack(kind, tmp_path / kind)}"
+        kind = f"trioetcd:{sources[kind]}"
     flags = ["--reported-version=3.5.1"] if kind.startswith("etcd") else []
     async with cluster_of("trioetcd", tmp_path, 1, flags) as cluster:
         [first] = cluster.members.values()

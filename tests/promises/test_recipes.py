@@ -9,7 +9,6 @@ from contextlib import suppress
 
 import pytest
 
-from tests.promises.test_releases import unpack
 from trioetcd import LeaseLost
 
 pytestmark = pytest.mark.slow
@@ -38,8 +37,8 @@ for line in sys.stdin:
 
 
 @pytest.fixture(scope="module")
-def source(tmp_path_factory):
-    return unpack("dc8c2036", tmp_path_factory.mktemp("release"))
+def source(sources):
+    return sources["dc8c2036"]
 
 
 @pytest.fixture

@@ -5,20 +5,17 @@ The source of each release comes from the repository, and runs with today's depe
 
 from __future__ import annotations
 
-import compileall
 import json
 import signal
-import subprocess
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
 import pytest
 
 from tests.free_port import free_port
-from tests.interop.processes import ROOT, running
+from tests.interop.processes import running
 from tests.interop.snapshots import PEER_URL, fill, restored, save, state_of
 from tests.interop.test_join import join_and_replace
-from tests.prerequisites import missing, require_program
 from tests.system.cluster import Cluster, Member, cluster_of, until
 from tests.system.load import load_on
 from trioetcd import open_client
@@ -35,28 +32,9 @@ TOO_LONG_YET = "need every member"
 
 
 @pytest.fixture(scope="module")
-def sources(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Path]:
-    """The source of each release, by commit."""
-    return {commit: unpack(commit, tmp_path_factory.mktemp(commit)) for commit in RELEASES}
-
-
-@pytest.fixture(scope="module")
-def first_release(sources: dict[str, Path]) -> str:
+def first_release(sources) -> str:
     """The kind of a member of 0.1.0."""
     return f"trioetcd:{sources[RELEASES[0]]}"
-
-
-def unpack(commit: str, source: Path) -> Path:
-    archive = subprocess.run(
-        [require_program("git"), "archive", commit, "actors", "trioetcd", "wire"],
-        cwd=ROOT,
-        capture_output=True,
-    )
-    if archive.returncode:
-        missing(f"commit {commit}; fetch the whole history: {archive.stderr.decode()}")
-    subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
-    compileall.compile_dir(source, quiet=1)  # once, instead of in each of many processes
-    return source
 
 
 def client_of(member: Member) -> AbstractAsyncContextManager[Client]:

@@ -1,0 +1,48 @@
+"""The source of earlier releases, which is unpacked and compiled once for all tests of a run."""
+
+from __future__ import annotations
+
+import compileall
+import fcntl
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.interop.processes import ROOT
+from tests.prerequisites import missing, require_program
+
+
+class Sources:
+    """The folder with the source of each release, by commit."""
+
+    def __init__(self, home: Path) -> None:
+        self._home = home
+
+    def __getitem__(self, commit: str) -> Path:
+        source = self._home / f"release-{commit}"
+        with open(source.with_suffix(".lock"), "w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)  # another worker may be unpacking the same release
+            if not source.exists():
+                _unpack(commit, source)
+        return source
+
+
+def _unpack(commit: str, source: Path) -> None:
+    archive = subprocess.run(
+        [require_program("git"), "archive", commit, "actors", "trioetcd", "wire"],
+        cwd=ROOT,
+        capture_output=True,
+    )
+    if archive.returncode:
+        missing(f"commit {commit}; fetch the whole history: {archive.stderr.decode()}")
+    source.mkdir()
+    subprocess.run(["tar", "-x", "-C", source], input=archive.stdout, check=True)
+    compileall.compile_dir(source, quiet=1)  # once, instead of in each of many processes
+
+
+@pytest.fixture(scope="session")
+def sources(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Sources:
+    """With pytest-xdist, the workers share the parent of their temporary folders."""
+    own = tmp_path_factory.getbasetemp()
+    return Sources(own.parent if hasattr(request.config, "workerinput") else own)
