@@ -20,7 +20,9 @@ ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/cl
 ONLY_REALTIME_FAILED=75 # pytest's exit status; see tests/selection.py
 
 work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
+touch "$work/reruns"
+background= # the process group of `other_environments`, while it runs
+trap '[ -z "$background" ] || kill -- "-$background" 2>/dev/null || true; rm -rf "$work"' EXIT
 
 skip() {
     echo "Skipped: $1" >&2
@@ -56,14 +58,59 @@ install_minio() {
             cp "$work/minio/bin/minio" .venv/bin/; }
 }
 
-# Runs pytest in the environment $1. Real-time tests can fail because other tests keep the machine
-# busy. If no other test has failed, they run once more, alone.
-run_tests() {
-    local pytest=("$1/bin/python" -m pytest -q -o "cache_dir=$work/$1" "${@:2}") status=0
-    "${pytest[@]}" --report-realtime-failures || status=$?
+# Runs pytest in the environment $1.
+run_pytest() {
+    "$1/bin/python" -m pytest -q -o "cache_dir=$work/$1" "${@:2}"
+}
+
+slow_tests() {
+    run_pytest .venv -m slow --slowest-files 40 "$@"
+}
+
+pypy_tests() {
+    run_pytest .venv-pypy -m "" "${ON_PYPY[@]}" "$@"
+}
+
+# Real-time tests can fail because other tests keep the machine busy. If no other test of the
+# function $1 has failed, the function is noted for a second run at the end.
+first_run() {
+    local status=0
+    "$@" --report-realtime-failures || status=$?
     [ $status = $ONLY_REALTIME_FAILED ] || return $status
-    echo "== The real-time tests that failed, once more"
-    "${pytest[@]}" -n 0 --last-failed
+    echo "$1" >>"$work/reruns"
+}
+
+stage() {
+    echo "== $1 (started after $SECONDS seconds)"
+}
+
+# These stages spend much of their time on downloads and on work that uses only one core, so they
+# run concurrently with the slow tests. They use no workers, which would take the same ports as the
+# workers of the slow tests (see tests/free_port.py).
+other_environments() {
+    local platform
+    stage "PyPy"
+    if ./scripts/pypy.sh; then
+        first_run pypy_tests
+    else
+        skip "PyPy, which could not be installed."
+    fi
+
+    stage "Python 3.14"
+    if ./scripts/cpython.sh 3.14; then
+        ./scripts/versions.sh 3.14 library -n 0
+    else
+        skip "Python 3.14, which could not be installed."
+    fi
+
+    stage "The lowest versions of the dependencies"
+    ./scripts/versions.sh lowest short -n 0
+
+    for platform in darwin win32; do
+        stage "Types on $platform"
+        .venv/bin/mypy --platform $platform --cache-dir .mypy_cache/$platform
+    done
+    echo "The other environments passed after $SECONDS seconds."
 }
 
 install_system_packages
@@ -72,27 +119,28 @@ install_minio || skip "minio, which is not in PATH and could not be installed wi
 # Some tests run members as a user who may not write bytecode.
 .venv/bin/python -m compileall -q trioetcd actors wire
 
-echo "== Slow tests"
-# More workers than cores, because real-time tests wait for half of their time.
-run_tests .venv -m slow -n $(($(nproc) + 2)) --maxprocesses 7
+# Job control gives the background job a process group, so that Ctrl-C can end all of its processes.
+set -m
+other_environments </dev/null >"$work/log" 2>&1 &
+background=$!
+set +m
 
-echo "== Types on macOS and Windows"
-printf '%s\n' darwin win32 | xargs -P 2 -I {} .venv/bin/mypy --platform {} --cache-dir .mypy_cache/{}
+failed=()
+stage "Slow tests"
+# One worker more than there are cores, because real-time tests wait for half of their time.
+first_run slow_tests -n $(($(nproc) + 1)) --maxprocesses 7 || failed+=("the slow tests")
 
-echo "== The lowest versions of the dependencies"
-./scripts/versions.sh lowest short
-
-echo "== Python 3.14"
-if ./scripts/cpython.sh 3.14; then
-    ./scripts/versions.sh 3.14 library
-else
-    skip "Python 3.14, which could not be installed."
+stage "Waiting for the other environments, whose output follows"
+wait "$background" || failed+=("the other environments")
+background=
+cat "$work/log"
+if [ ${#failed[@]} -gt 0 ]; then
+    printf 'Failed: %s\n' "${failed[@]}" >&2
+    exit 1
 fi
 
-echo "== PyPy"
-if ./scripts/pypy.sh; then
-    run_tests .venv-pypy -m "" -n 2 "${ON_PYPY[@]}"
-else
-    skip "PyPy, which could not be installed."
-fi
+for tests in $(<"$work/reruns"); do
+    stage "The real-time tests that failed, once more"
+    "$tests" --last-failed
+done
 echo "The slow tests passed in $SECONDS seconds."

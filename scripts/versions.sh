@@ -23,8 +23,8 @@ SHORT=(tests/server/api/gateway tests/actors/auth tests/actors/backend tests/ser
 LIBRARY=(tests/client tests/blocking/test_{client,handles,programs}.py tests/testing/test_{asyncio_programs,nodes}.py
     tests/server/{node,startup}/test_embedded_*.py --ignore=tests/client/transport --ignore=tests/client/test_other_clients.py
     -m "not realtime")
-[ "${1:-}" != library ] || set -- "${LIBRARY[@]}"
-[ "${1:-}" != short ] || set -- "${SHORT[@]}"
+[ "${1:-}" != library ] || set -- "${LIBRARY[@]}" "${@:2}"
+[ "${1:-}" != short ] || set -- "${SHORT[@]}" "${@:2}"
 [ $# -gt 0 ] || set -- tests --ignore=tests/interop --ignore=tests/perf --ignore=tests/system \
     --ignore=tests/promises/test_releases.py --ignore=tests/server/api/observe/test_tracing.py \
     --ignore=tests/sim --ignore=tests/cli/ctl/ui --ignore=tests/architecture --ignore=tests/examples
@@ -41,14 +41,18 @@ TOOLS=(pytest pytest-trio pytest-timeout pytest-xdist pytest-asyncio hypothesis 
 
 home=$(mktemp -d)
 trap 'rm -rf "$home"' EXIT
-"$PYTHON" -m venv "$home/venv"
+uv=.venv/bin/uv
 python=$home/venv/bin/python
-"$python" -m pip install -q "$(grep '^uv==' scripts/requirements.txt)"
-"$python" -m uv pip compile -q --resolution $resolution --no-header --no-annotate \
+[ -x $uv ] || {
+    echo "$uv is missing: run ./scripts/test.sh first" >&2
+    exit 1
+}
+"$PYTHON" -m venv --without-pip "$home/venv"
+$uv pip compile -q --python "$python" --resolution $resolution --no-header --no-annotate \
     --no-emit-index-url --no-emit-find-links pyproject.toml --output-file "$home/versions"
-"$python" -m uv pip install -q --python "$python" -r "$home/versions" -c "$home/versions" \
+$uv pip install -q --python "$python" -r "$home/versions" -c "$home/versions" \
     hatchling editables "${TOOLS[@]}"
-"$python" -m uv pip install -q --python "$python" --no-deps --no-build-isolation -e .
+$uv pip install -q --python "$python" --no-deps --no-build-isolation -e .
 grep -v '^#' "$home/versions" | tr '\n' ' '
 echo
 "$python" -m pytest -q -m "" -n 2 "$@"
