@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import pytest
 import trio
 
+from tests.client.conftest import Outlet, cut_off
 from trioetcd import open_node
 from trioetcd.actors.watch.hub import WatchSet
 from trioetcd.client import WatchCompacted, put
@@ -164,3 +165,14 @@ async def test_filters_leave_out_what_they_say(client):
         await client.delete("w")
         (batch,) = await take(watch, 1)
     assert [event.kind for event in batch.events] == ["delete"]
+
+
+async def test_a_watch_misses_nothing_in_an_outage_before_its_first_event(autojump_clock):
+    async with cut_off() as (direct, client, served), Outlet() as outlet:
+        await outlet.plug(served)
+        async with client.watch("k") as batches:
+            await outlet.unplug()
+            await direct.put("k", "during the outage")
+            await outlet.plug(served)
+            with trio.fail_after(60):
+                assert [event.text for event in await anext(batches)] == ["during the outage"]

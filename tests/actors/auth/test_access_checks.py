@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from tests.actors.auth.test_store import add, enabled, grant, now
@@ -57,6 +59,22 @@ def test_a_lease_with_many_keys_is_checked_a_few_times_per_transaction(leases, m
         checks.lease_write(who, 7)
     with pytest.raises(PermissionDenied):
         checks.lease_write(now(store, "ann"), 7)
+
+
+@pytest.mark.parametrize("may_write", [False, True])
+def test_a_cached_permission_for_a_lease_allows_no_other_kind_of_access(leases, may_write):
+    store = enabled()
+    add(store, "ann")
+    store.add_role("role")
+    kind = authpb.Permission.WRITE if may_write else authpb.Permission.READ
+    grant(store, "role", kind, b"a", b"b")
+    store.grant_role("ann", "role")
+    checks, ann = AccessChecks(store, leases), now(store, "ann")
+    read, write = partial(checks.lease_read, ann, [7]), partial(checks.lease_write, ann, 7)
+    allowed, forbidden = (write, read) if may_write else (read, write)
+    allowed()
+    with pytest.raises(PermissionDenied):
+        forbidden()
 
 
 def test_both_forms_of_a_transaction_can_skip_the_check_of_leases(leases):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from tests.actors.mvcc.stores import clean, compact, delete, new_store, put, reopened
 from trioetcd.actors.mvcc.compaction import Compaction
 from trioetcd.actors.mvcc.rows import row_key
@@ -37,3 +39,15 @@ def test_a_deletion_at_the_compacted_revision_can_still_be_watched():
     compact(store, 4)
     clean(store)
     assert [key for key, _ in store.backend.scan("key")] == [row_key(4, 0)]
+
+
+@pytest.mark.parametrize("work", [1, 2, 9, 10])
+def test_a_key_with_more_revisions_than_one_step_removes_is_compacted_completely(work: int):
+    store = new_store()
+    for value in range(10):
+        put(store, b"a", b"%d" % value)
+    compact(store, store.revision)
+    compaction = Compaction(store)
+    while compaction.step(work):
+        pass
+    assert [key for key, _ in store.backend.scan("key")] == [row_key(store.revision, 0)]

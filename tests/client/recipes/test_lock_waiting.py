@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import warnings
+from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -226,3 +227,30 @@ async def test_a_lost_lease_says_what_was_held_and_why_it_is_lost(autojump_clock
             await serving.wait()
             error = await lose(client.lock("l", ttl=20), go)
         assert "no server has renewed it for 18 s" in str(error)
+
+
+async def test_a_waiter_whose_key_is_deleted_never_enters_the_block(client, autojump_clock):
+    """Later waiters do not wait for it any more, so it would be a second holder."""
+    entered = []
+
+    async def wait() -> None:
+        with pytest.raises(errors.LeaseLost):
+            async with client.lock("l"):
+                entered.append("waiter")
+
+    async with trio.open_nursery() as nursery, client.lock("l") as held:
+        nursery.start_soon(wait)
+        await trio.sleep(1)
+        [waiter] = [kv.key for kv in await client.get_prefix("l/") if kv.key != held.key]
+        await client.delete(waiter)
+    assert entered == []
+
+
+async def test_a_leader_whose_key_is_deleted_cannot_proclaim(client, autojump_clock):
+    with suppress(errors.LeaseLost):
+        async with client.leadership("l", "me") as term:
+            with trio.CancelScope(shield=True):  # as if the client had not noticed the loss yet
+                await client.delete(term.key)
+                with pytest.raises(errors.ElectionNotLeader):
+                    await term.proclaim("still me")
+                assert await client.get(term.key) is None
