@@ -11,11 +11,12 @@ import pytest
 import trio
 
 from tests.interop.etcd_process import VERSIONS, etcd_process
-from trioetcd import Client, NodeSettings, open_client, open_node
+from trioetcd import Client, Node, NodeSettings, open_client, open_node
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 SERVERS = ("trioetcd", *(pytest.param(one, marks=pytest.mark.realtime) for one in VERSIONS))
+EMBEDDED = "embedded"  # trioetcd, with `node.client()` instead of a client with a socket
 
 
 @asynccontextmanager
@@ -32,16 +33,51 @@ async def open_server(kind: str, folder: Path) -> AsyncIterator[str]:
             yield etcd.client_url
 
 
-@pytest.fixture(params=SERVERS)
-async def url(request, tmp_path):
-    async with open_server(request.param, tmp_path) as found:
-        yield found
+def pytest_generate_tests(metafunc):
+    """Run each test with all servers, and a test of the fixture `client` over both channels."""
+    if "url_and_opener" in metafunc.fixturenames:
+        kinds = (*SERVERS, EMBEDDED) if "client" in metafunc.fixturenames else SERVERS
+        metafunc.parametrize("url_and_opener", kinds, indirect=True)
 
 
 @pytest.fixture
-async def client(url):
-    async with open_client(url) as opened:
+async def url_and_opener(request, tmp_path):
+    """A server's client URL, and the function that opens the client under test."""
+    if request.param == EMBEDDED:
+        async with open_node(NodeSettings(bcrypt_cost=4), listen=["http://127.0.0.1:0"]) as node:
+            yield node.client_urls[0], node.client
+    else:
+        async with open_server(request.param, tmp_path) as url:
+            yield url, partial(open_client, url)
+
+
+@pytest.fixture
+def url(url_and_opener):
+    return url_and_opener[0]
+
+
+@pytest.fixture
+async def client(url_and_opener):
+    async with url_and_opener[1]() as opened:
         yield opened
+
+
+@asynccontextmanager
+async def over_http2(node: Node, **login: str) -> AsyncIterator[Client]:
+    """Like `node.client()`, with HTTP/2 on a network in memory."""
+    network = MemoryNetwork()
+    async with (
+        serve_clients(node, INSIDE, network=network),
+        open_client(INSIDE, network=network, **login) as client,
+    ):
+        yield client
+
+
+def in_process(node: Node, **login: str) -> AbstractAsyncContextManager[Client]:
+    return node.client(**login)
+
+
+CHANNELS = (over_http2, in_process)
 
 
 @asynccontextmanager

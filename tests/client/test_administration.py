@@ -102,7 +102,8 @@ async def test_members_are_added_changed_and_removed(client):
         await changed(lambda: cluster.remove(learner.id))
 
 
-async def test_a_member_reports_its_status(client, url):
+async def test_a_member_reports_its_status(client):
+    url = f"http://{client._endpoints.channels[0].address}"
     await client.put("a", "1")
     status = await client.maintenance.status(url)
     assert status.is_leader

@@ -6,13 +6,14 @@ from enum import IntEnum
 
 import pytest
 
+from tests.client.conftest import CHANNELS
 from trioetcd import open_node
 from trioetcd.client import GrantedLease, op
 
 
-@pytest.fixture
-async def client():
-    async with open_node() as node, node.client() as opened:
+@pytest.fixture(params=CHANNELS)
+async def client(request):
+    async with open_node() as node, request.param(node) as opened:
         yield opened
 
 

@@ -7,15 +7,16 @@ import sys
 
 import pytest
 
+from tests.client.conftest import CHANNELS
 from tests.wire.ca_files import Authority
 from trioetcd import StartError, TLSSettings, open_client, open_node
 from trioetcd.client import key, put
 from trioetcd.wire.net.network import BadURL
 
 
-@pytest.fixture
-async def client():
-    async with open_node() as node, node.client() as opened:
+@pytest.fixture(params=CHANNELS)
+async def client(request):
+    async with open_node() as node, request.param(node) as opened:
         yield opened
 
 

@@ -25,6 +25,7 @@ from trioetcd.client.recipes.background import BackgroundJobs, JobFunction, Sche
 from trioetcd.client.recipes.blocks import RequiredBlock
 from trioetcd.client.recipes.lock import DEFAULT_TTL, Hold, Leaders, Locks
 from trioetcd.client.recipes.stm import MAX_ATTEMPTS, STM, Isolation, Turns, run_stm
+from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import Credentials, GivenToken
 from trioetcd.client.transport.endpoints import Endpoints, Retry
 from trioetcd.client.transport.urls import User, addresses_and_user
@@ -475,8 +476,7 @@ async def open_client(
     addresses, login = addresses_and_user(
         urls, User(user, password), has_tls=tls is not None, allow_plain=allow_plain
     )
-    if login.password and not login.name:
-        raise ValueError("a password needs a user")
+    credentials = _credentials_of(login)
     secure = (
         ClientTLS(tls or TLSSettings(), NullLog()) if any(a.secure for a in addresses) else None
     )
@@ -486,12 +486,32 @@ async def open_client(
     network = network or with_proxy(RealNetwork(), os.environ)
     check_proxy(network, addresses)
     channels = [Channel(network, a, rng, secure if a.secure else None, options) for a in addresses]
-    credentials: Credentials | GivenToken | None = None
-    if token or login.name:
-        credentials = GivenToken(token) if token else Credentials(*login)
-    endpoints = Endpoints(channels, rng, retry or Retry(), credentials, timeout_seconds(timeout))
+    identity = GivenToken(token) if token else credentials
+    endpoints = Endpoints(channels, rng, retry or Retry(), identity, timeout_seconds(timeout))
+    async with _open_client_of(endpoints) as client:
+        yield client
+
+
+def open_channel_client(
+    channel: ServerChannel, user: str, password: str
+) -> AbstractAsyncContextManager[Client]:
+    """Like `open_client`, with one channel that the caller has made."""
+    credentials = _credentials_of(User(user, password))
+    return _open_client_of(Endpoints([channel], random.Random(), Retry(), credentials))
+
+
+def _credentials_of(login: User) -> Credentials | None:
+    """None without a user.  Raises ValueError for a password without a user."""
+    if login.password and not login.name:
+        raise ValueError("a password needs a user")
+    return Credentials(*login) if login.name else None
+
+
+@asynccontextmanager
+async def _open_client_of(endpoints: Endpoints) -> AsyncIterator[Client]:
+    """Run the channels of `endpoints`, and a client that uses them, during the block."""
     async with outer_nursery() as nursery:  # outlives the blocks, so they can revoke their leases
-        for channel in channels:
+        for channel in endpoints.channels:
             nursery.start_soon(channel.run)
         client = Client(endpoints, nursery)
         try:

@@ -7,9 +7,11 @@ import signal
 import pytest
 import trio
 
+from tests.client.conftest import in_process, over_http2
 from tests.wire.grpc.client.scripted import METHOD, scene
 from trioetcd import open_node
 from trioetcd.wire.grpc.client.connection import ChannelConnection
+from trioetcd.wire.grpc.local.connection import LocalConnection
 from trioetcd.wire.http2.client_connection import ClientConnection
 
 
@@ -26,13 +28,18 @@ def interrupt_after(monkeypatch: pytest.MonkeyPatch, owner: type, name: str) -> 
 
 
 @pytest.mark.parametrize(
-    ("owner", "name"), [(ChannelConnection, "open"), (ClientConnection, "receive")]
+    ("opened", "owner", "name"),
+    [
+        (over_http2, ChannelConnection, "open"),
+        (over_http2, ClientConnection, "receive"),
+        (in_process, LocalConnection, "answer"),
+    ],
 )
-def test_a_client_that_is_interrupted_at_work_says_so(owner, name, monkeypatch):
+def test_a_client_that_is_interrupted_at_work_says_so(opened, owner, name, monkeypatch):
     """And not that its connection was closed; nor does Trio's scheduler break."""
 
     async def main() -> None:
-        async with open_node() as node, node.client() as client:
+        async with open_node() as node, opened(node) as client:
             await client.put("a", "1")
             interrupt_after(monkeypatch, owner, name)
             while True:

@@ -8,6 +8,7 @@ from contextlib import suppress
 import pytest
 import trio
 
+from tests.client.conftest import over_http2
 from tests.wire.grpc.client.scripted import METHOD, scene
 from trioetcd import open_client, open_node
 from trioetcd.client import MaybeApplied, NotApplied, Retry
@@ -42,7 +43,7 @@ def test_a_write_whose_stream_was_reset_may_have_been_applied():
 )
 async def test_a_watch_resumes_when_a_proxy_resets_its_stream(answer, autojump_clock):
     """As they do when the server behind them dies in the middle of it."""
-    async with open_node() as node, node.client() as client, client.watch("a") as watch:
+    async with open_node() as node, over_http2(node) as client, client.watch("a") as watch:
         link, stream = client._endpoints.channels[0]._connection, watch._stream
         link.protocol.receive(answer(stream.stream_id))
         await client.put("a", "1")
@@ -51,7 +52,7 @@ async def test_a_watch_resumes_when_a_proxy_resets_its_stream(answer, autojump_c
 
 
 async def test_a_write_whose_answer_is_no_message_may_have_been_applied():
-    async with open_node() as node, node.client() as client:
+    async with open_node() as node, over_http2(node) as client:
         await client.put("a", "0")
         link = client._endpoints.channels[0]._connection
         call = link.call
@@ -75,7 +76,7 @@ async def test_progress_reported_ahead_of_events_loses_none(autojump_clock):
     early = etcdserverpb.WatchResponse(header=header, watch_id=-1).SerializeToString()
     async with (
         open_node() as node,
-        node.client() as client,
+        over_http2(node) as client,
         client.watch_responses(WatchRange(b"a")) as watch,
     ):
         watch.ask_progress()
@@ -91,7 +92,7 @@ async def test_progress_reported_ahead_of_events_loses_none(autojump_clock):
 
 async def test_a_connection_that_goes_away_ends_with_its_last_call(autojump_clock):
     farewell = frame(Type.GOAWAY, 0, 0, STREAM_MASK.to_bytes(4, "big") + bytes(4))
-    async with open_node() as node, node.client() as client:
+    async with open_node() as node, over_http2(node) as client:
         async with client.watch("a"):
             link = client._endpoints.channels[0]._connection
             link.protocol.receive(farewell)

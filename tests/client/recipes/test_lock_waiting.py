@@ -10,15 +10,15 @@ from dataclasses import replace
 import pytest
 import trio
 
-from tests.client.conftest import cut_off, open_server
+from tests.client.conftest import CHANNELS, cut_off, open_server
 from trioetcd import errors, open_client, open_node
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import parse_url
 
 
-@pytest.fixture
-async def client():
-    async with open_node() as node, node.client() as opened:
+@pytest.fixture(params=CHANNELS)
+async def client(request):
+    async with open_node() as node, request.param(node) as opened:
         yield opened
 
 

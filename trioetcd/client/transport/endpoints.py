@@ -19,6 +19,7 @@ import trio
 from google.protobuf.message import DecodeError
 
 from trioetcd.client.errors import CallTimeout, advise, fate_of_write
+from trioetcd.client.transport.channels import ServerChannel
 from trioetcd.client.transport.credentials import STALE, Credentials, GivenToken
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.transport.namespace import remove_prefix, with_prefix
@@ -34,7 +35,7 @@ from trioetcd.wire.errors import (
     Unanswered,
 )
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
-from trioetcd.wire.grpc.client.channel import TRIES, Channel
+from trioetcd.wire.grpc.client.channel import TRIES
 from trioetcd.wire.grpc.client.errors import ChannelClosed, TimedOut, Unseen
 from trioetcd.wire.http2.headers import Headers
 from trioetcd.wire.support.tasks import checkpoint_if_late
@@ -79,7 +80,7 @@ class Endpoints:
 
     def __init__(
         self,
-        channels: Sequence[Channel],
+        channels: Sequence[ServerChannel],
         rng: random.Random,
         retry: Retry,
         credentials: Credentials | GivenToken | None,
@@ -97,8 +98,8 @@ class Endpoints:
         self._credentials = credentials
         self._turn = rng.randrange(len(self.channels))
         # Learners, which refuse most calls, and until when they are skipped.
-        self._learners: dict[Channel, float] = {}
-        self._channel_of_stream: WeakKeyDictionary[ClientStreamingCall, Channel] = (
+        self._learners: dict[ServerChannel, float] = {}
+        self._channel_of_stream: WeakKeyDictionary[ClientStreamingCall, ServerChannel] = (
             WeakKeyDictionary()
         )
 
@@ -145,7 +146,7 @@ class Endpoints:
             self.advise(error)
             raise error
 
-    def _ready_channel(self) -> Channel | None:
+    def _ready_channel(self) -> ServerChannel | None:
         """The next channel whose server answers; the only channel is always chosen."""
         if len(self.channels) == 1:
             return self.channels[0]
@@ -160,29 +161,33 @@ class Endpoints:
             channel.connect()
         return None
 
-    def _voters(self) -> list[Channel]:
+    def _voters(self) -> list[ServerChannel]:
         """All channels without known learners; all of them if there are only learners."""
         now = trio.current_time()
         self._learners = {one: until for one, until in self._learners.items() if until > now}
         return [one for one in self.channels if one not in self._learners] or self.channels
 
-    def passes_over(self, error: EtcdError, asked: Channel | ClientStreamingCall | None) -> bool:
+    def passes_over(
+        self, error: EtcdError, asked: ServerChannel | ClientStreamingCall | None
+    ) -> bool:
         """Whether a learner has refused the call, so that it should go to another member.
 
         Source: etcd client/v3/retry_interceptor.go (isSafeRetry).
         """
         if not isinstance(error, NotSupportedForLearner) or asked is None:
             return False
-        channel = asked if isinstance(asked, Channel) else self._channel_of_stream[asked]
+        channel = (
+            self._channel_of_stream[asked] if isinstance(asked, ClientStreamingCall) else asked
+        )
         self._learners[channel] = trio.current_time() + LEARNER_SECONDS
         return self._voters() is not self.channels
 
-    async def _first_reached(self) -> Channel:
+    async def _first_reached(self) -> ServerChannel:
         """The first channel that can be reached.  Raises EtcdError if there is none."""
-        reached: list[Channel] = []
+        reached: list[ServerChannel] = []
         failures: list[EtcdError] = []
 
-        async def reach(channel: Channel) -> None:
+        async def reach(channel: ServerChannel) -> None:
             try:
                 await channel.connected()
             except EtcdError as error:
@@ -224,7 +229,7 @@ class Endpoints:
         if self.lifetime.is_foreign:
             self.lifetime.require_own_process()
         retries: _RetryState | None = None
-        channel: Channel | None = None
+        channel: ServerChannel | None = None
         may_refuse = 0 if call_kind is LOCAL else self._may_refuse
         is_sent = False  # an attempt is under way that a server may have seen
         failure: EtcdError | None = None  # of the last attempt

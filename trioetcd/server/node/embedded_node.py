@@ -30,13 +30,13 @@ from trioetcd.wire.errors import NoAnswer, OtherHistory
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.tasks import background_tasks, split
+from trioetcd.wire.support.tasks import background_tasks, is_in_trio, split
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError
 
 if TYPE_CHECKING:
     from trioetcd.client.client import Client
 
-INSIDE = "http://node:2379"  # on an in-memory network
+INSIDE = "http://node:2379"  # names the member for a client in this program; nothing listens there
 # Warnings of a server that an orderly start, stop or departure causes, and that must not reach
 # every program's standard error.  A member that stays away, or a long wait, has other ones.
 _ROUTINE_WARNINGS = (
@@ -241,7 +241,7 @@ async def accepting(
         raise StartError("an https URL needs a certificate: `tls`")
     if tls is not None and not is_secure:
         raise StartError("`tls` is for https URLs, and there is none to listen at")
-    limits = Limits(message_bytes=node.parts.settings.max_request_bytes + REQUEST_OVERHEAD_BYTES)
+    limits = _limits(node)
     access = OriginPolicy(
         node.web.handle,
         LateGateway(node.services.registry, limits.message_bytes, node.parts.clients),
@@ -281,19 +281,26 @@ async def open_node_client(
 ) -> AsyncIterator[Client]:
     """Open a client of a node in this program, without a socket.  It closes with the node."""
     # Servers without clients need not load them.
-    from trioetcd.client.client import OPTIONS, open_client, with_process
-    from trioetcd.wire.net.memory_network import MemoryNetwork
+    from trioetcd.client.client import OPTIONS, open_channel_client, with_process
+    from trioetcd.wire.grpc.local.channel import LocalChannel
+    from trioetcd.wire.grpc.local.connection import LocalConnection
 
     async def close_with_node() -> None:
         await node.transport.stopped.wait()
         client._endpoints.close()
 
-    network, options = MemoryNetwork(), with_process(OPTIONS)
+    if not is_in_trio():
+        raise RuntimeError("this client is Trio's; for asyncio there is trioetcd.aio")
+    user_agent = with_process(OPTIONS).user_agent
+    connection = LocalConnection(node.services.registry, _limits(node), user_agent, node.log)
+    channel = LocalChannel(parse_url(INSIDE), connection)
     async with (
-        serve_clients(node, INSIDE, network=network),
-        open_client(
-            INSIDE, user=user, password=password, network=network, options=options
-        ) as client,
+        node.transport.serving("client-port", [connection]),
+        open_channel_client(channel, user, password) as client,
         background_tasks(close_with_node),
     ):
         yield client
+
+
+def _limits(node: RunningNode) -> Limits:
+    return Limits(message_bytes=node.parts.settings.max_request_bytes + REQUEST_OVERHEAD_BYTES)

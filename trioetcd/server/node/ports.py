@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import trio
 
@@ -54,6 +54,17 @@ PEER_LIMITS = Limits(
 PEER_KEEP_ALIVE = KeepAlive(interval=10.0, timeout=10.0, min_time=0.1, without_stream=0.1)
 
 
+class ServedPort(Protocol):
+    """What `Transport` needs of a `Port`, or of the connection of a client in this program."""
+
+    @property
+    def tls(self) -> ServerTLS | None: ...
+
+    async def run(self, *, task_status: trio.TaskStatus[None]) -> None: ...
+
+    async def close_listeners(self) -> None: ...
+
+
 class Transport:
     """The supervisor of a member's ports.  A port that fails ends the member.
 
@@ -85,7 +96,7 @@ class Transport:
         self._start(name, _PortGroup(ports))
 
     @asynccontextmanager
-    async def serving(self, name: str, ports: Sequence[Port]) -> AsyncIterator[None]:
+    async def serving(self, name: str, ports: Sequence[ServedPort]) -> AsyncIterator[None]:
         """Like `start`, but drain and close the ports at the end of the block at the latest."""
         group = _PortGroup(ports)
         try:
@@ -113,7 +124,7 @@ class Transport:
 class _PortGroup:
     """Ports that start, drain and stop together: one child of `Transport`."""
 
-    def __init__(self, ports: Sequence[Port]) -> None:
+    def __init__(self, ports: Sequence[ServedPort]) -> None:
         self.ports = ports
         self._scope = trio.CancelScope()
         self._stopped: trio.Event | None = None  # once `run` has begun

@@ -136,7 +136,7 @@ class ClientUnaryCall(ClientStream[ResponseHeaders]):
         if not data:
             return None
         if self._message is not None:
-            return _not_one("more than one message")
+            return not_one_message("more than one message")
         if self._body is None:
             self._body = bytearray()
         self._body += data
@@ -158,10 +158,12 @@ class ClientUnaryCall(ClientStream[ResponseHeaders]):
     def _gathered(self) -> bytes:
         body = bytes(self._body or b"")
         if len(body) < PREFIX_BYTES:
-            raise _not_one("no message")
+            raise not_one_message("no message")
         flag, size = _unpack(body)
         if len(body) != size + PREFIX_BYTES:
-            raise _not_one("no whole message" if len(body) < size else "more than one message")
+            raise not_one_message(
+                "no whole message" if len(body) < size else "more than one message"
+            )
         return decompress(flag, body[PREFIX_BYTES:], self._encoding, self.connection.receive_bytes)
 
     def was_reset(self, code: int) -> None:
@@ -171,7 +173,8 @@ class ClientUnaryCall(ClientStream[ResponseHeaders]):
         self._finish(lost_error(why, maybe_sent))
 
 
-def _not_one(what: str) -> Refused:
+def not_one_message(what: str) -> Refused:
+    """The error of a unary call whose response does not have exactly one message."""
     return Unanswered(Status.INTERNAL, f"grpc: a unary call was answered with {what}")
 
 
