@@ -187,6 +187,19 @@ def commands(options: argparse.Namespace) -> dict[str, list[str]]:
     return {name: command for name, command in found.items() if command and name in only}
 
 
+def checkout(commit: str, parent: Path) -> Path:
+    """Write the files of a commit of this repository to a new directory in `parent`."""
+    tree = parent / "checkout"
+    tree.mkdir()
+    archive = subprocess.run(
+        ["git", "archive", commit], cwd=ROOT, stdout=subprocess.PIPE, check=False
+    )
+    if archive.returncode:
+        raise SystemExit(f"there is no commit {commit}")
+    subprocess.run(["tar", "-x"], cwd=tree, input=archive.stdout, check=True)
+    return tree
+
+
 @contextmanager
 def scratch_directory(parent: str) -> Iterator[str]:
     with tempfile.TemporaryDirectory(prefix=".bench-", dir=parent) as directory:

@@ -10,6 +10,7 @@ A row counts only if the server's metrics show no failed call.
     python scripts/bench.py sweep lease "as a user"         # rows whose names contain these words
     python scripts/bench.py sweep --generator /tmp/grpcload # single gRPC calls by grpc-go
     python scripts/bench.py sweep --members 3 --follower lease
+    python scripts/bench.py sweep --baseline 5515ef75 JSON  # against that commit instead of Go
 
 Left out are calls that change the cluster or its users, and those that work on the whole database:
 compaction, defragmentation and snapshots.
@@ -34,7 +35,7 @@ import trio
 from google.protobuf.json_format import MessageToJson
 from google.protobuf.message import Message
 
-from scripts.bench.servers import ROOT, Server, commands, find_etcd35, scratch_directory
+from scripts.bench.servers import ROOT, Server, checkout, commands, find_etcd35, scratch_directory
 from tests.interop.etcd_process import EXTRA
 from trioetcd.wire.grpc.client.channel import open_channel
 from trioetcd.wire.grpc.framing import frame
@@ -295,6 +296,15 @@ def summary(ratios: dict[str, float]) -> str:
     return f"lowest ratio {ratios[lowest]:.2f} ({lowest}); geometric mean {mean:.2f}"
 
 
+def compared(options: argparse.Namespace, scratch: Path) -> dict[str, list[str]]:
+    """How to start each server; ours is the last."""
+    if not options.baseline:
+        return commands(options)
+    ours = commands(options)["trioetcd"]
+    tree = checkout(options.baseline, scratch)
+    return {options.baseline.replace("/", "-"): ["env", f"--chdir={tree}", *ours], "trioetcd": ours}
+
+
 def main(arguments: list[str]) -> None:
     options = parse_arguments(arguments)
     chosen = [row for row in rows() if any(word in row.name for word in options.words or [""])]
@@ -303,7 +313,7 @@ def main(arguments: list[str]) -> None:
     with ExitStack() as stack:
         scratch = Path(stack.enter_context(scratch_directory(options.directory)))
         servers = []
-        for name, command in commands(options).items():
+        for name, command in compared(options, scratch).items():
             (scratch / name).mkdir()
             server = Server(name, command, scratch / name, options.members)
             server.is_asked_at_follower = options.follower
@@ -338,6 +348,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--directory", default=str(ROOT), help="disk to measure on")
     parser.add_argument("--generator", default="h2load", help="what sends calls, e.g. grpcload")
     parser.add_argument("--only", help="comma separated names of servers to run")
+    parser.add_argument("--baseline", default="", help="a commit to compare with, instead of Go")
     options = parser.parse_args(arguments)
     if options.quick:
         options.rounds, options.seconds = 1, 0.6

@@ -1,0 +1,1 @@
+"""`bench.py clients`: our Python clients compared with others."""

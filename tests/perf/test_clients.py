@@ -1,0 +1,25 @@
+"""`scripts/bench.py clients` runs every client, and prints each ratio the right way round."""
+
+from __future__ import annotations
+
+import pytest
+
+from scripts.bench.clients.compare import Load, Row, main, report, rows
+
+
+def test_a_ratio_above_one_means_that_ours_is_faster():
+    figures = {
+        Load("blocking", "get", 1): [(100.0, 50.0), (200.0, 70.0), (400.0, 90.0)],
+        Load("grpcio", "get", 1): [(200.0, 10.0), (400.0, 20.0), (400.0, 30.0)],
+    }
+    line = report(Row("get", "blocking", "grpcio"), figures, baseline="")
+    assert line.split() == ["get", "blocking", "200", "70", "grpcio", "400", "20", "2.00"]
+
+
+@pytest.mark.slow
+@pytest.mark.realtime
+def test_every_row_is_measured(capsys):
+    main(["--rounds=1", "--seconds=0.01"])
+    lines = capsys.readouterr().out.splitlines()[2:]
+    assert len(lines) == len(rows(["get", "put", "watch event"]))
+    assert all(float(line.split()[-1]) > 0 for line in lines)
