@@ -31,6 +31,8 @@ SLICE_OPERATIONS = 250  # of a transaction, checked in one step: 1 to 3 ms
 RUN_OPERATIONS = 25  # checked before the number of operations is compared with SLICE_OPERATIONS
 SLICE_RUNS = SLICE_OPERATIONS // RUN_OPERATIONS
 _ORDERS, _TARGETS = range(3), range(5)  # valid values of the enums SortOrder and SortTarget
+_NONE = etcdserverpb.RangeRequest.NONE
+_BY_KEY = etcdserverpb.RangeRequest.KEY, etcdserverpb.RangeRequest.ASCEND
 
 
 def check_range(request: etcdserverpb.RangeRequest) -> None:
@@ -312,10 +314,7 @@ def is_key_order(request: etcdserverpb.RangeRequest) -> bool:
 
     With a sort target but no sort order, etcd sorts after it has applied the limit.
     """
-    return request.sort_order == etcdserverpb.RangeRequest.NONE or (
-        request.sort_target == etcdserverpb.RangeRequest.KEY
-        and request.sort_order == etcdserverpb.RangeRequest.ASCEND
-    )
+    return request.sort_order == _NONE or (request.sort_target, request.sort_order) == _BY_KEY
 
 
 def has_filters(request: etcdserverpb.RangeRequest) -> bool:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 from typing import Any, Protocol, cast
 
 from trioetcd.actors.backend.row_cache import RowCache, frame_rows, row_prefix, unframe_rows
@@ -31,6 +31,7 @@ NO_LIMIT = 1 << 62
 LARGE_ROW_BYTES = 2048  # larger rows are cheaper to send separately than to join
 
 _Range = etcdserverpb.RangeRequest
+_KEY, _VALUE, _DESCEND = _Range.KEY, _Range.VALUE, _Range.DESCEND  # slow to look up
 
 
 class RowReader(Protocol):
@@ -44,6 +45,9 @@ class RowReader(Protocol):
 
     @property
     def listed(self) -> RowCache: ...
+
+    @property
+    def listed_keys(self) -> RowCache: ...
 
 
 class ReadableStore(Protocol):
@@ -91,9 +95,38 @@ def keys_to_read(index: KeyIndex, request: _Range) -> int:
     return count
 
 
-def _wants_last_keys(request: _Range) -> bool:
-    is_reversed = request.sort_order == _Range.DESCEND and request.sort_target == _Range.KEY
-    return is_reversed and request.limit > 0 and not has_filters(request)
+class RangePlan:
+    """What a RangeRequest asks for, in any state of the store.  It never changes.
+
+    Reading a message's fields takes a fifth of a small range, so equal requests may share a plan.
+    """
+
+    def __init__(self, request: _Range) -> None:
+        self.request = request
+        self.revision = request.revision
+        self.count_only = request.count_only
+        self.keys_only = request.keys_only
+        key, range_end, limit = request.key, request.range_end, request.limit
+        self.single = None if range_end else key
+        self.start, self.stop = bounds(key, range_end)
+        self.limit = limit if limit > 0 else NO_LIMIT
+        self.filter = _RevisionFilter(request) if has_filters(request) else None
+        self.sort_target = request.sort_target
+        self.descending = request.sort_order == _DESCEND
+        sorts = self.descending or self.sort_target != _KEY
+        self.sort_key = _SORT_KEYS[self.sort_target] if sorts else None
+        self.is_in_key_order = self.filter is None and not sorts  # and no row is left out
+        # The number of rows that are read, in key order.
+        if not sorts:
+            self.max_rows = self.limit
+        elif self.filter is None and is_key_order(request):
+            # With a sort target but no order, etcd reads one row more than the limit (to know
+            # whether there are more), then sorts, then applies the limit.
+            self.max_rows = self.limit + 1
+        else:
+            self.max_rows = NO_LIMIT
+        is_reversed = self.descending and self.sort_target == _KEY
+        self.wants_last_keys = is_reversed and limit > 0 and self.filter is None
 
 
 def _are_unchanged(
@@ -126,7 +159,9 @@ class RangeCursor:
     then.
     """
 
-    def __init__(self, request: _Range, store: ReadableStore, immediate_keys: int = -1) -> None:
+    def __init__(
+        self, request: _Range | RangePlan, store: ReadableStore, immediate_keys: int = -1
+    ) -> None:
         """Start a range.
 
         A range of at most `immediate_keys` keys is read in this step and needs no pin, unless its
@@ -135,19 +170,19 @@ class RangeCursor:
         Raises:
             Compacted, FutureRevision: the requested revision cannot be read.
         """
+        plan = request if isinstance(request, RangePlan) else RangePlan(request)
         self._store = store
         self._index = index = store.index
         self._rows = store.backend
         self.current = current = store.revision  # revision for the response's header
-        self.revision = request.revision if request.revision > 0 else current
+        self.revision = plan.revision if plan.revision > 0 else current
         if self.revision > current:
             raise FutureRevision
         if self.revision < store.compact_revision:
             raise Compacted
-        self._single = request.key if not request.range_end else None
-        self._start, self._stop = bounds(request.key, request.range_end)
-        self._count_only = request.count_only
-        self._response = _ResponseBody(request, store)
+        self._single, self._start, self._stop = plan.single, plan.start, plan.stop
+        self._count_only = plan.count_only
+        self._response = _ResponseBody(plan, store)
         # If the index counts the keys, the range need not be read to its end. That costs the
         # turnover since the revision, so a range with fewer keys is read instead.
         turnover = index.turnover(self.revision)
@@ -159,7 +194,7 @@ class RangeCursor:
         if self._uncounted:
             self._growth = index.growth(self._start, self._stop, self.revision, SLICE_KEYS)
         # The last keys at the revision are among so many of the present ones.
-        if _wants_last_keys(request) and (last := request.limit + turnover) < self._count:
+        if plan.wants_last_keys and (last := plan.limit + turnover) < self._count:
             self._start = index.key_before(self._stop, last)
         self._skipped = 0  # keys that were examined, and not alive at the revision
         self._unread: Sequence[tuple[int, ...]] = ()  # found, but too large for the last step
@@ -270,7 +305,7 @@ class RangeCursor:
         if is_current or _are_unchanged(index, examined, records, self.revision):
             found = len(examined)
             if not self._count_only:
-                self._unread = response.add_from_index(examined, records)
+                self._unread = response.add_from_index(examined, records, self._pin is None)
         else:
             entries = revisions_at(index, self.revision, examined)
             found = len(entries)
@@ -331,24 +366,9 @@ class _ResponseBody:
     _slices: Iterator[list[bytes]] | None = None  # while many rows are sorted
     _rows_left = 0  # rows that may still be added from `_slices`
 
-    def __init__(self, request: _Range, store: ReadableStore) -> None:
-        self._request = request
+    def __init__(self, plan: RangePlan, store: ReadableStore) -> None:
+        self._plan = plan
         self._store = store
-        self._limit = request.limit if request.limit > 0 else NO_LIMIT
-        self._strip = stripper(request, store) if request.keys_only else None
-        self._filter = _filter_of(request) if has_filters(request) else None
-        self._descending = request.sort_order == _Range.DESCEND
-        sorts = self._descending or request.sort_target != _Range.KEY
-        self._sort_key = _SORT_KEYS[request.sort_target] if sorts else None
-        if self._sort_key is None:
-            self._max_rows = self._limit
-        elif self._filter is None and is_key_order(request):
-            # With a sort target but no order, etcd reads one row more than the limit (to know
-            # whether there are more), then sorts, then applies the limit.
-            self._max_rows = self._limit + 1
-        else:
-            self._max_rows = NO_LIMIT
-        self._is_plain = self._filter is None and not sorts and not request.keys_only
         self._matched = 0  # number of rows that passed the filter
         self.pieces: list[bytes] = []  # encoded rows: one each if they are sorted
         self._order: list[Any] = []  # sort key of each piece
@@ -356,55 +376,68 @@ class _ResponseBody:
     @property
     def remaining(self) -> int:
         """The number of further rows that the response can use."""
-        return NO_LIMIT if self._filter is not None else self._max_rows - self._matched
+        plan = self._plan
+        return NO_LIMIT if plan.filter is not None else plan.max_rows - self._matched
 
     @property
     def is_full(self) -> bool:
         """Whether further rows change nothing.  With a filter, one beyond the limit sets `more`."""
-        return self._matched >= self._max_rows + (self._filter is not None)
+        return self._matched >= self._plan.max_rows + (self._plan.filter is not None)
 
-    def add_from_index(self, keys: list[bytes], records: list[Record]) -> list[Record]:
-        """Add the next keys if their rows are not needed; return the records of rows to read."""
-        if self._filter is not None or self._limit < self._max_rows == NO_LIMIT:
-            chosen = _candidates(self._request, keys, records, self._limit + 1)
+    def add_from_index(
+        self, keys: list[bytes], records: list[Record], is_short: bool
+    ) -> list[Record]:
+        """Add the next keys if their rows are not needed; return the records of rows to read.
+
+        Only a range that `is_short` uses the cache: a long one would evict everything else.
+        """
+        plan, store = self._plan, self._store
+        if plan.filter is not None or plan.limit < plan.max_rows == NO_LIMIT:
+            chosen = _candidates(plan, keys, records)
             keys, records = [keys[at] for at in chosen], [records[at] for at in chosen]
-        elif len(keys) > self.remaining:
-            keys, records = keys[: self.remaining], records[: self.remaining]
-        if self._strip is None or self._request.sort_target == _Range.VALUE:
+        elif len(keys) > (remaining := plan.max_rows - self._matched):
+            keys, records = keys[:remaining], records[:remaining]
+        if not (plan.keys_only and keys) or plan.sort_target == _VALUE:
             return records
-        lease_of = (lambda _: 0) if self._store.follows_3_7 else self._store.current_lease
+        lease_of = _no_lease if store.follows_3_7 else store.current_lease
         if lease_of is None or sum(map(len, keys)) > SLICE_BYTES:
             return records
-        kvs = [
-            encode_put(key, b"", create, main, version, lease_of(key))
-            for key, (main, _, create, version) in zip(keys, records, strict=True)
-        ]
-        self.add(kvs, is_stripped=True)
+        if not is_short:
+            self.add(_key_rows(keys, records, lease_of), is_stripped=True)
+            return []
+
+        def encode_missing(missing: Sequence[tuple[int, ...]], _: int) -> list[bytes]:
+            key_of = dict[tuple[int, ...], bytes](zip(records, keys, strict=True))
+            return _key_rows([key_of[record] for record in missing], missing, lease_of)
+
+        rows, size = store.backend.listed_keys.rows(records, NO_LIMIT, encode_missing)
+        self.add_framed(rows, size, is_stripped=True)
         return []
 
-    def add_framed(self, rows: list[bytes], size: int) -> None:
+    def add_framed(self, rows: list[bytes], size: int, *, is_stripped: bool = False) -> None:
         """Like `add`, for framed rows of `size` bytes in total."""
-        if self._is_plain:
+        if self._plan.is_in_key_order and (is_stripped or not self._plan.keys_only):
             self._matched += len(rows)
             if size >= LARGE_ROW_BYTES * len(rows):
                 self.pieces += rows
             else:
                 self.pieces.append(b"".join(rows))
         else:
-            self.add(unframe_rows(rows))
+            self.add(unframe_rows(rows), is_stripped=is_stripped)
 
     def add(self, kvs: list[bytes], *, is_stripped: bool = False) -> None:
         """Add the next rows, which are in key order and at most `remaining`."""
-        if self._filter is not None:
-            kvs = list(filter(self._filter, kvs))
-        remaining = max(0, self._max_rows - self._matched)
+        plan = self._plan
+        if plan.filter is not None:
+            kvs = list(filter(plan.filter.passes, kvs))
+        remaining = max(0, plan.max_rows - self._matched)
         self._matched += len(kvs)
         kvs = kvs[:remaining]
-        if self._sort_key is not None:
-            self._order += [self._sort_key(parse_row(kv)) for kv in kvs]
-        if self._strip is not None and not is_stripped:
-            kvs = list(map(self._strip, kvs))
-        if self._sort_key is not None:
+        if plan.sort_key is not None:
+            self._order += map(plan.sort_key, map(parse_row, kvs))
+        if plan.keys_only and not is_stripped:
+            kvs = list(map(stripper(plan.request, self._store), kvs))
+        if plan.sort_key is not None:
             self.pieces += frame_rows(kvs)
         else:
             rows = [b""] * (2 * len(kvs))
@@ -419,10 +452,11 @@ class _ResponseBody:
 
         Returns True if sorting needs another step.
         """
-        if self._sort_key is not None and self._is_sorting():
+        plan = self._plan
+        if len(self._order) > 1 and self._is_sorting():
             return True
-        matched = count if self._filter is None else self._matched
-        if matched > self._limit:
+        matched = count if plan.filter is None else self._matched
+        if matched > plan.limit:
             self.pieces.append(b"\x18\x01")  # field 3, more
         return False
 
@@ -433,11 +467,11 @@ class _ResponseBody:
             if len(pieces) <= SORTED_ITEMS:
                 order = list(range(len(pieces)))
                 # Equal values stay in key order, also when descending.
-                order.sort(key=self._order.__getitem__, reverse=self._descending)
-                self.pieces = [pieces[at] for at in order[: self._limit]]
+                order.sort(key=self._order.__getitem__, reverse=self._plan.descending)
+                self.pieces = [pieces[at] for at in order[: self._plan.limit]]
                 return False
-            self._slices = sort_in_slices(pieces, self._order, descending=self._descending)
-            self.pieces, self._rows_left = [], self._limit
+            self._slices = sort_in_slices(pieces, self._order, descending=self._plan.descending)
+            self.pieces, self._rows_left = [], self._plan.limit
         share = next(self._slices, None)
         if share is None or not self._rows_left:
             return False
@@ -448,48 +482,60 @@ class _ResponseBody:
 
 
 _SORT_KEYS: dict[int, Callable[[mvccpb.KeyValue], Any]] = {
-    _Range.KEY: lambda kv: kv.key,
-    _Range.VERSION: lambda kv: kv.version,
-    _Range.CREATE: lambda kv: kv.create_revision,
-    _Range.MOD: lambda kv: kv.mod_revision,
-    _Range.VALUE: lambda kv: kv.value,
+    _Range.KEY: attrgetter("key"),
+    _Range.VERSION: attrgetter("version"),
+    _Range.CREATE: attrgetter("create_revision"),
+    _Range.MOD: attrgetter("mod_revision"),
+    _Range.VALUE: attrgetter("value"),
+}
+_RECORD_FIELDS: dict[int, Callable[[Record], int]] = {
+    _Range.MOD: itemgetter(0),
+    _Range.CREATE: itemgetter(2),
+    _Range.VERSION: itemgetter(3),
 }
 
 
-_RECORD_FIELDS: dict[int, int] = {_Range.MOD: 0, _Range.CREATE: 2, _Range.VERSION: 3}
-
-
-def _candidates(request: _Range, keys: list[bytes], records: list[Record], count: int) -> list[int]:
-    """Return, in order, the positions of the keys that may be among the first `count` rows."""
-    chosen = list(range(len(keys)))
-    if has_filters(request):
-        mods, creates = _revision_ranges(request)
+def _candidates(plan: RangePlan, keys: list[bytes], records: list[Record]) -> Sequence[int]:
+    """Return, in order, the positions of the keys whose rows may be needed."""
+    chosen: Sequence[int] = range(len(keys))
+    count, target = plan.limit, plan.sort_target
+    if plan.filter is not None:
+        mods, creates = plan.filter.mods, plan.filter.creates
         chosen = [at for at in chosen if records[at][0] in mods and records[at][2] in creates]
-    target = request.sort_target
-    if len(chosen) <= count or target == _Range.VALUE:
+        count += 1  # a row beyond the limit shows that there are more
+    if len(chosen) <= count or target == _VALUE:
         return chosen
-    order = keys if target == _Range.KEY else list(map(itemgetter(_RECORD_FIELDS[target]), records))
-    chosen.sort(key=order.__getitem__, reverse=request.sort_order == _Range.DESCEND)
-    return sorted(chosen[:count])
+    order = keys if target == _KEY else list(map(_RECORD_FIELDS[target], records))
+    return sorted(sorted(chosen, key=order.__getitem__, reverse=plan.descending)[:count])
 
 
-def _revision_ranges(request: _Range) -> tuple[range, range]:
-    """Return the mod revisions and the create revisions that pass the request's filters."""
-    no_max = 1 << 63
-    return (
-        range(request.min_mod_revision, (request.max_mod_revision or no_max) + 1),
-        range(request.min_create_revision, (request.max_create_revision or no_max) + 1),
-    )
+class _RevisionFilter:
+    """The mod revisions and the create revisions that a request asks for."""
 
+    def __init__(self, request: _Range) -> None:
+        no_max = 1 << 63
+        self.mods = range(request.min_mod_revision, (request.max_mod_revision or no_max) + 1)
+        self.creates = range(
+            request.min_create_revision, (request.max_create_revision or no_max) + 1
+        )
 
-def _filter_of(request: _Range) -> Callable[[bytes], bool]:
-    mods, creates = _revision_ranges(request)
-
-    def passes(kv: bytes) -> bool:
+    def passes(self, kv: bytes) -> bool:
         parsed = parse_row(kv)
-        return parsed.mod_revision in mods and parsed.create_revision in creates
+        return parsed.mod_revision in self.mods and parsed.create_revision in self.creates
 
-    return passes
+
+def _key_rows(
+    keys: list[bytes], records: Sequence[tuple[int, ...]], lease_of: Callable[[bytes], int]
+) -> list[bytes]:
+    """Return the KeyValues of `keys_only`, from the index alone."""
+    return [
+        encode_put(key, b"", create, main, version, lease_of(key))
+        for key, (main, _, create, version) in zip(keys, records, strict=True)
+    ]
+
+
+def _no_lease(key: bytes) -> int:
+    return 0
 
 
 def stripper(request: _Range, store: ReadableStore) -> Callable[[bytes], bytes]:
@@ -497,7 +543,7 @@ def stripper(request: _Range, store: ReadableStore) -> Callable[[bytes], bytes]:
 
     etcd 3.7 reads only its index, which has no leases, unless it has to sort by value.
     """
-    has_lease = not store.follows_3_7 or request.sort_target == _Range.VALUE
+    has_lease = not store.follows_3_7 or request.sort_target == _VALUE
 
     def strip(kv: bytes) -> bytes:
         parsed = parse_row(kv)

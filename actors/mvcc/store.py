@@ -25,7 +25,7 @@ from trioetcd.actors.backend.buckets import FINISHED_COMPACTION, KEY, META, SCHE
 from trioetcd.actors.mvcc.change_feed import ChangeFeed, Event, changes_between, changes_of
 from trioetcd.actors.mvcc.index import KeyIndex, Record
 from trioetcd.actors.mvcc.pins import Pins
-from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, bounds
+from trioetcd.actors.mvcc.ranges import NO_LIMIT, RangeCursor, RangePlan, bounds
 from trioetcd.actors.mvcc.rows import (
     FIRST_REVISION,
     NEVER_COMPACTED,
@@ -201,7 +201,9 @@ class Store:
 
     # -- Reading
 
-    def cursor(self, request: etcdserverpb.RangeRequest, immediate_keys: int = -1) -> RangeCursor:
+    def cursor(
+        self, request: etcdserverpb.RangeRequest | RangePlan, immediate_keys: int = -1
+    ) -> RangeCursor:
         """Start a range.  See `RangeCursor` for `immediate_keys`, the exceptions and the pin."""
         return RangeCursor(request, self, immediate_keys)
 

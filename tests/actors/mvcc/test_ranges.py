@@ -120,7 +120,7 @@ def test_answers_from_the_index_equal_those_from_rows(seed: int, monkeypatch):
 
 @pytest.mark.parametrize(
     ("options", "rows"),
-    [({"keys_only": True}, 0), ({"limit": 1, "sort_order": 2, "sort_target": 3}, 2)],
+    [({"keys_only": True}, 0), ({"limit": 1, "sort_order": 2, "sort_target": 3}, 1)],
 )
 def test_a_write_to_other_keys_makes_a_cursor_read_no_more_rows(options, rows: int, monkeypatch):
     store, read = new_store(), []
@@ -135,6 +135,26 @@ def test_a_write_to_other_keys_makes_a_cursor_read_no_more_rows(options, rows: i
     while cursor.step():
         pass
     assert (cursor.count, len(read)) == (50, rows)
+
+
+def test_one_plan_serves_every_state_of_the_store():
+    """The rows of `keys_only` are cached, and must not outlast a change of their key."""
+    store = new_store()
+    plan = ranges.RangePlan(etcdserverpb.RangeRequest(key=b"k", range_end=b"l", keys_only=True))
+
+    def listed() -> list[tuple[bytes, int, int]]:
+        response = etcdserverpb.RangeResponse.FromString(store.cursor(plan, 100).body)
+        return [(kv.key, kv.version, kv.lease) for kv in response.kvs]
+
+    assert listed() == []
+    put(store, b"k1", lease=7)
+    put(store, b"k3")
+    assert listed() == listed() == [(b"k1", 1, 7), (b"k3", 1, 0)]
+    put(store, b"k1")
+    put(store, b"k2")
+    assert listed() == [(b"k1", 2, 0), (b"k2", 1, 0), (b"k3", 1, 0)]
+    delete(store, b"k1")
+    assert listed() == [(b"k2", 1, 0), (b"k3", 1, 0)]
 
 
 def test_keys_only_shows_a_lease_that_a_restored_store_lacks():

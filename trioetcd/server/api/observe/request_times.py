@@ -1,7 +1,7 @@
 """Durations of requests, for `etcd_server_request_duration_seconds` and `…range_duration_seconds`.
 
-The hot path times no single request: the writes of a batch share their duration, and the reads of
-one key in a chunk count with their mean.
+The hot path times no single request: the writes of a batch share their duration, and the short
+ranges of a chunk count with their mean.
 Source: etcd 3.7.1 server/etcdserver/v3_server.go (requestDurationSec), txn/range.go.
 """
 

@@ -58,9 +58,9 @@ class Batch:
         "entries",
         "gathered",
         "is_spent",
-        "key_reads",
         "latest_user",
         "sent_bytes",
+        "short_ranges",
         "unserved",
         "waited",
         "writers",
@@ -79,7 +79,7 @@ class Batch:
         self.cost = 0  # of `entries`, in the unit of WRITE_WINDOW
         self.sent_bytes = 0  # of responses to lists
         self.is_spent = False  # its reads have had their time; further ones wait for turns
-        self.key_reads = 0  # answered reads of one key, which are timed together
+        self.short_ranges = 0  # ranges that were answered in this step; they are timed together
         self.gathered: dict[Callable[[list[Any]], None], list[Any]] = {}
         self._permissions = permissions
         self._metadata: Metadata | None = None  # of the calls that `latest_user` has made
@@ -204,8 +204,8 @@ class Dispatcher:
         """Charge a batch to the client of its last call."""
         now = self._now()
         took = now - batch.began
-        if batch.key_reads:
-            self._times.note_reads(RANGE, batch.waited, took / calls, True, batch.key_reads)
+        if batch.short_ranges:
+            self._times.note_reads(RANGE, batch.waited, took / calls, True, batch.short_ranges)
         user = batch.latest_user.username
         if batch.auth_enabled and not user:  # a read that waits for a read index, for example
             user = self._permissions.name_of(last.context)

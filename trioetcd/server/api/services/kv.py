@@ -32,14 +32,14 @@ from trioetcd.actors.mvcc.checks import (
 from trioetcd.actors.mvcc.flat_txn import FlatTxn, check_flat_txn, decode_txn, run_flat_txn
 from trioetcd.actors.mvcc.incremental_txn import Cursor, TxnCursor, apply_txn
 from trioetcd.actors.mvcc.put_runs import SHORTEST_RUN, decode_run, find_put
-from trioetcd.actors.mvcc.ranges import SLICE_KEYS
+from trioetcd.actors.mvcc.ranges import SLICE_KEYS, RangePlan
 from trioetcd.actors.mvcc.step_limits import NeedsIncrementalRun, Slices
 from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.status import RaftStatus
 from trioetcd.server.api.observe.request_times import RANGE, READ_ONLY_TXN
 from trioetcd.server.api.pipeline.admission import Quota
 from trioetcd.server.api.pipeline.clients import READ_SECONDS
-from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher
+from trioetcd.server.api.pipeline.dispatcher import Batch, Dispatcher, Handler
 from trioetcd.server.api.pipeline.header import HeaderWriter
 from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.proposals import (
@@ -59,6 +59,7 @@ from trioetcd.wire.pb import etcdserverpb
 
 PUT, DELETE, TXN = tag_of("put"), tag_of("delete_range"), tag_of("txn")
 PUT_PATH, RANGE_PATH = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
+KNOWN_RANGES, KNOWN_RANGE_BYTES = 1024, 1024  # parsed requests that are kept, and the longest one
 
 _ONE_ROW = b"\x18\x01"  # RangeRequest.limit (field 3) = 1
 
@@ -99,6 +100,7 @@ class KVService:
         self._checked_txns = checked_txns
         self._auth = permissions.auth
         self._max_txn_ops = max_txn_ops
+        self._known_ranges: dict[bytes, tuple[Handler, bool]] = {}  # see `_parse_range`
         self._range_stream = RangeStream(store, reads, headers.write, permissions, chunk_bytes)
 
     def register(self, registry: Registry) -> None:
@@ -229,13 +231,27 @@ class KVService:
         if key:
             self._dispatcher.read(partial(self._answer_key, key, 0), False, call, batch)
             return
+        answer, serializable = self._known_ranges.get(call.payload) or self._parse_range(call)
+        self._dispatcher.read(answer, serializable, call, batch)
+
+    def _parse_range(self, call: UnaryCall) -> tuple[Handler, bool]:
+        """Return the handler that answers a range, and whether the range is serializable.
+
+        Locks and service discovery send the same few requests again and again, so these are kept.
+        """
         request = parse_flat(_RangeRequest, call)
         check_range(request)
-        if request.range_end or request.keys_only or request.count_only or has_filters(request):
-            answer = partial(self._timed, RANGE, self._answer_range, request)
-        else:  # one key needs no cursor: limits and sorting change nothing
-            answer = partial(self._answer_key, request.key, request.revision)
-        self._dispatcher.read(answer, request.serializable, call, batch)
+        if not (
+            request.range_end or request.keys_only or request.count_only or has_filters(request)
+        ):
+            # One key needs no cursor: limits and sorting change nothing.
+            return partial(self._answer_key, request.key, request.revision), request.serializable
+        answer = partial(self._timed, RANGE, self._answer_range, RangePlan(request))
+        if len(call.payload) <= KNOWN_RANGE_BYTES:
+            if len(self._known_ranges) >= KNOWN_RANGES:
+                self._known_ranges.clear()
+            self._known_ranges[call.payload] = answer, request.serializable
+        return answer, request.serializable
 
     def _answer_key(self, key: bytes, revision: int, call: UnaryCall, batch: Batch) -> None:
         """Answer a read of one key; `revision` as in the request."""
@@ -251,24 +267,22 @@ class KVService:
                 raise
             if len(body) <= SMALL_BYTES or not call.connection.backlog.short.is_full:
                 call.reply(self._header(store.revision) + body)
-                batch.key_reads += 1
+                batch.short_ranges += 1
                 return
             batch.is_spent = True  # no further value is read in vain
-        request = _RangeRequest(key=key, revision=revision)
-        self._timed(RANGE, self._answer_range, request, call, batch)
+        plan = RangePlan(_RangeRequest(key=key, revision=revision))
+        self._timed(RANGE, self._answer_range, plan, call, batch)
 
-    def _answer_range(
-        self, request: _RangeRequest, call: UnaryCall, batch: Batch
-    ) -> _LongRead | None:
+    def _answer_range(self, plan: RangePlan, call: UnaryCall, batch: Batch) -> _LongRead | None:
         """Answer a range, unless it is long."""
         if batch.auth_enabled:
-            self._permissions.checks.range(batch.user(call), request)
-        cursor = self._store.cursor(request, -1 if batch.is_spent else SLICE_KEYS)
+            self._permissions.checks.range(batch.user(call), plan.request)
+        cursor = self._store.cursor(plan, -1 if batch.is_spent else SLICE_KEYS)
         if not cursor.is_complete:
             if self._reads.open_lists >= LONG_READS:  # it may wait long, so it must hold no rows
                 cursor.close()
-                cursor = self._store.cursor(request, -1)
-            return cursor, min(cursor.size, request.limit if request.limit > 0 else cursor.size)
+                cursor = self._store.cursor(plan, -1)
+            return cursor, min(cursor.size, plan.limit)
         batch.sent_bytes += self._send_range(call, cursor)
         return None
 
@@ -283,29 +297,32 @@ class KVService:
         """Run and time a read.  If `answer` returns a cursor, `Reads` continues it in slices."""
         backlog = call.connection.backlog
         is_long = call.account is backlog.long  # it was admitted as a list, which takes turns
-        is_count = isinstance(request, _RangeRequest) and request.count_only  # returns little
+        is_count = isinstance(request, RangePlan) and request.count_only  # returns little
         must_wait = backlog.short.is_full and not (is_long or is_count)
         if must_wait and not self._dispatcher.admit(call, VALUE_BYTES):
             return
-        began, waited = self._now(), batch.waited
+        began = self._now()
         batch.is_spent = is_long or began - batch.began > READ_SECONDS
-
-        def note(success: bool) -> None:
-            self._times.note_reads(kind, waited, self._now() - began, success)
-
         try:
             long_read = answer(request, call, batch)
         except EtcdError:
-            note(False)
+            self._note_read(kind, batch.waited, began, False)
             raise
         if long_read is None:
-            note(True)
+            if kind == RANGE:
+                batch.short_ranges += 1
+            else:
+                self._note_read(kind, batch.waited, began, True)
             return
+        note = partial(self._note_read, kind, batch.waited, began)
         (cursor, values), finish = long_read, partial(self._finish_range, batch.user(call), note)
         if is_count or self._dispatcher.admit(call, size_of_long_read(values)):
             self._reads.read(cursor, call, finish)
         else:
             cursor.close()  # a call that waits for its client pins no revision
+
+    def _note_read(self, kind: str, waited: float, began: float, success: bool) -> None:
+        self._times.note_reads(kind, waited, self._now() - began, success)
 
     def _finish_range(
         self, user: Principal, note: Callable[[bool], None], call: UnaryCall, cursor: Cursor
