@@ -97,7 +97,7 @@ async def _report_regularly(backlog: Backlog) -> None:
         await trio.sleep(REPORT_SECONDS)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)  # a frozen one takes three times as long to make
 class HTTPRequest:
     """A whole request, with its body.
 
@@ -119,7 +119,7 @@ class HTTPRequest:
         path = self.target.partition("?")[0]
         if not path.startswith("/"):  # a whole URL, as for proxies: RFC 9112, section 3.2.2
             path = "/" + path.partition("://")[2].partition("/")[2]
-        return unquote(path)
+        return unquote(path) if "%" in path else path
 
     @property
     def query(self) -> str:
@@ -127,7 +127,10 @@ class HTTPRequest:
 
     def header(self, name: bytes) -> bytes | None:
         """Return the first value of a header, whose name is lower case."""
-        return next((value for key, value in self.headers if key == name), None)
+        for key, value in self.headers:
+            if key == name:
+                return value
+        return None
 
     @property
     def accepts_gzip(self) -> bool:

@@ -114,19 +114,24 @@ class ResponseSlot:
 async def run_unary(
     method: Method, context: Context, request: bytes, holder: ResponseHolder | None = None
 ) -> bytes:
-    """Run a unary method and return its response.  Raises the refusal, or the handler's error."""
+    """Run a unary method, or one message of `each_message`, and return its response.
+
+    Raises the refusal, or the handler's error.  If a batch handler answers at once, as it does
+    most reads, no other task runs meanwhile.
+    """
     slot = ResponseSlot(holder)
     deadline = None if context.timeout is None else trio.current_time() + context.timeout
     call = UnaryCall(slot, 0, method, context, request, deadline)
     try:
-        if method.batch is None:
+        if (handler := method.batch or method.each_message) is None:
             await _run_coroutine(call)
         else:
-            method.batch.submit([call])
-            # So the writes that tasks make in one pass of the loop share a proposal.
-            await trio.lowlevel.cancel_shielded_checkpoint()
-            method.batch.flush()
-            if slot.answered.is_set():  # waiting would cost another pass of the loop
+            handler.submit([call])
+            if not call.closed:
+                # So the writes that tasks make in one pass of the loop share a proposal.
+                await trio.lowlevel.cancel_shielded_checkpoint()
+                handler.flush()
+            if call.closed:  # waiting would cost another pass of the loop
                 await trio.lowlevel.checkpoint_if_cancelled()
             else:
                 await slot.answered.wait()

@@ -222,9 +222,10 @@ class BatchHandler(Protocol):
         ...
 
     def flush(self) -> None:
-        """Begin the work that the calls of several connections share.  It follows every `submit`.
+        """Begin the work that the calls of several connections share.
 
-        A port calls it once all connections that had input have submitted their calls.
+        It follows every `submit` that leaves a call open.  A port calls it once all connections
+        that had input have submitted their calls.
         """
         ...
 

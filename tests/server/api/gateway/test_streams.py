@@ -143,9 +143,13 @@ class Silent:
 
 
 @pytest.mark.parametrize(("handler", "status"), [(EchoBatch, 200), (Refusing, 403), (Silent, 504)])
-async def test_a_keep_alive_gets_one_line(handler, status, autojump_clock):
-    response, page = await keep_alive(handler(), b'{"ID": 7}', ((b"grpc-timeout", b"1S"),)), Page()
-    await response.stream_body(page)
+async def test_a_single_keep_alive_is_answered_like_a_stream(handler, status, autojump_clock):
+    timeout = (b"grpc-timeout", b"1S")
+    single = await keep_alive(handler(), b'{"ID": 7}', (timeout,))
+    needs_stream = (timeout, (b"grpc-metadata-hasleader", b"true"))
+    streamed, page = await keep_alive(handler(), b'{"ID": 7}', needs_stream), Page()
+    await streamed.stream_body(page)
+    assert (single.status, single.body) == (page.status, page.body)
     assert (page.status, len(page.body.splitlines())) == (status, 1)
 
 

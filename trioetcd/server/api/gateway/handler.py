@@ -28,10 +28,12 @@ from trioetcd.server.api.gateway.responses import (
     ToJSON,
     WaitingCall,
     encode_response,
+    one_line,
     refusal,
 )
 from trioetcd.server.api.gateway.routes import ROUTES, Route
 from trioetcd.server.api.pipeline import sliced_work
+from trioetcd.server.api.pipeline.admission import wants_leader
 from trioetcd.server.api.pipeline.clients import Clients, FairLimiter
 from trioetcd.server.api.pipeline.local_calls import call_unary
 from trioetcd.server.api.pipeline.reads import LISTS_AT_ONCE
@@ -49,8 +51,11 @@ BYTES_PER_VALUE = 8  # of the largest request, for each JSON value that a body m
 
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _NO_SNIFFING = (b"x-content-type-options", b"nosniff")
-# Headers that etcd's gateway passes on with this prefix.
-_MARKED = (b"accept", b"user-agent", b"authorization", b"host", b"origin", b"referer", b"cookie")
+# Headers that etcd's gateway passes on, and their names in the metadata.
+_METADATA_NAMES: dict[bytes, tuple[str, ...]] = {
+    name.encode(): (f"grpcgateway-{name}",)
+    for name in ("accept", "user-agent", "host", "origin", "referer", "cookie")
+} | {b"authorization": ("grpcgateway-authorization", "authorization")}
 _KEPT_BY_WEBSOCKETS = (b"host", b"origin", b"referer")
 _PASSED = b"grpc-metadata-"  # prefix of headers that become metadata without it
 _TOO_LARGE = "grpc: received message larger than max ({})"
@@ -102,6 +107,9 @@ class Gateway:
                 return HTTPResponse(websocket=talk.run, long_lived=True, stop=talk.stop)
             if route.is_client_streaming:
                 requests = await self._requests_in(route, context, request.body)
+                if len(requests) == 1 and self._is_unary(method, context):
+                    call = self._unary(route, method, context, convert, request.holder, requests[0])
+                    return await one_line(call)
                 return self._streamed(method, context, convert, request, requests)
             requests = []
             await self._decode(route, context, _first_value, request.body, requests)
@@ -117,6 +125,18 @@ class Gateway:
             return refusal(Refused(Status.INVALID_ARGUMENT, str(error)))
         except EtcdError as error:
             return refusal(error)
+
+    def _is_unary(self, method: Method, context: Context) -> bool:
+        """Whether a stream of one message is a unary call, as most keep-alives over HTTP are.
+
+        It is if a connection would pass the message straight to the dispatcher, too, and if the
+        stream need not end when the leader is lost.
+        """
+        if method.each_message is None or wants_leader(context.metadata):
+            return False
+        is_admitted = self._registry.admit(context, abort := lambda _: None)
+        self._registry.release(abort)
+        return is_admitted
 
     def _streamed(
         self,
@@ -264,20 +284,15 @@ def _without_websocket(request: HTTPRequest) -> HTTPRequest:
 def context_of(request: HTTPRequest, route: Route) -> Context:
     """The call's context from the request's headers.  Raises Refused for a malformed deadline."""
     metadata: dict[str, tuple[bytes, ...]] = {}
-
-    def add(name: str, value: bytes) -> None:
-        metadata[name] = (*metadata.get(name, ()), value)
-
     timeout = None
     for name, value in request.headers:
-        if name in _MARKED:
-            add(f"grpcgateway-{name.decode()}", value)
-        if name == b"authorization":
-            add("authorization", value)
-        elif name.startswith(_PASSED):
-            add(name.removeprefix(_PASSED).decode("ascii", "replace"), value)
+        names = _METADATA_NAMES.get(name, ())
+        if name.startswith(_PASSED):
+            names = (name.removeprefix(_PASSED).decode("ascii", "replace"),)
         elif name == b"grpc-timeout" and value:
             timeout = _seconds(value)
+        for key in names:
+            metadata[key] = (*metadata.get(key, ()), value)
     # Marks a call of the gateway, for which the name in a certificate is not a user.
     metadata.setdefault("grpcgateway-accept", (b"*/*",))
     return Context(route.method, metadata, request.peer, timeout)

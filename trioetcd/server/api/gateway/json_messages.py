@@ -38,6 +38,7 @@ _NARROW = {
 }
 _NO_LETTER = re.compile(r"[^A-Za-z0-9+/\r\n]|\Z")
 _BASE64 = re.compile(r"[A-Za-z0-9+/]*+={0,2}")
+_DECIMAL = re.compile("-?[1-9][0-9]{0,19}")  # the usual form of a lease id or a revision
 _URL_SAFE = str.maketrans("-_", "+/")
 _NEWLINES = "\r\n"
 _ENUM = "protoreflect.EnumNumber"
@@ -116,6 +117,8 @@ def _field_encoder(field: FieldDescriptor) -> Callable[[Any], str]:
         return lambda values: f"{name}[{','.join(map(show, values))}]"
     if field.type in _WIDE:  # most fields
         return f'{name}"%d"'.__mod__
+    if field.type == FieldDescriptor.TYPE_BYTES:
+        return lambda value: f'{name}"{b2a_base64(value, newline=False).decode()}"'
     return lambda value: name + show(value)
 
 
@@ -204,7 +207,7 @@ def _scalar(field: FieldDescriptor, value: Any) -> Any:
 def _integer(value: Any, kind: str) -> int:
     """A whole number, which may be in quotes; their content is then read as JSON."""
     if isinstance(value, str):
-        value = read_only(value)
+        value = int(value) if _DECIMAL.fullmatch(value) else read_only(value)
         if value is None:
             return 0
     low, high = _LIMITS[kind]
@@ -232,7 +235,7 @@ def _bytes(value: Any) -> bytes:
     if not isinstance(value, str):
         raise _mismatch(value, "[]uint8")
     text = value.replace("\n", "").replace("\r", "")
-    if "+" not in text and "/" not in text:
+    if ("-" in text or "_" in text) and "+" not in text and "/" not in text:
         text = text.translate(_URL_SAFE)
     if "=" not in text:
         text += "=" * (-len(text) % 4)

@@ -50,6 +50,7 @@ GRPC = (b"grpc-metadata-content-type", b"application/grpc")
 # server stops.
 STOPPING = Refused(Status.UNAVAILABLE, "error reading from server: EOF")
 TOO_SLOW = Refused(Status.UNAVAILABLE, "too much is unsent to all clients, and this one lags most")
+_RESULT = b'{"result":%b}\n'  # a line of a stream
 _EVENTS = b'"events":['  # the last field of a WatchResponse
 
 InTurns = Callable[[Slices[None]], Awaitable[None]]
@@ -120,7 +121,7 @@ class GatewayStream(LocalStream):
                 self._rest += pieces[1:]
                 fields = await convert(pieces[0])
                 if len(pieces) == 1:
-                    return b'{"result":%b}\n' % fields
+                    return _RESULT % fields
                 events = await self._next_events(convert)
                 return b'{"result":%b,%b%b' % (fields.removesuffix(b"}"), _EVENTS, events)
         return None
@@ -237,6 +238,15 @@ class StreamedCall:
         except EtcdError as error:
             self._stream.end(error)
             return None
+
+
+async def one_line(call: Awaitable[bytes]) -> HTTPResponse:
+    """The whole response of a stream that has one message; `call` returns that as JSON."""
+    try:
+        fields = await call
+    except EtcdError as error:
+        return HTTPResponse(HTTP_STATUS[error.status], _first_error(error), [JSON])
+    return HTTPResponse(200, _RESULT % fields, [JSON, GRPC])
 
 
 def _first_error(error: EtcdError) -> bytes:

@@ -84,24 +84,20 @@ class OriginPolicy:
         return response
 
     def _is_allowed(self, request: HTTPRequest) -> bool:
-        return request.peer.secure or self._is_known(request.header(b"host") or b"")
-
-    def _is_known(self, host: bytes) -> bool:
-        if ANY in self._hosts:
+        if request.peer.secure or ANY in self._hosts:
             return True
-        name = host.decode("ascii", "replace")
+        name = (request.header(b"host") or b"").decode("ascii", "replace")
         if not name.endswith("]"):
             name = name.rpartition(":")[0] or name
         return name.strip("[]") in self._hosts
 
     def _cors(self, request: HTTPRequest) -> list[Header]:
-        origin = request.header(b"origin") or b""
         if ANY in self._origins:
             allowed = ANY.encode()
-        elif origin.decode("ascii", "replace") in self._origins:
-            allowed = origin
         else:
-            return []
+            allowed = request.header(b"origin") or b""
+            if allowed.decode("ascii", "replace") not in self._origins:
+                return []
         return [_METHODS, (b"access-control-allow-origin", allowed), _HEADERS]
 
 
