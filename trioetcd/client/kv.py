@@ -44,7 +44,7 @@ from trioetcd.client.values import (
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.pb import etcdserverpb
-from trioetcd.wire.pb.etcdserverpb import PutResponse
+from trioetcd.wire.pb.etcdserverpb import PutResponse, RangeRequest, RangeResponse
 
 PAGE_KEYS = 1000
 ONE_BYTE = 127  # the largest length that protobuf writes in one byte
@@ -79,8 +79,12 @@ class KV:
             NoAnswer: no server responded.
             Compacted: `revision` has been compacted.
         """
-        found = await self.range(key, b"", revision=revision, serializable=serializable)
-        return found.items[0] if found.items else None
+        request = RangeRequest(key=to_bytes(key), revision=revision, serializable=serializable)
+        answer = await self._endpoints.call(
+            _RANGE, request.SerializeToString(), RangeResponse, LOCAL if serializable else READ
+        )
+        found = answer.kvs
+        return key_value(found[0]) if found else None
 
     async def text(
         self, key: Data, default: str = "", *, revision: int = 0, serializable: bool = False
@@ -147,7 +151,7 @@ class KV:
 
         Keys outside the bounds on revisions are left out, but counted; 0: no bound.
         """
-        request = etcdserverpb.RangeRequest(
+        request = RangeRequest(
             key=to_bytes(start),
             range_end=to_bytes(end),
             limit=limit,
@@ -166,10 +170,10 @@ class KV:
             request.sort_target = request.SortTarget.Value(order_by.upper())
         return await self._range(request)
 
-    async def _range(self, request: etcdserverpb.RangeRequest) -> Listing:
+    async def _range(self, request: RangeRequest) -> Listing:
         call_kind = LOCAL if request.serializable else READ
         answer = await self._endpoints.call(
-            _RANGE, request.SerializeToString(), etcdserverpb.RangeResponse, call_kind
+            _RANGE, request.SerializeToString(), RangeResponse, call_kind
         )
         return listing_of(answer)
 
@@ -180,7 +184,7 @@ class KV:
     async def count_prefix(self, prefix: Data) -> int:
         """How many keys begin with `prefix`."""
         start, end = prefix_range(prefix)
-        request = etcdserverpb.RangeRequest(key=start, range_end=end, count_only=True)
+        request = RangeRequest(key=start, range_end=end, count_only=True)
         return (await self._range(request)).count
 
     def pages(self, prefix: Data, *, page_keys: int = PAGE_KEYS, revision: int = 0) -> Pages:
@@ -358,7 +362,7 @@ class Pages(Streaming):
             self._drop()
         return Listing(items, count, self._left > 0, self._revision)
 
-    def _add(self, answer: etcdserverpb.RangeResponse) -> None:
+    def _add(self, answer: RangeResponse) -> None:
         self._ready.extend(map(key_value, answer.kvs))
         if answer.kvs:
             self._next = answer.kvs[-1].key + b"\0"
@@ -367,14 +371,14 @@ class Pages(Streaming):
         """Read the rest of a page by a range.  Returns the number of keys from `_next` on."""
         request = self._request(self._page_keys - len(self._ready))
         answer = await self._endpoints.call(
-            _RANGE, request.SerializeToString(), etcdserverpb.RangeResponse, READ
+            _RANGE, request.SerializeToString(), RangeResponse, READ
         )
         self._revision = self._revision or answer.header.revision
         self._add(answer)
         return answer.count
 
-    def _request(self, limit: int) -> etcdserverpb.RangeRequest:
-        return etcdserverpb.RangeRequest(
+    def _request(self, limit: int) -> RangeRequest:
+        return RangeRequest(
             key=self._next, range_end=self._end, limit=limit, revision=self._revision
         )
 
