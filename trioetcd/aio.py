@@ -326,10 +326,11 @@ class Both(Iteration, Block):
 
 def in_asyncio(value: Any) -> Any:
     """The asyncio version of an object of the Trio client; plain values are returned as is."""
-    if inspect.iscoroutinefunction(value):
-        return partial(_call, value)
-    if inspect.ismethod(value) or inspect.isfunction(value):
-        return lambda *arguments, **named: in_asyncio(value(*arguments, **named))
+    if callable(value):
+        if inspect.iscoroutinefunction(value):
+            return partial(_call, value)
+        if inspect.ismethod(value) or inspect.isfunction(value):
+            return lambda *arguments, **named: in_asyncio(value(*arguments, **named))
     proxy = _proxy_of(value.__class__)
     return value if proxy is None else proxy(value)
 
@@ -360,9 +361,10 @@ def _method(function: Callable[..., Any]) -> Callable[..., Any]:
 
         @wraps(function)
         async def awaited(proxy: Proxy, *arguments: Any, **named: Any) -> Any:
-            arguments = tuple(map(for_trio, arguments))
-            named = {name: for_trio(value) for name, value in named.items()}
-            return await _call(function, proxy._target, *arguments, **named)
+            if named:
+                named = {name: for_trio(value) for name, value in named.items()}
+            call = partial(function, proxy._target, *map(for_trio, arguments), **named)
+            return in_asyncio(await run(call))
 
         return awaited
 

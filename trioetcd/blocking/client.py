@@ -378,22 +378,18 @@ def method(function: Callable[..., Any]) -> Callable[..., Any]:
 
 def _caller(function: Callable[..., Any]) -> Callable[..., Any]:
     """A blocking function that takes a portal and the arguments of `function`."""
-    for_trio = _for_trio if takes_functions(function) else _target_of
+    has_functions = takes_functions(function)
     as_awaited = partial if inspect.iscoroutinefunction(function) else _at_once
 
     def called(portal: Portal, *arguments: Any, **named: Any) -> Any:
-        call = as_awaited(
-            function,
-            *(for_trio(portal, value) for value in arguments),
-            **{name: for_trio(portal, value) for name, value in named.items()},
+        for_trio = partial(_for_trio, portal) if has_functions else target_of
+        if named:
+            named = {name: for_trio(value) for name, value in named.items()}
+        return blocking(
+            portal, portal.run(as_awaited(function, *map(for_trio, arguments), **named))
         )
-        return blocking(portal, portal.run(call))
 
     return called
-
-
-def _target_of(_: Portal, value: Any) -> Any:
-    return target_of(value)
 
 
 def _for_trio(portal: Portal, value: Any) -> Any:

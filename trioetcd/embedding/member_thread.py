@@ -56,9 +56,9 @@ class MemberThread:
         self.require_running()
         if not is_in_trio():
             return self.portal.run(function)
-        call = Call(self._loop.token, function, inf)
+        call = Call(self._loop, function, inf)
         with Undisturbed() as undisturbed:
-            self._loop.token.run_sync_soon(call.begin, self._loop.nursery)
+            call.start()
             result: outcome.Outcome[T] | None = call.wait(undisturbed)
         assert result is not None
         return result.unwrap()

@@ -22,10 +22,8 @@ def is_in_trio() -> bool:
     With trio-asyncio, asyncio's code runs in a task of Trio, too; a nursery opened there would end
     in an internal error of Trio.
     """
-    try:
-        return sniffio.current_async_library() == "trio"
-    except sniffio.AsyncLibraryNotFoundError:
-        return False
+    # `current_async_library` looks at the same two places, and then raises two exceptions.
+    return (sniffio.thread_local.name or sniffio.current_async_library_cvar.get()) == "trio"
 
 
 @asynccontextmanager

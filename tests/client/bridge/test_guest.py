@@ -13,6 +13,7 @@ import sniffio
 import trio
 
 from trioetcd import LeaseLost, aio
+from trioetcd.client.bridge import guest
 from trioetcd.testing import serve
 
 
@@ -305,3 +306,20 @@ async def test_shared(shared):
     )
     options = ("-W", "error", "-o", "asyncio_default_fixture_loop_scope=function")
     pytester.runpytest_subprocess("-q", *options).assert_outcomes(passed=4)
+
+
+def test_sequential_calls_do_not_wake_trios_helper_thread_to_be_sent(url, monkeypatch):
+    """Only the wait for a response may need that thread, so there is one handover back at most."""
+    handovers = []
+    wake = guest.Guest._wake
+    monkeypatch.setattr(guest.Guest, "_wake", lambda *given: (handovers.append(1), wake(*given)))
+
+    async def main() -> None:
+        async with aio.open_client(url) as client:
+            await client.get("a")
+            handovers.clear()
+            for _ in range(100):
+                await client.get("a")
+            assert len(handovers) <= 110  # timers add a few
+
+    asyncio.run(main())

@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 import trio
 
 from trioetcd.client.bridge.interrupts import Undisturbed
+from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
 from trioetcd.trio_internals import forget_run
 from trioetcd.wire.support import portability
 
@@ -29,16 +30,20 @@ def in_trio(function: Callable[[], Awaitable[T]], on_loss: Callable[[], object])
     If the loop is closed before the task has ended, `on_loss` is called and the task is cancelled
     as soon as another loop of the thread needs Trio.
     """
-    answer: Answer[T] = Answer(asyncio.get_running_loop(), on_loss)
+    answer: Answer[T] = Answer(asyncio.get_running_loop(), function, on_loss)
     with Undisturbed():
         if not trio.lowlevel.in_trio_run():
             Guest().begin()
-        guest = _guest.get()
-        if guest is None:
-            trio.lowlevel.spawn_system_task(answer.run, function, context=copy_context())
-        else:
-            guest.run(answer, function)
+        if (pool := _pool.get()) is None:
+            _pool.set(pool := TaskPool(_spawn))
+        pool.start(answer, copy_context())
+        if (guest := _guest.get()) is not None:
+            guest.add(answer)
     return answer
+
+
+def _spawn(work: Callable[[], Awaitable[None]]) -> None:
+    trio.lowlevel.spawn_system_task(work, context=copy_context())
 
 
 async def in_loop(loop: asyncio.AbstractEventLoop, function: Callable[[], Awaitable[T]]) -> T:
@@ -79,47 +84,55 @@ async def in_thread(function: Callable[[], T]) -> T:
         raise
 
 
-class Answer(asyncio.Future[T]):
-    """A future for the outcome of a Trio task.
+class Answer(asyncio.Future[T], PooledCall):
+    """A future for the outcome of a function that runs in Trio.
 
-    Cancelling it cancels the task; it counts as cancelled only when the task has ended.
+    Cancelling it cancels the function; it counts as cancelled only when the function has ended.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, on_loss: Callable[[], object]) -> None:
+    guest: Guest | None = None  # that runs for it
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        function: Callable[[], Awaitable[T]],
+        on_loss: Callable[[], object],
+    ) -> None:
         super().__init__(loop=loop)
+        self.function = function
         self.on_loss = on_loss
-        self._scope = trio.CancelScope()
-        self._cancel_requested = False
 
     def cancel(self, msg: Any | None = None) -> bool:
         if self.done():
             return False
-        self._cancel_requested = True
         with Undisturbed():
-            self._scope.cancel()
+            self.cancel_in_trio()
         return True
 
-    async def run(self, function: Callable[[], Awaitable[T]]) -> None:
-        """Run the function, in the Trio task."""
-        try:
-            with self._scope:
-                result = await function()
-                self.end(self.set_result, result)
-            self.end(super().cancel)
-        except trio.Cancelled:
-            self.end(self.set_exception, RuntimeError("Trio has ended"))
-            raise
-        except BaseException as error:
-            self.end(self.set_exception, error)
+    def on_result(self, value: T) -> None:
+        self._end(self.set_result, value)
 
-    def end(self, how: Callable[..., object], *arguments: object) -> None:
+    def on_error(self, error: BaseException) -> None:
+        self._end(self.set_exception, error)
+
+    def on_cancel(self) -> None:
+        self._end(super().cancel, None)
+
+    def on_trio_exit(self) -> None:
+        self.on_error(RuntimeError("Trio has ended"))
+
+    def _end(self, how: Callable[[Any], object], argument: object) -> None:
         """Set the outcome, unless there is one, or the loop is closed."""
-        if self.done() or self.get_loop().is_closed():
-            return
-        if self._cancel_requested:
-            super().cancel()
-        else:
-            how(*arguments)
+        try:
+            if self.done() or self.get_loop().is_closed():
+                return
+            if self._is_cancelled:
+                super().cancel()
+            else:
+                how(argument)
+        finally:
+            if self.guest is not None:
+                self.guest.discard(self)
 
 
 class Guest:
@@ -127,7 +140,9 @@ class Guest:
 
     def __init__(self) -> None:
         self._answers = set[Answer[Any]]()  # of running tasks
-        self._is_unneeded = trio.Event()
+        self._is_unneeded = False
+        self._has_answered = False  # in the latest step
+        self._task_ended = trio.lowlevel.ParkingLot()  # where the main task waits
         self._step: Callable[[], object] | None = None  # Trio's next step
         # Loops that have that step scheduled.
         self._is_scheduled: dict[asyncio.AbstractEventLoop, bool] = {}
@@ -135,7 +150,7 @@ class Guest:
     def begin(self) -> None:
         """Start Trio.  Call it in an `Undisturbed` block, so that Trio does not handle Ctrl-C."""
         trio.lowlevel.start_guest_run(
-            self._is_unneeded.wait,
+            self._main,
             run_sync_soon_threadsafe=self._wake,
             run_sync_soon_not_threadsafe=self._set_next_step,
             done_callback=self._ended,
@@ -144,22 +159,31 @@ class Guest:
         _guest.set(self)
         _running_guests.add(self)
 
-    def run(self, answer: Answer[T], function: Callable[[], Awaitable[T]]) -> None:
-        """Start the task of `answer`."""
+    def add(self, answer: Answer[Any]) -> None:
+        """Keep running until `answer` has ended."""
+        answer.guest = self
         self._answers.add(answer)
-        trio.lowlevel.spawn_system_task(self._run, answer, function, context=copy_context())
         if answer.get_loop() not in self._is_scheduled:
             self._abandon_closed_loops()
             self._is_scheduled[answer.get_loop()] = False
             self._schedule_step()
 
-    async def _run(self, answer: Answer[T], function: Callable[[], Awaitable[T]]) -> None:
-        try:
-            await answer.run(function)
-        finally:
-            self._answers.discard(answer)
-            if not self._answers:
-                self._is_unneeded.set()
+    def discard(self, answer: Answer[Any]) -> None:
+        self._answers.discard(answer)
+        self._is_unneeded = self._is_unneeded or not self._answers
+        self._has_answered = True
+        if self._task_ended:
+            self._task_ended.unpark()
+
+    async def _main(self) -> None:
+        """Keep Trio running while it has tasks of ours, and awake for a step after each of them.
+
+        An idle guest waits for events on another thread, and waking it takes two handovers.  The
+        extra step runs after the asyncio task that has got its answer, so the next call of that
+        task finds Trio awake.
+        """
+        while not self._is_unneeded:
+            await self._task_ended.park()
 
     def _abandon_closed_loops(self) -> None:
         for loop in [loop for loop in self._is_scheduled if loop.is_closed()]:
@@ -175,7 +199,8 @@ class Guest:
             how.unwrap()
         except BaseException as error:  # Trio has crashed: fail all waiting tasks
             for answer in self._answers:
-                answer.end(answer.set_exception, error)
+                answer.guest = None  # there is no main task to wake
+                answer.on_error(error)
 
     # -- Steps
 
@@ -200,14 +225,20 @@ class Guest:
     def _run_step(self, loop: asyncio.AbstractEventLoop) -> None:
         with Undisturbed():
             self._is_scheduled[loop] = False
-            while self._step is not None:
-                step, self._step = self._step, None
-                step()
-                if self._answers:
-                    break  # Trio's last steps run at once, since the loop may be closed next
+            self._take_step()
+            if not self._has_answered:  # the step that reads a response only wakes the call's task
+                self._take_step()
+            while self._step is not None and not self._answers:
+                self._take_step()  # Trio's last steps run at once: the loop may be closed next
             self._schedule_step()
 
+    def _take_step(self) -> None:
+        if self._step is not None:
+            step, self._step, self._has_answered = self._step, None, False
+            step()
 
+
+_pool = trio.lowlevel.RunVar[TaskPool | None]("pool", None)
 _guest = trio.lowlevel.RunVar[Guest | None]("guest", None)
 _running_guests = set[
     Guest

@@ -75,7 +75,7 @@ def leave(limit: Limit) -> None:
 def entered() -> tuple[Limit, ...]:
     """The limits of the current context, without those that were left in another context."""
     limits = _entered.get()
-    if any(limit._has_ended for limit in limits):
+    if limits and any(limit._has_ended for limit in limits):
         limits = tuple(limit for limit in limits if not limit._has_ended)
         _entered.set(limits)
     return limits

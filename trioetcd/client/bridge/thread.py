@@ -7,9 +7,8 @@ import threading
 import weakref
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, suppress
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from functools import partial
-from math import inf
 from queue import Empty, SimpleQueue
 from threading import Event
 from typing import Any, Generic, TypeVar
@@ -20,6 +19,7 @@ import trio
 from trioetcd import gevent_support, trio_internals
 from trioetcd.client.bridge import limits
 from trioetcd.client.bridge.interrupts import Undisturbed
+from trioetcd.client.bridge.task_pool import PooledCall, TaskPool
 from trioetcd.gevent_support import GreenletQueue
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support import portability
@@ -38,6 +38,7 @@ class Loop(Generic[T]):
         self.value: T  # what the manager returned
         self.token: trio.lowlevel.TrioToken
         self.nursery: trio.Nursery  # runs the calls and blocks of other threads
+        self.pool = TaskPool(lambda work: self.nursery.start_soon(work))
         self.open = set[Callable[[], object]]()  # ends open blocks; called in Trio by `stop`
         self.is_foreign = False  # this is a forked child, and the thread is its parent's
         self.ended = ended  # the message for calls after the end
@@ -135,13 +136,12 @@ class Portal:
         if is_in_trio():
             raise RuntimeError("this client blocks; for Trio there is trioetcd.open_client")
         around = limits.entered() if is_limited else ()
-        call = Call(self.loop.token, function, limits.remaining(around))
+        call = Call(self.loop, function, limits.remaining(around))
         limits.begin(call, around)
         try:
             limits.check(around)
             with Undisturbed() as undisturbed:
-                begin = limits.context_for_trio().run
-                self.loop.token.run_sync_soon(begin, call.begin, self.loop.nursery)
+                call.start()
                 how = call.wait(undisturbed)
             if how is None:
                 limits.check(around)
@@ -207,25 +207,31 @@ class Callback:
         return self._outcome.unwrap()
 
 
-class Call:
+class Call(PooledCall):
     """An async function that Trio runs while the calling thread waits for its outcome.
 
     The outcome is None if the call was cancelled, and a trio.RunFinishedError if Trio has ended.
     """
 
     def __init__(
-        self, token: trio.lowlevel.TrioToken, function: Callable[[], Awaitable[Any]], seconds: float
+        self, loop: Loop[Any], function: Callable[[], Awaitable[Any]], seconds: float
     ) -> None:
-        self._token = token
-        self._function = function
-        self._seconds = seconds  # time limit
-        self._scope = trio.CancelScope()
+        self.function = function
+        self.seconds = seconds
+        self._token = loop.token
+        self._pool = loop.pool
         self._callbacks: SimpleQueue[Callback | None] | GreenletQueue[Callback | None] = (
             GreenletQueue() if gevent_support.is_patched() else SimpleQueue()
         )  # None: the call has ended
         self._outcome: outcome.Outcome[Any] | None = None
 
     # -- In the calling thread
+
+    def start(self) -> None:
+        """Raises trio.RunFinishedError."""
+        context = limits.context_for_trio()
+        context.run(current_call.set, self)
+        self._token.run_sync_soon(self._begin, context)
 
     def wait(self, undisturbed: Undisturbed) -> outcome.Outcome[Any] | None:
         """Ctrl-C cancels the call; KeyboardInterrupt is raised once the call has ended."""
@@ -250,35 +256,28 @@ class Call:
     def cancel(self) -> None:
         """Any thread may cancel it."""
         with suppress(trio.RunFinishedError):
-            self._token.run_sync_soon(self._scope.cancel)
+            self._token.run_sync_soon(self.cancel_in_trio)
 
     # -- In Trio
 
-    def begin(self, nursery: trio.Nursery) -> None:
+    def _begin(self, context: Context) -> None:
         try:
-            nursery.start_soon(self._run)
+            self._pool.start(self, context)
         except RuntimeError:  # the nursery is closed
-            self._end_with_trio()
+            self.on_trio_exit()
 
-    async def _run(self) -> None:
-        if self._seconds != inf:
-            self._scope.deadline = trio.current_time() + self._seconds
-        current_call.set(self)
-        how: outcome.Outcome[Any] | None = None
-        try:
-            with self._scope:
-                how = outcome.Value(await self._function())
-        except EtcdError as error:  # the traceback of this thread is of no use to the caller
-            how = outcome.Error(error.with_traceback(None))
-        except BaseException as error:
-            if _is_cancelled(error):
-                self._end_with_trio()
-                raise
-            how = outcome.Error(error)
-        del self._function  # tasks that it has started keep this call alive, in their context
-        self._end(how)
+    def on_result(self, value: Any) -> None:
+        self._end(outcome.Value(value))
 
-    def _end_with_trio(self) -> None:
+    def on_error(self, error: BaseException) -> None:
+        if isinstance(error, EtcdError):  # the traceback of this thread is of no use to the caller
+            error = error.with_traceback(None)
+        self._end(outcome.Error(error))
+
+    def on_cancel(self) -> None:
+        self._end(None)
+
+    def on_trio_exit(self) -> None:
         if not is_exiting.is_set():  # then only daemon threads wait: see `Portal.run`
             self._end(outcome.Error(trio.RunFinishedError()))
 
@@ -292,10 +291,3 @@ class Call:
         callback = Callback(partial(function, *arguments), self._token)
         self._callbacks.put(callback)
         return await callback.result()
-
-
-def _is_cancelled(error: BaseException) -> bool:
-    """Nurseries make groups of it."""
-    if isinstance(error, BaseExceptionGroup):
-        return error.subgroup(trio.Cancelled) is not None
-    return isinstance(error, trio.Cancelled)
