@@ -104,6 +104,18 @@ async def test_repeatable_reads_may_be_of_several_revisions(client):
     assert runs == [("1", "2")]
 
 
+async def test_repeatable_reads_without_writes_return_no_values_that_never_coexisted(client):
+    await client.txn(then=[put("a", "1"), put("b", "1")])
+
+    async def work(stm: STM) -> tuple[str, str]:
+        first = await stm.text("a")
+        if first == "1":
+            await client.txn(then=[put("a", "2"), put("b", "2")])
+        return first, await stm.text("b")
+
+    assert await client.stm(work, isolation="repeatable-reads") == ("2", "2")
+
+
 @pytest.mark.parametrize(
     ("isolation", "runs_expected"), [("serializable-snapshot", 2), ("serializable", 1)]
 )
