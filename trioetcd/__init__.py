@@ -34,10 +34,10 @@ if TYPE_CHECKING:
         open_client,
     )
     from trioetcd.server.config.node_settings import NodeSettings
+    from trioetcd.server.errors import StartError
     from trioetcd.server.node.embedded_node import NodeStopped
     from trioetcd.server.node.running_node import Node
     from trioetcd.server.startup.start import open_node
-    from trioetcd.server.storage.recovery import StartError
 
     __version__: str
 
@@ -52,7 +52,7 @@ _HOMES = {
     "Node": "trioetcd.server.node.running_node",
     "NodeStopped": "trioetcd.server.node.embedded_node",
     "open_node": "trioetcd.server.startup.start",
-    "StartError": "trioetcd.server.storage.recovery",
+    "StartError": "trioetcd.server.errors",
     "NodeSettings": "trioetcd.server.config.node_settings",
 }
 _MODULES = {"aio", "blocking", "client", "errors", "op", "testing"}

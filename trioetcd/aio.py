@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     # Type checkers see the same types as for Trio.
     from trioetcd.client.client import Client as Client
     from trioetcd.server.config.node_settings import NodeSettings
-    from trioetcd.server.startup.start import Node as TrioNode
+    from trioetcd.server.node.running_node import Node as TrioNode
     from trioetcd.wire.tls.settings import TLSSettings
 
 P = ParamSpec("P")

@@ -557,6 +557,12 @@ def _store_sums(opened: OpenDatabase, transaction: lmdb.Transaction[bytes], sums
     transaction.put(checksums.ROW_KEY, stored.encode(), db=opened.databases[checksums.TREE])
 
 
+def has_database(directory: Path) -> bool:
+    """Whether a directory holds a database, also one that was received or set aside."""
+    files = (*directory.glob("*.lmdb"), *directory.glob("*" + DAMAGED_SUFFIX))
+    return any(path.stat().st_size for path in files)
+
+
 def lock_of(path: Path) -> Path:
     """Return the path of LMDB's table of readers."""
     return path.with_name(path.name + "-lock")

@@ -5,9 +5,12 @@ Source: etcd client/pkg/types/urlsmap.go; server/config/config.go (VerifyBootstr
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
+from trioetcd.actors.cluster.member import Member, member_id
+from trioetcd.actors.cluster.origin import FIRST_TERM
 from trioetcd.actors.cluster.urls import canonical_url, check_urls
+from trioetcd.actors.raft.types import ConfChange, ConfChangeType, Entry, EntryType
 
 InitialCluster = Mapping[str, tuple[str, ...]]
 """Peer URLs by member name."""
@@ -33,6 +36,23 @@ def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
 def format_initial_cluster(cluster: InitialCluster) -> str:
     """The text that `parse_initial_cluster` reads, sorted."""
     return ",".join(sorted(f"{name}={url}" for name, urls in cluster.items() for url in urls))
+
+
+def initial_members(cluster: InitialCluster, token: str) -> dict[str, Member]:
+    """The members with which a cluster begins, by name."""
+    return {
+        name: Member(member_id(urls, token), tuple(urls), name=name)
+        for name, urls in cluster.items()
+    }
+
+
+def first_entries(members: Iterable[Member]) -> list[Entry]:
+    """The entries that add the initial members: sorted by id, in term 1, the same everywhere."""
+    entries = []
+    for index, member in enumerate(sorted(members, key=lambda one: one.id), 1):
+        change = ConfChange(ConfChangeType.ADD_NODE, member.id, member.to_json())
+        entries.append(Entry(EntryType.CONF_CHANGE, FIRST_TERM, index, change.marshal()))
+    return entries
 
 
 def check_bootstrap(

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from trioetcd.actors.cluster.change_checks import MAX_REPLICAS
+from trioetcd.actors.cluster.initial_cluster import InitialCluster
 from trioetcd.actors.cluster.member import Member
-from trioetcd.actors.cluster.urls import canonical_url, is_local_url
+from trioetcd.actors.cluster.urls import canonical_url, is_local_url, share_url
+from trioetcd.actors.cluster.view import ClusterView
 
 
 class JoinRefused(Exception):
@@ -72,17 +74,38 @@ def displaced_replicas(members: Sequence[Member], connected: Collection[int]) ->
     return down[:1] if len(replicas) >= MAX_REPLICAS else []
 
 
-def awaited_voter(members: Sequence[Member], own: Member) -> Member | None:
-    """`own` in the list, if `member add` has made it the second voter and it has never started.
+def awaited_voter(members: Sequence[Member], peer_urls: Collection[str]) -> Member | None:
+    """The member at these URLs, if `member add` has made it the second voter and it has never run.
 
     Such a cluster has no quorum that could remove it.  Its id is safe to take: every quorum
     includes the other voter, which remembers all votes and entries.
     """
     voters = [member for member in members if not member.is_learner]
     unstarted = [voter for voter in voters if not voter.is_started]
-    awaited = [voter for voter in unstarted if share_url(voter.peer_urls, own.peer_urls)]
+    awaited = [voter for voter in unstarted if share_url(voter.peer_urls, peer_urls)]
     return awaited[0] if len(voters) == 2 and len(awaited) == 1 else None
 
 
-def share_url(urls: Collection[str], others: Collection[str]) -> bool:
-    return not set(map(canonical_url, urls)).isdisjoint(map(canonical_url, others))
+def differences(view: ClusterView, configured: InitialCluster, name: str) -> str:
+    """How `--initial-cluster` of the member `name` differs from a running cluster, in etcd's words.
+
+    Replicas come and go, so they may be left out.
+    Source: etcd server/etcdserver/api/membership/cluster.go (ValidateClusterAndAssignIDs).
+    """
+    members = [one for one in view.members if not one.is_replica]
+    replicas = [_addresses(one.peer_urls) for one in view.members if one.is_replica]
+    listed = [
+        _addresses(urls)
+        for other, urls in configured.items()
+        if other == name or _addresses(urls) not in replicas
+    ]
+    if sorted(listed) == sorted(_addresses(one.peer_urls) for one in members):
+        return ""
+    shown = ", ".join(f"{one.id:x}: {','.join(one.peer_urls)}" for one in members)
+    if len(listed) != len(members):
+        return f"error validating peerURLs {shown}: member count is unequal"
+    return f"error validating peerURLs {shown}: unmatched member while checking PeerURLs"
+
+
+def _addresses(urls: Collection[str]) -> list[str]:
+    return sorted(map(canonical_url, urls))

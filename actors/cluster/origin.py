@@ -76,8 +76,3 @@ def relation(one: Origin, other: Origin) -> Relation:
 
 def _differ(one: int, other: int) -> bool:
     return bool(one and other) and one != other
-
-
-def witnesses_needed(voters: int) -> int:
-    """How many other members include one of every quorum; `voters` counts this member, too."""
-    return (voters + 1) // 2

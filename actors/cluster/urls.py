@@ -48,6 +48,11 @@ def canonical_url(url: str, resolve: Callable[[str], str] = str) -> str:
     return f"{found['scheme']}://{address or host}:{int(found['port'])}"
 
 
+def share_url(urls: Iterable[str], others: Iterable[str]) -> bool:
+    """Whether any of the valid `urls` has the address of one of the `others`."""
+    return not set(map(canonical_url, urls)).isdisjoint(map(canonical_url, others))
+
+
 def is_local_url(url: str) -> bool:
     """Whether a valid URL leads to whichever machine dials it."""
     found = _TCP_URL.fullmatch(canonical_url(url))

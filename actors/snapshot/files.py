@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 
 import google_crc32c
 from google.protobuf.message import DecodeError
@@ -72,22 +73,25 @@ def read(disk: Disk, path: str) -> Snapshot:
     return Snapshot(metadata, parsed.data)
 
 
-def newest_first(disk: Disk, directory: str, *, tidy: bool = True) -> Iterator[Snapshot]:
-    """Read the undamaged snapshots, newest first.
+def newest_first(disk: Disk, directory: str) -> Iterator[Snapshot]:
+    """Read the undamaged snapshots, newest first."""
+    for name in reversed(_names(disk, directory)):
+        with suppress(SnapshotBroken):
+            yield read(disk, f"{directory}/{name}")
 
-    With `tidy`, damaged files are renamed to `.broken`, and unfinished ones removed; without it
-    nothing in the directory changes.
-    """
-    for name in disk.list(directory) if tidy else ():
+
+def tidy(disk: Disk, directory: str) -> list[SnapshotMetadata]:
+    """Remove unfinished files, rename damaged ones to `.broken`, and list the intact ones."""
+    for name in disk.list(directory):
         if name.endswith(".snap" + _SCRATCH):
             disk.unlink(f"{directory}/{name}")
-    for name in reversed(_names(disk, directory)):
-        path = f"{directory}/{name}"
+    intact = []
+    for path in (f"{directory}/{name}" for name in _names(disk, directory)):
         try:
-            yield read(disk, path)
+            intact.append(read(disk, path).metadata)
         except SnapshotBroken:
-            if tidy:
-                disk.rename(path, path + ".broken")
+            disk.rename(path, path + ".broken")
+    return intact
 
 
 def purge(disk: Disk, directory: str, index: int, keep: int) -> list[str]:

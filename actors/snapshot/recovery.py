@@ -32,33 +32,35 @@ class Recovered:
         return SnapshotMetadata() if self.snapshot is None else self.snapshot.metadata
 
 
-def recover(disk: Disk, wal: str, snap: str, *, tidy: bool = True, applied: int = 0) -> Recovered:
+def recover(disk: Disk, wal: str, snap: str, *, applied: int = 0) -> Recovered:
     """Read the log in the directory `wal` and the snapshot files in `snap`.
 
-    Without `tidy` nothing there changes, not even damaged files. For `applied`, see `read_log`.
+    Nothing there changes; see `tidy_snapshots`.  For `applied`, see `read_log`.
 
     Only the segments from the newest snapshot on are read, and nearly always once. A snapshot file
     is skipped if the member crashed before it wrote the snapshot's record to the log, or before a
-    leader's snapshot was committed.  A file that is damaged or missing is replaced: the log's
-    record says the same.
+    leader's snapshot was committed.  A file that is damaged or missing is not needed: the
+    log's record says the same.
 
     Raises:
         LogCorrupt: the log is damaged; names the file and offset.
         SegmentsBroken: a part of the log is missing, or all of it.
     """
     try:
-        recovered = _from_files(disk, wal, snap, tidy, applied)
+        recovered = _from_files(disk, wal, snap, applied)
     except (LogCorrupt, SegmentsBroken):
         recorded = _from_records(disk, wal, snapshot_records(disk, wal), applied)
         if recorded is None:
             raise
-    else:
-        recorded = _from_records(disk, wal, recovered.log.later_snapshots[::-1], applied)
-        if recorded is None:
-            return recovered
-    if tidy and recorded.snapshot is not None:
-        files.save(disk, snap, recorded.snapshot)
-    return recorded
+        return recorded
+    return _from_records(disk, wal, recovered.log.later_snapshots[::-1], applied) or recovered
+
+
+def tidy_snapshots(disk: Disk, snap: str, recovered: Recovered) -> None:
+    """Set damaged snapshot files aside, and write the one that the log needs if it is gone."""
+    intact = files.tidy(disk, snap)
+    if recovered.snapshot is not None and recovered.position not in intact:
+        files.save(disk, snap, recovered.snapshot)
 
 
 def _from_records(
@@ -75,8 +77,8 @@ def _from_records(
     return None
 
 
-def _from_files(disk: Disk, wal: str, snap: str, tidy: bool, applied: int) -> Recovered:
-    for snapshot in files.newest_first(disk, snap, tidy=tidy):
+def _from_files(disk: Disk, wal: str, snap: str, applied: int) -> Recovered:
+    for snapshot in files.newest_first(disk, snap):
         try:
             log = read_log(disk, wal, SnapshotRecord(*snapshot.metadata), applied)
         except SnapshotUnknown:
@@ -96,7 +98,7 @@ def reach_back(disk: Disk, wal: str, snap: str, recovered: Recovered) -> Recover
     if recovered.snapshot is None:
         return recovered
     newest = recovered.position.index
-    snapshots = files.newest_first(disk, snap, tidy=False)
+    snapshots = files.newest_first(disk, snap)
     earlier = next((one for one in snapshots if one.metadata.index < newest), None)
     start = SnapshotRecord(0, 0) if earlier is None else SnapshotRecord(*earlier.metadata)
     try:

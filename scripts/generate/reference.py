@@ -60,11 +60,14 @@ PARTS = {  # public for the client's other classes alone
     "Watch": {"aclose"},
     "Lease": {"ends_at", "loss", "lose", "renewed", "renewed_at", "run_out", "scope"},
     "Node": {
-        *("defragment_at_start", "hand_over", "hasten_election", "publish", "run"),
+        *("defragment_at_start", "hand_over", "handing_over", "hasten_election", "run"),
+        *("has_entered", "publisher"),
         *("block", "end_block", "stop_reason", "why_removed"),
         *("log", "parts", "registry", "services", "transport", "tree", "web"),
     },
-    "NodeSettings": {"bootstrap_cluster", "fast_path", "gates", "has_peers", "inline_steps"},
+    "NodeSettings": {
+        *("bootstrap_cluster", "fast_path", "gates", "has_peers", "inline_steps", "joins_itself"),
+    },
     "Client": {"keep_alive_response", "watch_responses"},
     "Cluster": {"answers", "call", "run_member"},
     "SnapshotChunks": {"begin", "stream"},

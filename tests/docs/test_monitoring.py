@@ -53,7 +53,7 @@ async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
         await leader.caller.put(b"a", b"1")
         long_steps().ended("reads", began=trio.current_time() - 1)  # else there are none to show
         leader.node.parts.alarms.activate(1, NOSPACE)
-        leader.node.parts.origins.foreign[1] = leader.node.parts.origins.own
+        leader.node.parts.rivals.note(1, ())
         found = await scrape(leader.node)
     for path in (ALERTS, DASHBOARD):
         asked = [pair for text in expressions(path) for pair in _SELECTED.findall(text)]

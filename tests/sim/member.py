@@ -13,6 +13,7 @@ from tests.sim.real_storage import MirroredDisk, MountedLMDB
 from trioetcd import Node
 from trioetcd.actors.backend.buckets import CONSISTENT_INDEX, META
 from trioetcd.actors.backend.engine import Engine
+from trioetcd.actors.backend.lmdb_engine import has_database
 from trioetcd.actors.kernel import describe
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.testing.disk import SimulatedDisk
@@ -112,6 +113,11 @@ class FaultyMember(Member):
         self.close_database()
         self._lmdb = MountedLMDB(mount, Path(self.disk.real_path(directory)))
         return self._lmdb
+
+    def has_database(self, directory: Path) -> bool:
+        if isinstance(self.disk, MirroredDisk):
+            return has_database(Path(self.disk.real_path(directory)))
+        return super().has_database(directory)
 
     def close_database(self) -> None:
         """Close LMDB, which a boot that failed may have left open."""

@@ -24,10 +24,11 @@ from trioetcd.actors.backend.buckets import KEY
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.errors import StartError
 from trioetcd.server.node.duties import promotion
-from trioetcd.server.node.joining import join_request
+from trioetcd.server.startup import join_request
 from trioetcd.server.startup import start as node_module
-from trioetcd.server.storage.recovery import StartError
+from trioetcd.server.startup.entering import Entrance
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
@@ -164,11 +165,12 @@ def join_with_a_crash(monkeypatch, step: int, size: int, fault: str, *, replaces
         crash.victim, crash.steps_left = leader if fault == "leader" else member, step
         open_storage = node_module.open_storage
 
-        def counting(settings, mount, *more):
-            if settings is member.settings:
+        def counting(plan, situation):
+            if situation.settings is member.settings:
+                mount = situation.directory.disk
                 touch = mount.touch
                 mount.touch = lambda: (crash.step(), touch())
-            return open_storage(settings, mount, *more)
+            return open_storage(plan, situation)
 
         async with writing(cluster, pause=0.5):
             with monkeypatch.context() as patch:
@@ -321,7 +323,7 @@ def test_no_member_is_replaced_by_one_that_could_not_start(fault, words):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("fault", [lose_log, lose_log_and_flip_bit, lose_log_and_rows])
+@pytest.mark.parametrize("fault", [lose_log, lose_log_and_flip_bit])
 def test_a_member_that_has_lost_its_log_is_healed_instead_of_replaced(fault):
     async def play(cluster: Cluster) -> None:
         lost = cluster.members[2]
@@ -334,6 +336,22 @@ def test_a_member_that_has_lost_its_log_is_healed_instead_of_replaced(fault):
         fault(lost)
         assert await outcome(lost) == ""
         assert (lost.node.member_id, lost.node.parts.healer.healings) == (member_id, 1)
+
+    run_scenario(16, play)
+
+
+@pytest.mark.slow
+def test_files_left_by_a_lost_log_and_database_do_not_prevent_a_replacement():
+    async def play(cluster: Cluster) -> None:
+        lost = cluster.members[2]
+        await trio.sleep(HEALTH_INTERVAL)
+        member_id = lost.node.member_id
+        await kill(lost)
+        lost.settings = joining("m3", replace=True)
+        lose_log_and_rows(lost)
+        assert await outcome(lost) == ""
+        assert lost.node.member_id != member_id
+        assert await roles(cluster) == ["m1", "m2", "m3"]
 
     run_scenario(16, play)
 
@@ -556,7 +574,7 @@ def test_a_learner_that_etcd_has_added_for_a_join_is_promoted_after_a_restart(mo
     async def play(cluster: Cluster) -> None:
         member = cluster.add(joining("new"))
         with monkeypatch.context() as patch:
-            patch.setattr(node_module, "promote_if_due", not_yet)
+            patch.setattr(Entrance, "_promote_if_due", not_yet)
             assert await outcome(member) == ""
         member.lose_power()
         await member.ended()
@@ -565,7 +583,7 @@ def test_a_learner_that_etcd_has_added_for_a_join_is_promoted_after_a_restart(mo
         assert await outcome(member) == ""
         assert await roles(cluster) == ["m1", "new"]
 
-    monkeypatch.setattr(join_request._JoinRequest, "_add", add_unmarked)
+    monkeypatch.setattr(join_request.JoinRequest, "_add", add_unmarked)
     run_scenario(17, play, members=1)
 
 
@@ -593,6 +611,6 @@ def test_only_marked_learners_are_promoted_also_after_restarts(
         assert (await roles(cluster))[3:] == ["new" if auto_promote else "new*"]
 
     if not promotes_itself:
-        monkeypatch.setattr(node_module, "promote_if_due", as_in_etcd)
+        monkeypatch.setattr(Entrance, "_promote_if_due", as_in_etcd)
         monkeypatch.setattr(promotion, "PROMOTES_ITSELF", math.inf)
     run_scenario(13, play)

@@ -25,17 +25,15 @@ from tests.sim.test_replicas import (
 from tests.sim.test_scenarios import library
 from trioetcd import NodeStopped, StartError
 from trioetcd.actors.backend.buckets import MEMBERS
-from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.actors.wal.disk import Space
+from trioetcd.actors.wal.disk import Space, read_file
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.healing import request_digests
-from trioetcd.server.healing.origins import Origins
-from trioetcd.server.node.joining import join_request
+from trioetcd.server.healing.identity import write_identity
 from trioetcd.server.peer import catch_up
 from trioetcd.server.peer.protocol import STANDING, Introduction
-from trioetcd.server.storage import departure
-from trioetcd.server.storage.log_damage import Paths
+from trioetcd.server.startup import inspection, join_request
+from trioetcd.server.storage.data_directory import Paths
 from trioetcd.testing.trace import TraceLog
 from trioetcd.wire.errors import EtcdError, OtherHistory, Status
 from trioetcd.wire.tls.factory import TLSSettings
@@ -140,6 +138,7 @@ def test_an_embedded_replica_keeps_its_data_after_a_forced_new_cluster(end):
         for is_forced in (True, False):
             survivor.settings = replace(survivor.settings, force_new_cluster=is_forced)
             assert await outcome(survivor) == ""
+            survivor.settings = replace(survivor.settings, force_new_cluster=False)  # for replicas
             async with embedded(cluster, "other", 7000) as other, other.client() as local:
                 await local.put("b", "")
             with (
@@ -289,7 +288,8 @@ def test_a_replica_whose_log_ends_with_a_snapshot_is_compared_too(snapshot):
         assert log.offset == log.last_index == voter.node.parts.core.log.last_index
         await kill(replica)
         await set_back(cluster, old, 40 if snapshot == "received" else 5)
-        assert "lacks writes" in await outcome(replica)
+        assert await outcome(replica) == ""
+        assert "lacks writes" in replica.node.parts.gate.damage
 
     run_scenario(play, members=1, retention=SHORT_LOG)
 
@@ -416,7 +416,8 @@ def test_a_replica_is_not_forced_while_a_voter_that_only_its_join_urls_name_runs
             await kill(voter)
         urls = (*replica.settings.join, "http://r2:2379")
         replica.settings = replace(replica.settings, force_new_cluster=True, join=urls)
-        assert "next to the running voters http://r2:2379," in await outcome(replica)
+        voter = "r2" if password is None else f"at {','.join(urls)}"
+        assert f"next to the running voters {voter}," in await outcome(replica)
 
     run_scenario(play)
 
@@ -659,13 +660,15 @@ def test_a_replica_that_has_left_keeps_its_data_if_it_cannot_say_whose_they_are(
         disk = MemoryDisk()
         async with embedded(cluster, "app", disk=disk) as node:
             paths = Paths.of(node.parts.settings)
-        with monkeypatch.context() as patch:  # no identity file, and the log's beginning is gone
-            patch.setattr(Origins, "own", Origin(is_settled=True))
-            with pytest.raises(StartError, match="does not know this replica"):
+        identity = read_file(disk, paths.identity)
+        disk.unlink(paths.identity)
+        with monkeypatch.context() as patch:  # the log's beginning is gone, too
+            patch.setattr(inspection, "first_in_log", lambda *_: 0)
+            with pytest.raises(StartError, match="cannot confirm that it has them"):
                 async with embedded(cluster, "app", disk=disk):
                     pass
         assert disk.list(paths.wal)
-        disk.create(f"{paths.member}/{departure.DISCARDING}", 0).close()
+        write_identity(disk, paths.identity, identity)
         for name in disk.list(paths.wal):  # as a startup that was killed leaves it
             disk.unlink(f"{paths.wal}/{name}")
         async with embedded(cluster, "app", disk=disk):

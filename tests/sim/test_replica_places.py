@@ -24,7 +24,7 @@ from trioetcd.actors.backend.buckets import MEMBERS_REMOVED
 from trioetcd.actors.cluster import change_checks, join_checks
 from trioetcd.actors.cluster.versions import LONG_NAMES, QUOTAS, REPLICAS
 from trioetcd.server.node.duties.monitor import UNLIMITED_SECONDS
-from trioetcd.server.storage.log_damage import Paths
+from trioetcd.server.storage.data_directory import Paths
 
 
 @pytest.mark.slow
@@ -116,7 +116,7 @@ def test_embedded_replicas_leave_at_any_orderly_exit_and_leave_nothing_behind():
         await trio.sleep(4)
         assert len(list(parts.rows.scan(MEMBERS_REMOVED))) == len(parts.membership.removed) == 1
         kept = parts.links.traffic.members, parts.formats._versions, parts.origins._callers
-        assert (parts.links.peers, *kept) == ([], {}, {}, {})
+        assert (parts.links.peers, *kept) == ([], {}, {}, set())
 
     run_scenario(play, members=1)
 

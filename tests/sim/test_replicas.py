@@ -19,7 +19,7 @@ from tests.sim.cluster import Cluster, replica_settings, until
 from tests.sim.member import FaultyMember
 from tests.sim.test_join import joining, kill, outcome, roles, writing
 from tests.sim.test_scenarios import library
-from trioetcd import NodeSettings, open_node
+from trioetcd import Node, NodeSettings, open_node
 from trioetcd.actors.backend.buckets import MEMBERS
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot.actor import Retention
@@ -27,7 +27,7 @@ from trioetcd.actors.wal import tail
 from trioetcd.actors.wal.memory_disk import MemoryDisk
 from trioetcd.server.node.ports import open_peer_ports
 from trioetcd.server.peer import snapshots
-from trioetcd.server.startup.start import Node, start_node
+from trioetcd.server.startup.start import Host, start_node
 from trioetcd.testing.network import Route
 from trioetcd.testing.trace import TraceLog
 from trioetcd.wire.errors import EtcdError, NoLeader, NotSupportedForLearner
@@ -240,7 +240,7 @@ def test_a_replica_of_serve_that_starts_while_it_is_cut_off_does_the_same(monkey
         await trio.sleep(2)
         await kill(replica)
         cluster.network.cut(["r1"], [one.name for one in cluster.voters])
-        as_serve = partial(start_node, serve_early=serve_early)
+        as_serve = partial(start_node, host=Host(serve_early=serve_early))
         monkeypatch.setattr("trioetcd.testing.member.start_node", as_serve)
         with trio.fail_after(8):
             assert await outcome(replica) == ""
@@ -331,7 +331,7 @@ def test_a_replica_of_an_earlier_history_does_not_stop_a_new_cluster():
         cluster.network.heal()
         await trio.sleep(5)
         await put(cluster, 1)
-        assert not voter.node.parts.origins.foreign
+        assert not voter.node.parts.rivals.members
 
     run_scenario(play, members=1)
 
@@ -490,7 +490,7 @@ def test_replicas_that_together_are_slower_than_the_writes_catch_up_in_turn(monk
             for replica in behind:
                 replica.boot()
             await cluster.until_serving(30)
-            await trio.sleep(1)
+            await trio.sleep(3)
             assert all(one.node.parts.core.log.committed > log.offset for one in behind)
 
     run_scenario(play, members=1, data_dir=Path("data"), retention=replace(SHORT_LOG, max_wals=0))

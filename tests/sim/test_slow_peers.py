@@ -12,7 +12,7 @@ from tests.sim.cluster import Cluster, run_cluster, run_scenario, simple_setting
 from tests.sim.member import FaultyMember
 from tests.sim.test_slow_clusters import timeouts
 from trioetcd.actors.snapshot.actor import Retention
-from trioetcd.server.storage.recovery import StartError
+from trioetcd.server.errors import StartError
 from trioetcd.testing.network import Route
 
 pytestmark = pytest.mark.slow
@@ -71,6 +71,7 @@ def test_a_learner_joins_by_a_snapshot_and_is_promoted(election_timeout, round_t
 @pytest.mark.parametrize(("election_timeout", "round_trip"), SLOW_LINKS)
 def test_a_member_that_lost_its_disk_is_refused_under_its_old_id(election_timeout, round_trip):
     async def play(cluster: Cluster) -> None:
+        await trio.sleep(election_timeout)  # until every member knows that the others have run
         cluster.slow_links(round_trip)
         member = cluster.members[0]
         member.kill()

@@ -14,10 +14,12 @@ import trio
 from trioetcd.actors.backend.engine import Engine
 from trioetcd.actors.kernel import InlineWorker, Worker
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import Answers, PeerTLS, make_port
-from trioetcd.server.peer.join import CannotJoin
-from trioetcd.server.startup.start import Node, start_node
+from trioetcd.server.node.running_node import Node
+from trioetcd.server.startup.start import start_node
+from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount, Process, SimulatedEngine, SlowWorker
 from trioetcd.testing.network import SimulatedNetwork
@@ -65,6 +67,7 @@ class Member:
         self.last_error: Exception | None = None  # that ended the last boot, explained or not
         self._environment = environment
         self._engine: SimulatedEngine | None = None
+        self._served_from: SimulatedDisk | None = None
         self._mount: Mount | None = None
         self._process = self.new_process()
         self._scope = trio.CancelScope()
@@ -87,8 +90,12 @@ class Member:
 
     def is_explained(self, error: Exception) -> bool:
         """Whether a fault explains the error with which the member has exited."""
-        is_alone = isinstance(error.__cause__, CannotJoin)  # a fault hit the member that it asked
-        return self.may_fail or is_alone
+        is_joining = self.settings.joins or self.settings.join  # a fault may hit the one it asks
+        is_refused = isinstance(error, StartError) and self._served_from is not self.disk
+        return self.may_fail or bool(is_joining and is_refused)
+
+    def has_database(self, directory: Path) -> bool:
+        return self._engine is not None
 
     def open_engine(self, mount: Mount, directory: Path) -> Engine:
         """Open the database for one boot."""
@@ -196,15 +203,15 @@ class Member:
             backup=self.backup,
             file_worker=self.new_worker(mount),
         )
-        open_engine = partial(self.open_engine, mount)
-        async with start_node(self.settings, seams, open_engine, log=log, tls=PeerTLS()) as node:
+        databases = Databases(partial(self.open_engine, mount), self.has_database)
+        async with start_node(self.settings, seams, databases, log=log, tls=PeerTLS()) as node:
             answers = Answers(
                 node.registry, node.web.handle, Limits(), KeepAlive(), seams.unix_seconds
             )
             port = make_port(await network.listen(self.address), answers, None, log)
             node.transport.start("client-port", [port])
             if not mount.is_gone:
-                self.node = node
+                self.node, self._served_from = node, self.disk
                 self._note("serves")
                 self._tell()
             await self._leave.wait()

@@ -7,7 +7,15 @@ import random
 import pytest
 
 from trioetcd.actors.raft.types import ConfState, Snapshot, SnapshotMetadata
-from trioetcd.actors.snapshot.files import SnapshotBroken, name_of, newest_first, purge, read, save
+from trioetcd.actors.snapshot.files import (
+    SnapshotBroken,
+    name_of,
+    newest_first,
+    purge,
+    read,
+    save,
+    tidy,
+)
 from trioetcd.actors.wal.disk import DiskFull
 from trioetcd.testing.disk import SimulatedDisk
 
@@ -48,6 +56,7 @@ def test_a_broken_file_is_set_aside_and_an_older_one_used(disk: SimulatedDisk):
         disk.flip_bit(path, offset)
     disk.flip_bit(path, 12)
     assert list(newest_first(disk, "snap")) == [snapshot(5)]
+    assert tidy(disk, "snap") == [snapshot(5).metadata]
     assert f"{name_of(snapshot(10).metadata)}.broken" in disk.list("snap")
 
 
@@ -72,10 +81,11 @@ def test_a_save_that_was_cut_short_leaves_nothing(disk: SimulatedDisk):
     with pytest.raises(DiskFull):
         save(disk, "snap", snapshot(10))
     assert list(newest_first(disk, "snap")) == [snapshot(5)]
+    tidy(disk, "snap")
     assert disk.list("snap") == [name_of(snapshot(5).metadata)]
 
 
 def test_an_empty_file_is_broken(disk: SimulatedDisk):
     disk.poke(f"snap/{name_of(snapshot(5).metadata)}", b"")
-    assert list(newest_first(disk, "snap")) == []
+    assert list(newest_first(disk, "snap")) == tidy(disk, "snap") == []
     assert disk.list("snap") == [f"{name_of(snapshot(5).metadata)}.broken"]

@@ -9,7 +9,7 @@ import pytest
 from tests.actors.wal.logs import DIRECTORY, METADATA, entry, fill, new_log, write
 from trioetcd.actors.raft.types import ConfState, HardState, Snapshot, SnapshotMetadata
 from trioetcd.actors.snapshot import files
-from trioetcd.actors.snapshot.recovery import Recovered, recover
+from trioetcd.actors.snapshot.recovery import Recovered, recover, tidy_snapshots
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.segments import LogCorrupt
 from trioetcd.actors.wal.writer import LogWriter
@@ -38,7 +38,9 @@ def snapshot(disk: SimulatedDisk, log: LogWriter, index: int, term: int = 1) -> 
 
 
 def start(disk: SimulatedDisk) -> Recovered:
-    return recover(disk, DIRECTORY, SNAP)
+    recovered = recover(disk, DIRECTORY, SNAP)
+    tidy_snapshots(disk, SNAP, recovered)
+    return recovered
 
 
 def index_of(recovered: Recovered) -> int:
@@ -113,7 +115,7 @@ def test_the_only_snapshot_file_is_replaced_when_earlier_segments_are_gone(disk:
     assert log.release(30, keep=1)
     assert start(disk).entries == entries[30:]
     disk.unlink(f"{SNAP}/{files.name_of(SnapshotMetadata(30, 1))}")
-    assert recover(disk, DIRECTORY, SNAP, tidy=False).entries == entries[30:]
+    assert recover(disk, DIRECTORY, SNAP).entries == entries[30:]
     assert disk.list(SNAP) == []
     assert start(disk).entries == entries[30:]
     assert disk.list(SNAP) == [files.name_of(SnapshotMetadata(30, 1))]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from trioetcd.cli.log_output import LineLog
-from trioetcd.cli.serve.startup import BadDataDir, check_data_dir, has_log
+from trioetcd.cli.serve.startup import BadDataDir, check_data_dir
 
 
 def test_unexpected_files_get_a_warning(tmp_path: Path):
@@ -31,13 +31,6 @@ def test_a_missing_directory_is_accepted(tmp_path: Path):
     check_data_dir(tmp_path / "new" / "one", LineLog([out]))
     assert out.getvalue() == ""
     assert list(tmp_path.iterdir()) == []
-
-
-def test_a_wal_exists_once_it_has_a_segment(tmp_path: Path):
-    assert not has_log(tmp_path / "new")
-    assert not has_log(tmp_path)
-    (tmp_path / "0-0.wal").touch()
-    assert has_log(tmp_path)
 
 
 @pytest.mark.parametrize("inside", ["", "below"])

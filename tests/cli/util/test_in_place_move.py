@@ -13,7 +13,8 @@ import pytest
 
 from tests.interop.etcd_process import program
 from tests.interop.processes import GO, Server
-from trioetcd import NodeSettings
+from tests.server.startup.storage import situation_of
+from trioetcd import NodeSettings, StartError
 from trioetcd.actors.apply.operation import header_field, tag_of, wrap
 from trioetcd.actors.backend.buckets import CLUSTER, MEMBERS
 from trioetcd.actors.backend.engine import MemoryEngine
@@ -23,7 +24,6 @@ from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.util.conversion import CannotMove, target_version, unreadable
 from trioetcd.cli.util.in_place_move import Move, move
-from trioetcd.server.storage.recovery import StartError, has_log
 from trioetcd.wire.pb import etcdserverpb as pb
 from trioetcd.wire.pb import membershippb
 
@@ -316,7 +316,7 @@ def test_what_is_no_data_directory(run, tmp_path):
 def test_no_member_begins_in_the_middle_of_a_migration(tmp_path):
     (tmp_path / "member.moving").mkdir()
     with pytest.raises(StartError, match="was interrupted: run it again"):
-        has_log(NodeSettings(data_dir=tmp_path), RealDisk())
+        situation_of(NodeSettings(data_dir=tmp_path), RealDisk())
 
 
 def test_etcd_gets_no_entries_that_it_cannot_apply(run, member):

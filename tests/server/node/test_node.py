@@ -15,7 +15,7 @@ from trioetcd import open_node
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.actors.wal.sync_policy import SyncPolicy
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.storage.recovery import StartError
+from trioetcd.server.errors import StartError
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
 from trioetcd.wire.errors import LeaseNotFound, NoSpace, Stopped

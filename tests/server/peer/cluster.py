@@ -10,12 +10,14 @@ import trio
 
 from tests.server.node.caller import Caller
 from tests.wire.ports import LinesLog
+from trioetcd import Node
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import PeerTLS
-from trioetcd.server.startup.start import Node, start_node
+from trioetcd.server.startup.start import start_node
+from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb
@@ -65,7 +67,7 @@ class Member:
             unix = self._cluster.unix
             seams = Seams(network, None, self.disk, worker, worker, worker, rng, rng, unix)
             async with start_node(
-                self.settings, seams, lambda _: self.engine, log=self.log, tls=PeerTLS()
+                self.settings, seams, Databases(lambda _: self.engine), log=self.log, tls=PeerTLS()
             ) as node:
                 self.node = node
                 task_status.started()

@@ -11,7 +11,7 @@ from tests.cli.ctl.terminal import Terminal, say
 from tests.sim.cluster import Cluster, replica_settings, run_scenario, simple_settings
 from tests.sim.member import FaultyMember
 from trioetcd import open_client
-from trioetcd.server.peer.join import ask_reports
+from trioetcd.server.peer.direct_calls import ask_reports
 
 
 def client_of(cluster: Cluster, member: FaultyMember):

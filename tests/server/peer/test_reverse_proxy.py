@@ -10,7 +10,7 @@ import trio
 
 from tests.server.peer.cluster import Cluster
 from trioetcd.actors.cluster.member import Member
-from trioetcd.server.peer.join import ask_reports
+from trioetcd.server.peer.direct_calls import ask_reports
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import Address
 

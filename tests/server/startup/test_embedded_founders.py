@@ -3,19 +3,16 @@
 from __future__ import annotations
 
 import logging
-import random
 from itertools import permutations
+from unittest.mock import Mock
 
 import pytest
 import trio
 
 from tests.server.node.application import application, leave, stop
-from trioetcd import NodeStopped, StartError, errors, open_client
-from trioetcd.server.peer.lobby import Lobby
-from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd import NodeSettings, NodeStopped, StartError, errors, open_client
+from trioetcd.server.startup.lobby import Lobby
 from trioetcd.wire.errors import Status
-from trioetcd.wire.net.memory_network import MemoryNetwork
-from trioetcd.wire.support.log import NullLog
 
 
 @pytest.mark.parametrize("order", [*map("".join, permutations("abd"))])
@@ -31,7 +28,7 @@ async def test_founders_wait_for_each_other_and_say_for_whom(autojump_clock, cap
         app.start("a", "b", "d")
         await trio.sleep(100)
         assert (app.nodes, app.ends) == ({}, {})
-        assert "waiting_for={'c': " in caplog.text.replace("-", "_")
+        assert "whether a cluster exists without c (" in caplog.text
         await app.serve("c", wait_for="abcd")
 
 
@@ -118,8 +115,8 @@ async def test_founders_found_nothing_while_members_call_one_of_them(autojump_cl
 
 
 def test_a_founder_without_data_sends_members_that_join_to_another():
-    lobby = Lobby("a", {}, MemoryNetwork(), None, random.Random(0), PeerTimeouts(1.0), NullLog())
-    assert lobby.registry.unknown("/etcdserverpb.Cluster/MemberList").status is Status.UNAVAILABLE
+    lobby = Lobby(NodeSettings(), Mock(), is_empty=True)
+    assert lobby.unknown("/etcdserverpb.Cluster/MemberList").status is Status.UNAVAILABLE
 
 
 # -- Processes that have run alone get `founders`

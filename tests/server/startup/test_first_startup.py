@@ -9,13 +9,13 @@ import pytest
 import trio
 
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
+from tests.server.startup.storage import open_storage
 from tests.wire.ports import LinesLog
-from trioetcd import open_node
+from trioetcd import StartError, open_node
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.node.joining.join import LEADERLESS_SECONDS
-from trioetcd.server.storage.recovery import StartError, open_storage
+from trioetcd.server.node.publication import LEADERLESS_SECONDS
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -72,14 +72,14 @@ def test_a_forced_new_cluster_keeps_entries_beyond_its_commit_index():
         peer_urls=("http://a:2380",),
         initial_cluster={name: (f"http://{name}:2380",) for name in names},
     )
-    storage = open_storage(settings, disk, lambda _: MemoryEngine())
+    storage = open_storage(settings, disk)
     committed = storage.hard_state.commit
     acknowledged = Entry(EntryType.NORMAL, 1, committed + 1, b"perhaps")
     storage.log.append([acknowledged], storage.hard_state)
     storage.log.write()
     storage.log.sync()
-    storage.lock.release()
-    alone = open_storage(replace(settings, force_new_cluster=True), disk, lambda _: MemoryEngine())
+    disk.kill()
+    alone = open_storage(replace(settings, force_new_cluster=True), disk)
     assert acknowledged in alone.entries
     assert (
         alone.hard_state.commit == alone.entries[-1].index == committed + 1 + 4

@@ -11,8 +11,9 @@ import trio
 
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
 from tests.server.peer.test_membership import REMOVE, add_member
+from tests.server.startup.storage import open_storage
+from trioetcd import StartError
 from trioetcd.actors.apply.actor import SLICE_ENTRIES
-from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.cluster.change_checks import addition, promotion, update
 from trioetcd.actors.cluster.member import Member as Named
 from trioetcd.actors.raft.types import (
@@ -31,7 +32,6 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import Recovered, recover
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
-from trioetcd.server.storage.recovery import StartError, open_storage
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
 from trioetcd.wire.pb import etcdserverpb
@@ -286,7 +286,7 @@ async def test_the_next_startup_completes_it_after_a_crash_at_any_point(autojump
         mount = Mount(disk, disk.crash if operations % 2 else disk.kill)
         mount.operations_left = operations
         try:
-            open_storage(settings, mount, lambda _: MemoryEngine())
+            open_storage(settings, mount)
         except StartError:
             assert mount.is_gone
         else:
@@ -297,7 +297,7 @@ async def test_the_next_startup_completes_it_after_a_crash_at_any_point(autojump
         assert whole == old.entries
         assert len(found.entries) - len(old.entries) in (0, 6), "1 promoted, 3 removed, a new era"
         for _ in range(2):
-            again = open_storage(settings, disk, lambda _: MemoryEngine())
+            again = open_storage(settings, disk)
             disk.kill()
             assert again.member_id == own
             assert len(again.entries) == len(old.entries) + 6
@@ -314,6 +314,6 @@ def test_a_member_without_entries_is_refused_with_advice_and_unchanged():
     LogWriter.create(disk, WAL, metadata).close()
     before = {name: disk.peek(f"{WAL}/{name}") for name in disk.list(WAL)}
     with pytest.raises(StartError, match="has received none from its cluster: use the flag on ano"):
-        open_storage(cluster, disk, lambda _: MemoryEngine())
+        open_storage(cluster, disk)
     assert {name: disk.peek(f"{WAL}/{name}") for name in disk.list(WAL)} == before
-    open_storage(replace(cluster, force_new_cluster=False), disk, lambda _: MemoryEngine())
+    open_storage(replace(cluster, force_new_cluster=False), disk)

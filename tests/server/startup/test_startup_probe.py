@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import http.client
-from contextlib import asynccontextmanager, closing
+from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 import trio
 
 from tests.actors.mvcc.stores import new_store, put
 from tests.free_port import free_port
+from trioetcd import StartError
 from trioetcd.actors.mvcc import store as stores
 from trioetcd.actors.mvcc.step_limits import run_to_end
 from trioetcd.server.config.server import load
+from trioetcd.server.startup import start
 from trioetcd.server.startup.node_server import serve_node
-from trioetcd.server.startup.start import StartError, open_node
 from trioetcd.wire.support.log import NullLog
 
 
@@ -42,26 +44,29 @@ def configuration(data_dir, port: int):
     return load(flags, {}, lambda _: b"")
 
 
-async def test_a_member_is_alive_while_its_event_loop_is_blocked_and_ready_later(tmp_path):
-    port = free_port()
+def serving(config, ready=lambda: None):
+    return serve_node(config, NullLog(), is_new=True, ready=ready)
 
-    def open_slowly(*arguments, **options):
+
+async def test_a_member_is_alive_while_its_event_loop_is_blocked_and_ready_later(
+    tmp_path, monkeypatch
+):
+    port, inspect = free_port(), start.inspect
+
+    def inspect_slowly(*arguments):
         assert statuses(port) == [200, 200, 503, 503]
-        return open_node(*arguments, **options)
+        return inspect(*arguments)
 
-    async with serve_node(configuration(tmp_path, port), NullLog(), open_slowly):
+    monkeypatch.setattr(start, "inspect", inspect_slowly)
+    async with serving(configuration(tmp_path, port)):
         assert await trio.to_thread.run_sync(statuses, port) == [200] * 4
 
 
-async def test_a_startup_that_fails_stops_answering(tmp_path):
-    @asynccontextmanager
-    async def fail(*arguments, **options):
-        raise StartError("no storage")
-        yield
-
+async def test_a_startup_that_fails_stops_answering(tmp_path, monkeypatch):
+    monkeypatch.setattr(start, "inspect", Mock(side_effect=StartError("no storage")))
     port = free_port()
     with pytest.raises(StartError):
-        async with serve_node(configuration(tmp_path, port), NullLog(), fail):
+        async with serving(configuration(tmp_path, port)):
             pass
     with pytest.raises(ConnectionRefusedError):
         statuses(port)

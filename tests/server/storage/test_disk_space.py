@@ -11,13 +11,14 @@ import pytest
 import trio
 
 from tests.cli.ctl.terminal import URL, Terminal
+from tests.server.startup.storage import situation_of
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.wal.disk import DiskFull, RealDisk, Space
 from trioetcd.errors import NoSpace
+from trioetcd.server.errors import StartError
 from trioetcd.server.node.embedded_node import serve_clients
-from trioetcd.server.node.joining.preflight import preflight
+from trioetcd.server.startup.preflight import check_can_start
 from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
-from trioetcd.server.storage.recovery import StartError
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 MIB = 1 << 20
@@ -226,8 +227,7 @@ async def test_a_join_without_space_for_the_log_names_what_it_needs(tmp_path):
     settings = NodeSettings(data_dir=tmp_path, join=("http://member0:2379",))
     seams = SimpleNamespace(disk=disk)
     with pytest.raises(StartError, match=r"to join: .* need at least [\d.]+ MB more"):
-        async with preflight(settings, seams, lambda _: None, binds_peer_urls=False):
-            pass
+        check_can_start(situation_of(settings, disk), seams)
 
 
 @pytest.mark.parametrize("folder", ["data", "log"])
@@ -246,6 +246,5 @@ async def test_a_join_is_refused_on_a_disk_with_inodes_for_too_few_files(folder,
     settings = NodeSettings(**places, join=("http://member0:2379",))
     seams = SimpleNamespace(disk=disk)
     with pytest.raises(StartError, match="no space left on device"):
-        async with preflight(settings, seams, lambda _: None, binds_peer_urls=False):
-            pass
+        check_can_start(situation_of(settings, disk), seams)
     assert not list(tmp_path.rglob("probe*"))

@@ -29,7 +29,8 @@ class Image:
     @classmethod
     def of(cls, member: FaultyMember) -> Image:
         disk = member.disk
-        return cls({path: disk.peek(path) for path in disk._files}, _copy(member._engine))
+        database = member._engine and _copy(member._engine)
+        return cls({path: disk.peek(path) for path in disk._files}, database)
 
     def install(self, member: FaultyMember) -> None:
         member.replace_disk(member.settings)

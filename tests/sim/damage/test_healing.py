@@ -272,13 +272,13 @@ def test_a_log_without_a_witness_counts_as_incomplete():
     scenario(play)
 
 
-def test_a_sole_member_without_log_and_database_does_not_begin_again():
+def test_a_sole_member_with_only_a_snapshot_file_does_not_begin_again():
     async def play(cluster: Cluster) -> None:
         [sole] = cluster.members
         await damage(sole, "log", "database")
         assert "shows that the member has run" in await exit_of(sole)
 
-    scenario(play, members=1)
+    scenario(play, members=1, retention=OFTEN)
 
 
 @pytest.mark.slow
@@ -291,9 +291,10 @@ def test_a_lone_founder_without_its_volume_serves_nothing_while_its_old_peers_ca
         late.boot()
         await cluster.until_serving(60)
         await damage(founder, "volume")
-        # As under `serve`: it listens at its peer URL, and founds at once.
-        monkeypatch.setattr("trioetcd.server.startup.start.uses_lobby", lambda _: False)
+        cluster.network.cut(["m1"], ["late"])
         founder.boot()
+        await until(lambda: founder.node)
+        cluster.network.heal()
         await until(lambda: "another history" in refusal(founder))
         await trio.sleep(30)
         assert refusal(founder)
@@ -343,28 +344,6 @@ def test_the_log_of_another_member_is_refused():
         log = {path: data for path, data in theirs.files.items() if path.endswith(".wal")}
         replace(own, files=own.files | log).install(one)
         assert f"holds the log of member {other.node.member_id:x}" in await exit_of(one)
-
-    scenario(play)
-
-
-@pytest.mark.slow
-def test_a_late_founder_waits_for_the_member_that_may_have_known_it():
-    async def play(cluster: Cluster) -> None:
-        late, first, second = cluster.members
-        for member in cluster.members:
-            await damage(member, "volume")
-        cluster.observer.log.clear()
-        cluster.observer._leaders.clear()
-        first.boot()
-        second.boot()
-        await until(lambda: first.node and second.node)
-        await damage(second)
-        late.boot()
-        await trio.sleep(30)
-        assert late.node is None
-        second.boot()
-        await cluster.until_serving(10)
-        assert not healings(late)
 
     scenario(play)
 

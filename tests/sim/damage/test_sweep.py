@@ -11,7 +11,7 @@ from tests.sim.checks.linearizability import Violation
 from tests.sim.damage.sweep import Case, Fault, faults, run, sample
 from trioetcd.actors.kernel import describe
 from trioetcd.actors.wal.remainder import Remainder
-from trioetcd.server.storage import recovery
+from trioetcd.server.startup import disk_state
 
 pytestmark = pytest.mark.slow
 
@@ -48,7 +48,8 @@ def test_members_wait_while_no_majority_has_an_intact_log():
 def zeros_end_the_log(monkeypatch):
     """The fault of release 0.3.0: a zeroed sector counts as a torn end."""
     monkeypatch.setattr(Remainder, "shows_damage", lambda *_: False)
-    monkeypatch.setattr(recovery, "require_whole", lambda *_: None)
+    for check in ("_shorter_than_recorded", "_entries_lacking"):
+        monkeypatch.setattr(disk_state, check, lambda *_, **__: "")
 
 
 def violations(database: str) -> Iterator[str]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import suppress
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from functools import partial
@@ -21,6 +23,7 @@ from trioetcd.wire.tls.factory import ClientTLS, TLSError
 from trioetcd.wire.tls.stream import TLSStream
 
 NEEDS_ROOT = 403
+STARTING = "it does not serve yet: "  # begins the result of `unreachable_reason` for such a member
 READ_BYTES = 65_536
 MAX_BYTES = 64 << 20  # of a response body
 
@@ -95,7 +98,7 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
     try:
         await look_up(network, parse_url(access.url(endpoint)), session.lookup_seconds)
         with trio.fail_after(limit):
-            await _get(network, access, endpoint, "/version", [("Accept", "*/*")])
+            page = await _get(network, access, endpoint, "/version", [("Accept", "*/*")])
     except trio.TooSlowError:
         return with_proxy_note(TIMED_OUT, network, parse_url(access.url(endpoint)))
     except (BadURL, TLSError, CommandFailed) as error:
@@ -106,6 +109,13 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
         return handshake_words(error)
     except h11.RemoteProtocolError:
         return "it does not speak HTTP; is it at https://?"
+    return _why_starting(page)
+
+
+def _why_starting(page: Page) -> str:
+    """A member that waits to start responds to `/version` with its reason; others do not."""
+    with suppress(ValueError, KeyError, TypeError):
+        return STARTING + str(json.loads(page.body)["reason"])
     return ""
 
 

@@ -10,6 +10,8 @@ import random
 import signal
 import sys
 from collections.abc import Sequence
+from contextlib import closing
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from types import FrameType
@@ -18,13 +20,12 @@ import trio
 
 from trioetcd.actors.cluster.initial_cluster import BadInitialCluster, check_bootstrap, check_join
 from trioetcd.actors.kernel import ThreadWorker, describe
+from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.cli.log_output import BadOutput, LineLog, open_log
 from trioetcd.cli.serve.process import ProcessClock, notify_systemd
 from trioetcd.cli.serve.startup import (
     BadDataDir,
     check_data_dir,
-    has_log,
-    has_lost_log,
     log_command_line,
     log_settings,
     version_text,
@@ -32,13 +33,15 @@ from trioetcd.cli.serve.startup import (
 from trioetcd.cli.standard_streams import say
 from trioetcd.cli.text_lines import read_configuration
 from trioetcd.server.config.flags import USAGE, full_help
+from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.server import ServerConfig, load
 from trioetcd.server.config.sources import ConfigError, HelpAsked, UsageError, VersionAsked
 from trioetcd.server.discovery.errors import DiscoveryError
+from trioetcd.server.errors import StartError
 from trioetcd.server.node.embedded_node import NodeStopped
+from trioetcd.server.node.seams import real_databases
 from trioetcd.server.startup.node_server import serve_node
-from trioetcd.server.startup.start import open_node
-from trioetcd.server.storage.recovery import StartError
+from trioetcd.server.storage.data_directory import DataDirectory
 from trioetcd.wire.net.dns import SystemNameService, resolve_blocking
 from trioetcd.wire.net.network import RealNetwork
 from trioetcd.wire.support import portability
@@ -87,15 +90,15 @@ def serve(arguments: Sequence[str], program: str = "trioetcd serve") -> int:
     log_command_line(config, log, arguments)
     try:
         check_data_dir(config.node.data_dir or Path(), log)
-        is_new = not _has_run(config)
-        searches = config.node.join or config.node.founders or config.cluster.discovery.is_enabled
+        is_new = _is_new(config.node)
+        searches = config.node.joins_itself or config.cluster.discovery.is_enabled
         if is_new and not searches:
             check_initial_cluster(config)
-    except (ConfigError, BadInitialCluster, BadDataDir) as error:
+    except (ConfigError, BadInitialCluster, BadDataDir, StartError) as error:
         log.fatal("failed to start etcd", error=str(error))
         return FATAL
     log_settings(config, log, is_new)
-    return run(config, log)
+    return run(config, log, is_new)
 
 
 def check_initial_cluster(config: ServerConfig) -> None:
@@ -107,22 +110,19 @@ def check_initial_cluster(config: ServerConfig) -> None:
         check_bootstrap(node.initial_cluster, node.name, node.peer_urls, resolve_blocking)
 
 
-def _has_run(config: ServerConfig) -> bool:
-    """Whether the member has run before: its data then override the bootstrap flags.
-
-    Raises:
-        BadDataDir: a directory of the member exists and cannot be listed.
-    """
-    member = (config.node.data_dir or Path()) / "member"
-    return has_log(config.node.wal_dir or member / "wal") or has_lost_log(member)
+def _is_new(settings: NodeSettings) -> bool:
+    """Whether the member has no data, so that the flags about the initial cluster count."""
+    disk = RealDisk(fsync=settings.fsync)
+    with closing(DataDirectory(settings, disk, real_databases(settings))) as directory:
+        return directory.is_empty()
 
 
-def run(config: ServerConfig, log: LineLog) -> int:
+def run(config: ServerConfig, log: LineLog, is_new: bool) -> int:
     """Run the member and log the cause of a failure in one line; return the exit status."""
     received: list[signal.Signals] = []
     failed = False
     try:
-        trio.run(_main, config, log, received, clock=ProcessClock())
+        trio.run(_main, config, log, is_new, received, clock=ProcessClock())
     except* StartError as group:
         failed = True
         log.fatal("failed to start etcd", error=describe(group).removeprefix("StartError: "))
@@ -134,9 +134,11 @@ def run(config: ServerConfig, log: LineLog) -> int:
     return die_by(received[0]) if received else 0
 
 
-async def _main(config: ServerConfig, log: LineLog, received: list[signal.Signals]) -> None:
+async def _main(
+    config: ServerConfig, log: LineLog, is_new: bool, received: list[signal.Signals]
+) -> None:
     """Start the member, wait for a signal, and stop in reverse order."""
-    ready, stop = trio.Event(), trio.Event()
+    is_open, stop = trio.Event(), trio.Event()
     with trio.open_signal_receiver(*SIGNALS) as arriving:
         async with trio.open_nursery() as nursery:
 
@@ -148,16 +150,16 @@ async def _main(config: ServerConfig, log: LineLog, received: list[signal.Signal
                 log.info("closing etcd server", **_identity(config))
                 notify_systemd("STOPPING=1")
                 stop.set()
-                if not ready.is_set():  # no client is served yet, so there is nothing to finish
+                if not is_open.is_set():  # no client is served yet, so there is nothing to finish
                     nursery.cancel_scope.cancel()
 
             nursery.start_soon(stop_on_signal)
-            if config.cluster.discovery.is_enabled and not (config.node.join or _has_run(config)):
+            if is_new and config.cluster.discovery.is_enabled and not config.node.join:
                 config = await _discover(config, log)
             try:
-                async with serve_node(config, log, open_node) as node:
-                    ready.set()
-                    notify_systemd("READY=1")
+                ready = partial(notify_systemd, "READY=1")
+                async with serve_node(config, log, is_new=is_new, ready=ready) as node:
+                    is_open.set()
                     nursery.start_soon(_preload_modules)
                     await stop.wait()
             except NodeStopped:

@@ -111,30 +111,19 @@ def check_data_dir(directory: Path, log: Log) -> None:
     Raises:
         BadDataDir: the directory exists and cannot be listed.
     """
-    for name in _names_in(directory, "data"):
+    for name in _names_in(directory):
         if name not in EXPECTED and not name.startswith(KEPT):
             log.warning(
                 "found invalid file under data directory", filename=name, data_dir=str(directory)
             )
 
 
-def has_log(directory: Path) -> bool:
-    """Whether the directory of the log has segments.  Raises BadDataDir if it cannot be listed."""
-    return any(name.endswith(".wal") for name in _names_in(directory, "log"))
-
-
-def has_lost_log(member: Path) -> bool:
-    """Whether files remain that are written after the log.  Raises BadDataDir."""
-    snapshots = (name for name in _names_in(member / "snap", "data") if name.endswith(".snap"))
-    return "identity" in _names_in(member, "data") or any(snapshots)
-
-
-def _names_in(directory: Path, what: str) -> list[str]:
+def _names_in(directory: Path) -> list[str]:
     """The sorted entries of a directory; none if it does not exist yet."""
     try:
         return sorted(entry.name for entry in directory.iterdir())
     except FileNotFoundError:
         return []
     except OSError as error:
-        words = f"failed to list {what} directory: open {directory}: {reason(error)}"
+        words = f"failed to list data directory: open {directory}: {reason(error)}"
         raise BadDataDir(words) from error

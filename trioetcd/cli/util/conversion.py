@@ -97,7 +97,7 @@ def read_member(disk: Disk, wal: str, snap: str) -> StoppedMember:
         CannotMove: it has what trioetcd cannot keep, or files that do not fit together.
         BoltCorrupt, LogCorrupt, SegmentsBroken, HasV2Keys, OSError
     """
-    recovered = recover(disk, wal, snap, tidy=False)
+    recovered = recover(disk, wal, snap)
     start = SnapshotMetadata() if recovered.snapshot is None else recovered.snapshot.metadata
     database, index = _database(disk, snap, start.index)
     last = start.index + len(recovered.entries)

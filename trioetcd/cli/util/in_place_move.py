@@ -32,7 +32,7 @@ from trioetcd.cli.util.conversion import (
 )
 from trioetcd.cli.util.data_dir import is_go, listed, locked, opened, places
 from trioetcd.cli.util.directory_swap import Exchange
-from trioetcd.server.storage.recovery import MOVING
+from trioetcd.server.storage.data_directory import MOVING
 from trioetcd.wire.net.network import reason
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.durable_files import copy_owner
@@ -128,7 +128,7 @@ def _version_hint(version: str) -> str:
 def _to_etcd(task: Move, disk: Disk, exchange: Exchange, _: object) -> str:
     with opened(disk, task.data_dir, task.wal_dir) as found:
         with _making(disk, exchange):
-            recovered = recover(disk, found.wal, found.snap, tidy=False)
+            recovered = recover(disk, found.wal, found.snap)
             engine = found.engine
             version = target_version(task.target_version, engine, force=task.force)
             begins = write_for_etcd(recovered, engine, disk, exchange.snap, exchange.wal, version)

@@ -170,9 +170,14 @@ class NodeSettings:
         return 5.0 + 2 * self.election_timeout
 
     @property
+    def joins_itself(self) -> bool:
+        """Whether this member, without data, asks a running cluster to add it."""
+        return bool(self.join or self.founders)
+
+    @property
     def has_peers(self) -> bool:
         """Whether other members may call this one."""
-        is_open = bool(self.founders or self.join) or self.joins or self.joinable
+        is_open = self.joins_itself or self.joins or self.joinable
         return is_open or len(self.initial_cluster) > 1
 
     @property

@@ -23,10 +23,9 @@ import trio
 
 from trioetcd.actors.cluster.origin import Relation
 from trioetcd.actors.raft.types import HEALING, Message, MessageType, NodeID
-from trioetcd.server.healing.peer_filter import FOREIGN
 from trioetcd.server.healing.standing import Standing, ask_standing, ask_standings
 from trioetcd.server.peer.link import PeerLink
-from trioetcd.server.peer.protocol import HEAL
+from trioetcd.server.peer.protocol import HEAL, ForeignHistory
 from trioetcd.wire.errors import EtcdError, LogIncomplete, NotLeader, Refused, Status
 
 if TYPE_CHECKING:
@@ -147,7 +146,7 @@ class Healer:
             peer: response
             for peer, response in responses.items()
             if isinstance(response, Standing)
-            and self._origins.compare(peer, response.origin) is not Relation.FOREIGN
+            and self._origins.relation_to(response.origin) is not Relation.FOREIGN
         }
         for leader in [peer for peer, standing in standings.items() if standing.leader == peer]:
             try:
@@ -208,8 +207,8 @@ class Healer:
             why = "another process runs under this member's name, and has its peer URL"
         elif peer not in self._core.configuration.members:
             why = "it does not know this member"
-        elif self._origins.compare(peer, standing.origin) is Relation.FOREIGN:
-            why = FOREIGN
+        elif self._origins.relation_to(standing.origin) is Relation.FOREIGN:
+            why = ForeignHistory.text
         elif standing.commit > self._core.log.committed:
             why = f"it lacks entry {standing.commit}, which this member has applied"
         if why:

@@ -21,6 +21,7 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.actors.wal.disk import Disk, DiskFull, read_file, write_file
 from trioetcd.actors.wal.segments import SECTOR_BYTES
 from trioetcd.wire.errors import Refused, Status
+from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
 
 _JSON_BYTES = SECTOR_BYTES - len("\n01234567\n")
@@ -33,8 +34,23 @@ class Identity:
     origin: Origin = field(default_factory=Origin)
     # For each member that was healed: a process of its name with a lower commit index is outdated.
     healed_at: dict[NodeID, int] = field(default_factory=dict)
-    snapshot_request: tuple[int, int] = (0, 0)  # see `RequestDigests.note_snapshot`
+    snapshot_request: tuple[int, int] = (0, 0)  # see `PeerFilter.note_snapshot`
     formats: dict[NodeID, int] = field(default_factory=dict)  # see `Formats.last_known`
+
+    @classmethod
+    def from_metadata(cls, metadata: bytes) -> Identity:
+        """The ids in the metadata of a log."""
+        ids = etcdserverpb.Metadata.FromString(metadata)
+        return cls(ids.NodeID, ids.ClusterID)
+
+    @property
+    def metadata(self) -> bytes:
+        """The ids, as each segment of the log begins with them."""
+        ids = etcdserverpb.Metadata(NodeID=self.member_id, ClusterID=self.cluster_id)
+        return ids.SerializeToString()
+
+    def __str__(self) -> str:
+        return f"member {self.member_id:x} of cluster {self.cluster_id:x}"
 
     def encode(self) -> bytes:
         """A line of JSON and a line with its CRC-32C, padded to fill at least one sector."""

@@ -5,13 +5,15 @@ Waits on  other members, for their member lists; a worker, to save the origin.
 Restarts  yes: nothing in it is expected to fail.
 
 A member that has nothing of a history yet accepts no stream of it before it knows that it is new to
-that cluster.  It may have lost its disk, and could not ask at startup.  It asks so many members
-that one of each quorum is among them; if one has seen it start, it abstains.
+that cluster.  It may have lost its disk, and found nobody to ask at startup.  So it asks the voters
+now (`witnesses_needed`), and abstains if one of them has seen it run.  A restored member does not
+abstain, because a healing would undo its restore: it treats that history as a foreign one.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import math
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import trio
@@ -25,31 +27,33 @@ from trioetcd.actors.cluster.origin import (
     digest,
     first_request,
     relation,
-    witnesses_needed,
 )
+from trioetcd.actors.cluster.view import ClusterView, witnesses_needed
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.standing import Standing, ask_standings
-from trioetcd.server.peer.join import already_bootstrapped
-from trioetcd.server.peer.protocol import ForeignReplica
-from trioetcd.wire.errors import OtherHistory
+from trioetcd.wire.support.fan_out import ask_all
 
 if TYPE_CHECKING:
     from trioetcd.actors.cluster.membership import Membership
     from trioetcd.actors.raft.actor import RaftActor
     from trioetcd.actors.raft.core.raft import Raft
-    from trioetcd.server.api.pipeline.admission import CallFilter
     from trioetcd.server.healing.identity import IdentityFile
+    from trioetcd.server.healing.rivals import Rivals
     from trioetcd.server.peer.links import Links
     from trioetcd.wire.support.log import Log
 
 LOOK_SECONDS = 1.0  # between looks at the log, while the origin is not known
 ASK_SECONDS = 0.1  # between inquiries of a new member, while a caller waits
 WARN_SECONDS = 10.0  # between log lines that name the members that are waited for
-_DISOWNED = Origin(is_settled=True)  # in `foreign`, until that voter's refusals end
+
+
+def already_bootstrapped(member_id: int) -> str:
+    """Why a member without data abstains; it begins with etcd's words."""
+    return f"member {member_id:x} has already been bootstrapped, but its data directory is empty"
 
 
 class Origins:
-    """The origin of this member's history, and the members that have another."""
+    """The origin of this member's history."""
 
     _tasks: trio.Nursery  # while `run` runs, which outlasts the peer port
 
@@ -60,7 +64,7 @@ class Origins:
         core: Raft,
         membership: Membership,
         links: Links,
-        gate: CallFilter,
+        rivals: Rivals,
         log: Log,
         first_in_log: Callable[[], int],
     ) -> None:
@@ -70,15 +74,13 @@ class Origins:
         self._core = core
         self._membership = membership
         self._links = links
-        self._gate = gate
+        self._rivals = rivals
         self._log = log
         self._first_in_log = first_in_log
-        self._callers: dict[NodeID, Origin] = {}  # as of their last call
-        self.foreign: dict[NodeID, Origin] = {}  # the callers of other histories
-        self._refused_at: dict[NodeID, float] = {}  # when these last called
-        self._has_refused = trio.lowlevel.ParkingLot()
+        self._callers: set[NodeID] = set()
+        self._before_restore: set[int] = set()  # first requests of histories that this member left
         self._inquiry: trio.Event | None = None  # set when the latest one has ended
-        self._warn_at = 0.0
+        self._asking_since = self._warn_at = math.inf
 
     @property
     def own(self) -> Origin:
@@ -99,67 +101,28 @@ class Origins:
 
     # -- Callers
 
-    def compare(self, peer: NodeID, origin: Origin) -> Relation:
+    def relation_to(self, origin: Origin) -> Relation:
+        found = relation(self.own, origin)
+        is_left = found is Relation.UNPROVEN and origin.first in self._before_restore
+        return Relation.FOREIGN if is_left else found
+
+    def compare(self, caller: Member, origin: Origin) -> Relation:
         """Record the origin of a caller, and return how it relates to this member's."""
-        own = self.own
-        found = relation(own, origin)
-        self._callers[peer] = origin
+        found = self.relation_to(origin)
+        self._callers.add(caller.id)
         if found is Relation.FOREIGN:
-            if self.foreign.get(peer) not in (origin, _DISOWNED):
-                self._log.error(
-                    "refused a member whose data have another history: it was founded or restored "
-                    "apart from this one; keep the data of both, and run `trioetcd ctl doctor`",
-                    remote_peer_id=f"{peer:x}",
-                    remote_origin=str(origin),
-                    local_origin=str(own),
-                )
-            self._note_foreign(peer, origin)
-        elif self.foreign.get(peer) != _DISOWNED:
-            self.foreign.pop(peer, None)
-            self._update_gate()
-        if found is Relation.SAME and own.is_settled and origin.is_settled:
-            self.adopt(origin)
+            self._rivals.note(caller.id, caller.peer_urls)
+        elif found is Relation.SAME:
+            self._rivals.note_same_origin(caller.id)
+            if self.own.is_settled and origin.is_settled:
+                self.adopt(origin)
         return found
-
-    def note_disowned(self, voter: NodeID) -> None:
-        """Record that a voter lacks writes of this replica, whatever its origin."""
-        if voter not in self.foreign:
-            self._log.error(ForeignReplica.text, remote_peer_id=f"{voter:x}")
-        self._note_foreign(voter, _DISOWNED)
-
-    def _note_foreign(self, peer: NodeID, origin: Origin) -> None:
-        self.foreign[peer], self._refused_at[peer] = origin, trio.current_time()
-        self._has_refused.unpark_all()
-        self._update_gate()
 
     def adopt(self, origin: Origin) -> None:
         """Fill in what this member does not know from a settled origin of its history."""
         own = self.own
         first = (own.is_settled and own.first) or origin.first
         self._identity.origin = Origin(own.seed or origin.seed, first, is_settled=True)
-
-    def _update_gate(self) -> None:
-        """Serve no clients while the voters of other histories leave this one no quorum.
-
-        A sole member that is called by them has been founded again, next to its own cluster.
-        """
-        voters = {voter.id for voter in self._membership.voters}
-        is_sole = len(self._membership.without_replicas) == 1
-        others = sorted(self.foreign if is_sole else voters & self.foreign.keys())
-        reason = ""
-        # A cluster that was forced or restored may have kept only one of a replica's voters.
-        silence = trio.current_time() - self._raft.status.leader_heard_at
-        is_disowned = _DISOWNED in self.foreign.values()
-        is_alone = is_disowned and silence > self._links.timeouts.request
-        if is_alone or (others and 2 * len(others) >= len(voters)):
-            reason = (
-                f"its data have another history than those of {_show(others)}: they were founded "
-                "or restored apart; this member keeps its data, and serves nothing"
-            )
-            if is_disowned:
-                reason = ForeignReplica.text
-            self._gate.close_streams(OtherHistory)
-        self._gate.set_damage(reason, OtherHistory)
 
     # -- A member that has nothing of its cluster's history
 
@@ -173,83 +136,90 @@ class Origins:
             await self._inquiry.wait()
 
     async def _inquire(self, origin: Origin, caller: Member, done: trio.Event) -> None:
+        if self._asking_since == math.inf:
+            self._asking_since = trio.current_time()
+            self._warn_at = self._asking_since + WARN_SECONDS  # the others may just be starting
         try:
-            has_started, missing = await self._ask_witnesses(caller)
-            if not self._is_outside(origin):
-                return
-            if has_started:
-                self._raft.abstain(already_bootstrapped(self._core.id))
-            elif missing:
-                self._warn(missing)
-            elif self._core.log.last_index and self.own.seed != origin.seed:
-                self._raft.abstain("the cluster has begun with data that this member lacks")
+            listed = await self._links.ask_members(caller.peer_urls, caller.id)
+            # A caller whose database is lost or outdated cannot say who the witnesses are.
+            if listed is None or not (listed.has_history and listed.member(self._core.id)):
+                self._warn([caller.id])
             else:
-                self.adopt(origin)
-                self._links.retry()
-                return
-            await trio.sleep(ASK_SECONDS)
+                self._conclude(origin, listed, await self._ask_witnesses(listed))
+            if self._is_outside(origin):
+                await trio.sleep(ASK_SECONDS)
         finally:
             done.set()
 
     def _is_outside(self, origin: Origin) -> bool:
-        return relation(self.own, origin) is Relation.UNPROVEN and not self._core.abstainer
+        return self.relation_to(origin) is Relation.UNPROVEN and not self._core.abstainer
 
-    async def _ask_witnesses(self, caller: Member) -> tuple[bool, list[NodeID]]:
-        """Return whether this member has started before, and else who has yet to deny that."""
+    async def _ask_witnesses(self, listed: ClusterView) -> Mapping[NodeID, ClusterView | None]:
+        """Ask the other voters for their member lists, until their responses suffice."""
         own = self._core.id
-        members = await self._links.ask_members(caller.peer_urls, caller.id) or ()
-        # A caller whose database is lost or outdated cannot say who the witnesses are.
-        if own not in (one.id for one in members) or not any(one.has_published for one in members):
-            return False, [caller.id]
-        voters = [one for one in members if not one.is_learner and one.id != own]
-        missing = [voter.id for voter in voters]
-        may_be_missing = len(voters) - witnesses_needed(len(voters) + 1)
-        has_started = _has_started(own, members)
+        urls = {voter.id: voter.peer_urls for voter in listed.voters if voter.id != own}
+        needed = witnesses_needed(len(urls) + 1, has_waited=False)
 
-        async def ask(voter: Member) -> None:
-            nonlocal has_started
-            theirs = await self._links.ask_members(voter.peer_urls, voter.id) or ()
-            has_started |= _has_started(own, theirs)
-            if _has_started(voter.id, theirs):  # else it has lost its data, too, or has none yet
-                missing.remove(voter.id)
-            if has_started or len(missing) <= may_be_missing:
-                nursery.cancel_scope.cancel()
+        def is_decided(views: Mapping[NodeID, ClusterView | None]) -> bool:
+            has_run = self._has_run([listed, *views.values()]) and not self._is_restored
+            return has_run or len(self._denying(views)) >= needed
 
-        async with trio.open_nursery() as nursery:
-            for voter in voters:
-                nursery.start_soon(ask, voter)
-        return has_started, missing if len(missing) > may_be_missing else []
+        ask = self._links.ask_members
+        views = await ask_all(urls, lambda voter: ask(urls[voter], voter), until=is_decided)
+        return dict.fromkeys(urls) | views
+
+    def _conclude(
+        self, origin: Origin, listed: ClusterView, views: Mapping[NodeID, ClusterView | None]
+    ) -> None:
+        if not self._is_outside(origin):
+            return
+        own, denying = self._core.id, self._denying(views)
+        has_run = self._has_run([listed, *views.values()])
+        has_waited = trio.current_time() - self._asking_since >= self._links.timeouts.connect
+        needed = witnesses_needed(len(views) + 1, has_waited=has_waited and not has_run)
+        if has_run and not self._is_restored:
+            self._raft.abstain(already_bootstrapped(own))
+        elif listed.has_seen_run(own):  # other witnesses may still have the history of before
+            self._before_restore.add(origin.first)
+        elif len(denying) < min(needed, len(views)):
+            self._warn([voter for voter in views if voter not in denying])
+        elif self._core.log.last_index and self.own.seed != origin.seed:
+            self._raft.abstain("the cluster has begun with data that this member lacks")
+        else:
+            self.adopt(origin)
+            self._links.retry()
+
+    @property
+    def _is_restored(self) -> bool:
+        """Before its first request, only the log of a restored member begins with a snapshot."""
+        return self._core.log.offset > 0
+
+    def _has_run(self, views: Sequence[ClusterView | None]) -> bool:
+        return any(view is not None and view.has_seen_run(self._core.id) for view in views)
+
+    def _denying(self, views: Mapping[NodeID, ClusterView | None]) -> list[NodeID]:
+        """The voters that have not seen this member run, and have not lost their own data."""
+        return [
+            voter
+            for voter, view in views.items()
+            if view and view.has_seen_run(voter) and not view.has_seen_run(self._core.id)
+        ]
 
     def _warn(self, missing: list[NodeID]) -> None:
-        now = trio.current_time()
-        if not self._warn_at:
-            self._warn_at = now + self._links.timeouts.request  # they may just be starting
-        elif now >= self._warn_at:
-            self._warn_at = now + WARN_SECONDS
+        if trio.current_time() >= self._warn_at:
+            self._warn_at = trio.current_time() + WARN_SECONDS
             self._log.warning(
                 "this member has no data, and only other members know whether it has had any",
-                waiting_for=_show(missing),
+                waiting_for=", ".join(f"{member:x}" for member in missing),
             )
 
     # -- In the background
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as self._tasks:
-            self._tasks.start_soon(self._record_own)
             task_status.started()
-            await self._forget_foreign()
-
-    async def _forget_foreign(self) -> None:
-        """A running member calls twice a second; the refusal of one that has stopped ends."""
-        seconds = self._links.timeouts.request
-        while True:
-            if not self.foreign:
-                await self._has_refused.park()
-            await trio.sleep(seconds)
-            for peer in list(self.foreign):
-                if self._refused_at[peer] < trio.current_time() - seconds:
-                    del self.foreign[peer]
-            self._update_gate()
+            await self._record_own()
+            await trio.sleep_forever()
 
     async def _record_own(self) -> None:
         """Record the origin once it is settled."""
@@ -265,7 +235,7 @@ class Origins:
         Such a history still differs from any that begins later.
         """
         others = self._membership.without_replicas.keys() - {self._core.id}
-        if not (self._membership.members and self._callers.keys() >= others):
+        if not (self._membership.members and self._callers >= others):
             return False
         responses = await ask_standings(self._links, others)
         origins = [one.origin for one in responses.values() if isinstance(one, Standing)]
@@ -273,11 +243,3 @@ class Origins:
             if origin.is_settled and origin.first:
                 self.adopt(origin)
         return sum(origin.is_settled for origin in origins) == len(others)
-
-
-def _has_started(member: NodeID, members: Sequence[Member]) -> bool:
-    return any(one.id == member and one.has_published for one in members)
-
-
-def _show(members: Sequence[NodeID]) -> str:
-    return ", ".join(f"{member:x}" for member in members)

@@ -22,7 +22,7 @@ from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Relation, relation
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.healing.standing import Standing
-from trioetcd.server.peer.protocol import ForcedOut, ForeignReplica, Introduction
+from trioetcd.server.peer.protocol import ForcedOut, ForeignHistory, ForeignReplica, Introduction
 from trioetcd.wire.errors import Refused, Status
 from trioetcd.wire.replica_ids import has_replica_mark
 
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from trioetcd.server.healing.request_digests import RequestDigests
     from trioetcd.server.peer.links import Links
 
-FOREIGN = "the data of the two members have different histories"
 _UNCHECKED = "this replica waits until the caller has compared their logs"
 _UNPROVEN = "the caller has no data of this cluster, and may have lost them"
 _ABSTAINS = "one of the two members abstains: its log is incomplete"
@@ -85,11 +84,11 @@ class PeerFilter:
     async def require_same_history(self, caller: Introduction) -> None:
         """Raises EtcdError."""
         if caller.standing:
-            theirs = Standing.decode(caller.standing)
+            theirs, member = Standing.decode(caller.standing), Member(caller.sender, caller.urls)
             if theirs.is_replica:  # not recorded: its history must not stop this member
                 await self._require_writes_of(caller, theirs)
-            elif self._origins.compare(caller.sender, theirs.origin) is Relation.FOREIGN:
-                raise Refused(Status.FAILED_PRECONDITION, FOREIGN)
+            elif self._origins.compare(member, theirs.origin) is Relation.FOREIGN:
+                raise ForeignHistory
             elif self._membership.is_removed(caller.sender):
                 with suppress(Refused):  # with an unreadable log, it has to keep its data, too
                     if not await self._digests.differs(*theirs.last_request):
@@ -142,8 +141,9 @@ class PeerFilter:
         return check
 
     async def note_snapshot(self, sender: Introduction) -> None:
+        """Record the last request of a snapshot's sender: the log will have none of its entries."""
         if sender.standing:
-            await self._digests.note_snapshot(Standing.decode(sender.standing).last_request)
+            self._file.identity.snapshot_request = Standing.decode(sender.standing).last_request
             await self._file.require_saved(lambda identity: identity.snapshot_request)
 
     def _require_checked_by(self, voter: Introduction) -> None:
@@ -160,7 +160,7 @@ class PeerFilter:
         if theirs.origin.is_settled and not theirs.is_replica:
             with trio.move_on_after(self._links.timeouts.request):
                 await origins.enter(theirs.origin, Member(caller.sender, caller.urls))
-        found = relation(origins.own, theirs.origin)
+        found = origins.relation_to(theirs.origin)
         if found is Relation.SAME or (found is Relation.UNPROVEN and self._core.abstainer):
             return
         if self._links.active_since(caller.sender) is not None:

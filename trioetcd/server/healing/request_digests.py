@@ -19,7 +19,7 @@ from trioetcd.actors.raft.core.log import Log
 from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.segments import LogCorrupt
 from trioetcd.actors.wal.tail import committed_entries
-from trioetcd.server.healing.identity import IdentityFile
+from trioetcd.server.healing.identity import Identity
 from trioetcd.wire.errors import Refused, Status
 
 REREAD_SECONDS = 1.0  # at least, until a replica's next call reads an unreadable log again
@@ -30,11 +30,11 @@ class RequestDigests:
     """A request is named by its index and its digest; zeros stand for none."""
 
     def __init__(
-        self, log: Log, file: IdentityFile, disk: Disk, directory: str, worker: Worker
+        self, log: Log, identity: Identity, disk: Disk, directory: str, worker: Worker
     ) -> None:
         """Reads from the disk if the log ends with a snapshot."""
         self._log = log
-        self._file = file
+        self._identity = identity
         self._worker = worker
         # A replica that is refused calls again and again.
         self._on_disk = lru_cache(MAX_REPLICAS)(partial(_read_digest, disk, directory))
@@ -45,17 +45,12 @@ class RequestDigests:
 
     def last(self) -> tuple[int, int]:
         """The last committed request that is known."""
-        log, received = self._log, self._file.identity.snapshot_request
+        log, received = self._log, self._identity.snapshot_request
         for index in range(log.committed, max(log.offset, self._last[0]), -1):
             if data := self._data(index):
                 self._last = index, digest(data)
                 break
         return max(self._last, received) if received[0] <= log.offset else self._last
-
-    async def note_snapshot(self, request: tuple[int, int]) -> None:
-        """Record the last request of a snapshot's sender: the log will have none of its entries."""
-        self._file.identity.snapshot_request = request
-        await self._file.save()
 
     async def differs(self, index: int, theirs: int) -> bool:
         """Whether this log has another entry at `index`; False if it has dropped that entry.

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection
+from functools import partial
 from typing import NamedTuple
-
-import trio
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Origin
@@ -14,6 +13,7 @@ from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.peer.links import Links
 from trioetcd.server.peer.protocol import STANDING
 from trioetcd.wire.errors import EtcdError, LearnerNotReady, Refused, Status
+from trioetcd.wire.support.fan_out import ask_all
 
 
 class Standing(NamedTuple):
@@ -79,15 +79,11 @@ async def ask_standings(
     links: Links, peers: Collection[NodeID]
 ) -> dict[NodeID, Standing | EtcdError]:
     """Ask all these members at once."""
-    responses: dict[NodeID, Standing | EtcdError] = {}
+    return await ask_all(sorted(peers), partial(_standing_or_error, links))
 
-    async def ask(peer: NodeID) -> None:
-        try:
-            responses[peer] = await ask_standing(links, peer)
-        except EtcdError as error:
-            responses[peer] = error
 
-    async with trio.open_nursery() as nursery:
-        for peer in sorted(peers):
-            nursery.start_soon(ask, peer)
-    return responses
+async def _standing_or_error(links: Links, peer: NodeID) -> Standing | EtcdError:
+    try:
+        return await ask_standing(links, peer)
+    except EtcdError as error:
+        return error

@@ -10,9 +10,10 @@ from trioetcd.server.metrics.families import Family, counter, gauge
 if TYPE_CHECKING:
     from trioetcd.server.healing.healer import Healer
     from trioetcd.server.healing.origins import Origins
+    from trioetcd.server.healing.rivals import Rivals
 
 
-def families(healer: Healer, origins: Origins) -> Iterator[Family]:
+def families(healer: Healer, origins: Origins, rivals: Rivals) -> Iterator[Family]:
     is_abstaining = bool(healer.reason)
     yield gauge("trioetcd_log_incomplete", "Whether the member abstains.", is_abstaining)
     yield counter("trioetcd_log_healings_total", "Incomplete logs replaced.", healer.healings)
@@ -21,6 +22,6 @@ def families(healer: Healer, origins: Origins) -> Iterator[Family]:
         origin.add(1, origin=str(own))
     yield origin
     foreign = gauge("trioetcd_foreign_member", "Members with another history; 1 each.")
-    for member in sorted(origins.foreign):
+    for member in sorted(rivals.members):
         foreign.add(1, id=f"{member:x}")
     yield foreign

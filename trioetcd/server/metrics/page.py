@@ -52,7 +52,7 @@ class MetricsPage:
     def _sources(self) -> Iterator[Iterator[Family]]:
         yield member.families(self._parts, self._services.cluster, self._health)
         yield storage.families(self._parts, self._services.maintenance)
-        yield healing.families(self._parts.healer, self._parts.origins)
+        yield healing.families(self._parts.healer, self._parts.origins, self._parts.rivals)
         yield backup.families(self._parts.shipper)
         yield peers.families(self._parts)
         yield rpc.families(self._services.registry, self._services.handling)

@@ -48,6 +48,7 @@ from trioetcd.server.healing.identity import IdentityFile
 from trioetcd.server.healing.origins import Origins
 from trioetcd.server.healing.peer_filter import PeerFilter
 from trioetcd.server.healing.request_digests import RequestDigests
+from trioetcd.server.healing.rivals import Rivals
 from trioetcd.server.log_messages import ClusterLog
 from trioetcd.server.memory import without_collections
 from trioetcd.server.node.duties.compactor import ByAge, ByCount, Policy
@@ -61,10 +62,10 @@ from trioetcd.server.storage.disk_policy import DiskPolicy, Peers
 from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.server.storage.old_revisions import OldRevisionMeter
 from trioetcd.server.storage.rebuild import Rebuilder
-from trioetcd.server.storage.recovery import Storage, log_quota, log_recovered
 from trioetcd.server.storage.repair import Repair
 from trioetcd.server.storage.snapshots import BackendSource
 from trioetcd.server.storage.state import ReplicatedState
+from trioetcd.server.storage.storage import Storage, log_quota, log_recovered
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support.log import Log
@@ -104,7 +105,10 @@ class Components:
 
     dispatcher: Dispatcher
 
-    def __init__(self, settings: NodeSettings, storage: Storage, seams: Seams, log: Log) -> None:
+    def __init__(
+        self, settings: NodeSettings, storage: Storage, seams: Seams, log: Log, *, is_joining: bool
+    ) -> None:
+        """`is_joining`: the member has just had itself added."""
         now = self.started_at = trio.current_time()
         self.log_to = log
         self.settings = settings
@@ -157,7 +161,7 @@ class Components:
         self.revision_times = RevisionTimes(seams.steady_seconds, self.unix_seconds, self.member_id)
         self.begin_revision_times()
         self._build_actors(storage)
-        self._build_links(seams, log)
+        self._build_links(seams, log, is_joining)
         self._build_pipeline(settings)
         self._build_repair(storage, log)
         self._build_healing(storage, log)
@@ -344,7 +348,10 @@ class Components:
         path, worker = storage.paths.identity, self.file_worker
         file = self.identity_file = IdentityFile(storage.identity, self.disk, path, worker, log)
         read_first = partial(first_in_log, self.disk, self.log.directory)
-        self.origins = Origins(file, raft, core, self.membership, links, self.gate, log, read_first)
+        self.rivals = Rivals(self.membership, raft.status, links, self.gate, log)
+        self.origins = Origins(
+            file, raft, core, self.membership, links, self.rivals, log, read_first
+        )
         self.peer_filter = PeerFilter(
             file,
             self.origins,
@@ -352,7 +359,9 @@ class Components:
             core,
             self.membership,
             links,
-            RequestDigests(core.log, file, self.disk, self.log.directory, self.backend_worker),
+            RequestDigests(
+                core.log, file.identity, self.disk, self.log.directory, self.backend_worker
+            ),
             self.reads.current,
             is_in_memory=not settings.data_dir,
         )
@@ -394,7 +403,7 @@ class Components:
     def _count_puts(self) -> int:
         return self.store.counts.puts + self.applier.times.puts
 
-    def _build_links(self, seams: Seams, log: Log) -> None:
+    def _build_links(self, seams: Seams, log: Log, is_joining: bool) -> None:
         """Build the links to the other members."""
         self.removed = trio.Event()  # set when this member was removed
         self.forced_out = trio.Event()  # and the member that says so lacks some of its writes
@@ -420,10 +429,11 @@ class Components:
                 needed_format=self.state.needed_format,
                 release=self.settings.release,
                 standing=lambda: self.peer_filter.standing().encode(),
-                initial_urls=self._initial_urls(),
+                # A member that joins waits to be dialed, which tests its peer URLs.
+                initial_urls=() if is_joining else self._initial_urls(),
                 is_replica=self.membership.is_replica,
                 name_of=self._name_of,
-                disowned=lambda voter: self.origins.note_disowned(voter),
+                refused_as_foreign=lambda *rival: self.rivals.note(*rival),
             ),
             catch_up,
         )
@@ -432,9 +442,9 @@ class Components:
         self._follow_members()
 
     def _initial_urls(self) -> tuple[str, ...]:
-        """The others' peer URLs, unless `--join` waits to be dialed as a test of this member's."""
+        """The peer URLs of the other members in the settings, until the membership is known."""
         settings = self.settings
-        if settings.join or self.membership.members:
+        if self.membership.members:
             return ()
         others = (
             urls for name, urls in settings.bootstrap_cluster.items() if name != settings.name

@@ -19,16 +19,16 @@ from trioetcd.server.api.pages.endpoints import ClientPages
 from trioetcd.server.api.pages.origin_policy import LateGateway, OriginPolicy
 from trioetcd.server.api.pipeline.proposals import REQUEST_OVERHEAD_BYTES
 from trioetcd.server.config.node_settings import NodeSettings, certs_in, require_tls_urls
+from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.founders import LOOK_SECONDS, OtherClusters
 from trioetcd.server.node.ports import Answers, PeerTLS, Transport, make_port
 from trioetcd.server.node.services import Services
-from trioetcd.server.peer.lobby import ask_clusters
-from trioetcd.server.peer.protocol import ForeignReplica
-from trioetcd.server.storage.recovery import StartError
+from trioetcd.server.peer.direct_calls import NoResponse, ask_members
 from trioetcd.wire.errors import NoAnswer, OtherHistory
 from trioetcd.wire.http2.limits import KeepAlive, Limits
 from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
+from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks, is_in_trio, split
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSError
@@ -112,7 +112,8 @@ async def ending_with(node: RunningNode, *, is_embedded: bool) -> AsyncIterator[
         NodeStopped: the block was cancelled.
     """
     seams, seconds = node.parts.seams, node.parts.links.timeouts.connect
-    ask = partial(ask_clusters, seams.network, seams.peer_tls, seams.rng, seconds=seconds)
+    ask_one = partial(ask_members, seams.network, seams.peer_tls, seams.rng, seconds=seconds)
+    ask = partial(ask_all, ask=ask_one, ignoring=(NoResponse,))
     others = OtherClusters(node.parts.settings, node.parts.membership, ask, node.log)
     if node.parts.settings.founders and (reason := await others.why_to_stop()):
         raise StartError(reason)
@@ -125,13 +126,14 @@ async def ending_with(node: RunningNode, *, is_embedded: bool) -> AsyncIterator[
         node.end_block(f"the member has stopped: {reason}")
 
     async def look_for_other_histories() -> None:
-        while not (reason := _other_history(node.parts)):  # noqa: ASYNC110
-            await trio.sleep(node.parts.settings.election_timeout)
-        node.end_block(reason)
+        gate = node.parts.gate
+        while not (gate.damage and gate.refusal is OtherHistory):
+            await gate.damage_changed.wait()
+        node.end_block(f"the member has stopped: {gate.damage}")
 
     try:
         async with background_tasks() as nursery:
-            if is_embedded and node.parts.settings.has_peers:
+            if is_embedded:
                 nursery.start_soon(look_for_other_histories)
             if node.parts.settings.founders:
                 nursery.start_soon(look_for_other_clusters)
@@ -146,24 +148,6 @@ async def ending_with(node: RunningNode, *, is_embedded: bool) -> AsyncIterator[
         raise
     if node.block.cancelled_caught:
         raise NodeStopped(node.stop_reason)
-
-
-def _other_history(parts: Components) -> str:
-    """Why the member must not serve next to members with another history; empty if it may."""
-    if parts.gate.damage == ForeignReplica.text:
-        return f"the member has stopped: {parts.gate.damage}"
-    if parts.gate.damage and parts.gate.refusal is OtherHistory:
-        return (
-            f"the member has stopped: {parts.gate.damage}; to take the history of the others, "
-            "move its data directory away, and start it again while they run"
-        )
-    if parts.origins.foreign and len(parts.membership.members) == 1:
-        return (
-            "the member has stopped: it has founded a second cluster without its data, and members "
-            "of the first one call it; save what was written to it, move its data directory away, "
-            "and start it again while they run"
-        )
-    return ""
 
 
 def peer_tls_of(settings: NodeSettings, log: Log) -> PeerTLS:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from trioetcd.actors.kernel import ActorState, Child, Restart, Strategy, Supervisor, TreeNode
+from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.services import Services
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
-from trioetcd.server.storage.recovery import StartError
 from trioetcd.wire.grpc.server.connection import serve_connection
 from trioetcd.wire.grpc.server.idle_connection import PrefaceCache
 from trioetcd.wire.grpc.server.service import Registry
@@ -93,35 +93,48 @@ class Transport:
 
     def start(self, name: str, ports: Sequence[Port]) -> None:
         """Serve `ports` for as long as the member runs; `name` is shown in the supervision tree."""
-        self._start(name, _PortGroup(ports))
+        group = PortGroup(ports)
+        self._start(name, group, group.run)
 
     @asynccontextmanager
     async def serving(self, name: str, ports: Sequence[ServedPort]) -> AsyncIterator[None]:
         """Like `start`, but drain and close the ports at the end of the block at the latest."""
-        group = _PortGroup(ports)
+        group = PortGroup(ports)
         try:
-            if not self._start(name, group):
+            if not self._start(name, group, group.run):
                 for port in ports:  # so that clients are refused
                     await port.close_listeners()
             yield
         finally:
             await group.stop()
 
+    def adopt(self, name: str, group: PortGroup) -> None:
+        """Like `start`, for ports that run already: they now stop with the member."""
+
+        async def stop_at_the_end(*, task_status: trio.TaskStatus[None]) -> None:
+            try:
+                task_status.started()
+                await trio.sleep_forever()
+            finally:
+                await group.stop()
+
+        self._start(name, group, stop_at_the_end)
+
     def reload_failures(self) -> set[str]:
         """The TLS files that a restart would fail to load; a key pair is `CERTIFICATE,KEY`."""
         return {",".join(names) for tls in self._tls for names in tls.reload_failures()}
 
-    def _start(self, name: str, group: _PortGroup) -> bool:
+    def _start(self, name: str, group: PortGroup, run: Callable[..., Awaitable[None]]) -> bool:
         """Add the group as a child; False if the member has stopped."""
         if self._has_started and self._node.state not in (ActorState.STARTING, ActorState.RUNNING):
             return False
         self._tls.update(port.tls for port in group.ports if port.tls is not None)
         if group.ports:
-            self._supervisor.start_child(Child(name, group.run, Restart.TRANSIENT))
+            self._supervisor.start_child(Child(name, run, Restart.TRANSIENT))
         return True
 
 
-class _PortGroup:
+class PortGroup:
     """Ports that start, drain and stop together: one child of `Transport`."""
 
     def __init__(self, ports: Sequence[ServedPort]) -> None:
@@ -239,6 +252,18 @@ class _Connections:
         )
 
 
+def protocols_of(answers: Answers, log: Log) -> Protocols:
+    """gRPC over HTTP/2, and HTTP endpoints over HTTP/1.1 and HTTP/2."""
+    connections = _Connections(
+        answers,
+        dated(answers.web, answers.unix_seconds),
+        dated_refusal(answers.refuse_body, answers.unix_seconds),
+        PrefaceCache(answers.limits),
+        log,
+    )
+    return Protocols(connections.http2, connections.http1)
+
+
 def make_port(
     listeners: Sequence[trio.abc.Listener[trio.abc.Stream]],
     answers: Answers,
@@ -247,17 +272,9 @@ def make_port(
     *,
     also_plain: bool = False,
 ) -> Port:
-    """Return a `Port` for gRPC over HTTP/2, and HTTP endpoints over HTTP/1.1 and HTTP/2."""
-    connections = _Connections(
-        answers,
-        dated(answers.web, answers.unix_seconds),
-        dated_refusal(answers.refuse_body, answers.unix_seconds),
-        PrefaceCache(answers.limits),
-        log,
-    )
     return Port(
         listeners,
-        Protocols(connections.http2, connections.http1),
+        protocols_of(answers, log),
         log,
         tls,
         drain=answers.drain,

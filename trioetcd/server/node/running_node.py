@@ -27,13 +27,10 @@ from trioetcd.server.node.duties.founders import NEW_FOUNDERS, is_last_founder, 
 from trioetcd.server.node.embedded_node import (
     open_node_client,
 )
-from trioetcd.server.node.joining.join import (
-    missing_voters,
-    publish,
-)
 from trioetcd.server.node.ports import (
     Transport,
 )
+from trioetcd.server.node.publication import Publisher
 from trioetcd.server.node.services import Services
 from trioetcd.server.node.tree import build_tree
 from trioetcd.server.peer.links import FAREWELL_TIMEOUTS
@@ -41,6 +38,7 @@ from trioetcd.server.peer.protocol import ForcedOut, Removed
 from trioetcd.wire.errors import EtcdError, TimeoutLeaderTransfer
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import (
+    AS_IT_IS,
     move_on_when,
     split,
 )
@@ -79,6 +77,16 @@ class Node:
         self.log = log
         self.transport = Transport(self._log_failure, peer_tls)
         _add_lazy_endpoints(self.web, parts, services, self.transport)
+        self.publisher = Publisher(
+            parts.settings,
+            parts.membership,
+            parts.raft,
+            parts.links,
+            parts.reads,
+            parts.proposals,
+            log,
+        )
+        self.has_entered = trio.Event()  # set at the end of its startup
         self.stopped = trio.Event()  # set when it was removed from its cluster and has ended
         # The failure that ended it, with names of the tree.
         self.failure: ExceptionGroup | None = None
@@ -148,7 +156,7 @@ class Node:
             await self.services.cluster.remove(self.member_id, needed if is_founder else ())
         except EtcdError as error:
             if trio.current_time() >= deadline:
-                if missing := missing_voters(parts):
+                if missing := self.publisher.missing_voters:
                     error.text += f": this member does not reach {missing}"  # type: ignore[misc]
                 raise
         return parts.membership.is_removed(self.member_id)
@@ -220,7 +228,7 @@ class Node:
             await trio.sleep(FAREWELL_TIMEOUTS * timeout - pause)
         if self._is_forced_out:
             self.log.error(self.why_removed)
-        elif not parts.settings.replica:  # an embedded one decides that at startup (`rejoin.py`)
+        elif not parts.settings.replica:  # an embedded one decides that at startup
             say("the data-dir used by this member must be removed", reason=self.why_removed)
         self.end_block(self.why_removed)
         scope.cancel()
@@ -250,6 +258,22 @@ class Node:
         else:
             self.log.info("defragmented before serving", bytes_now=engine.size(), **shown)
 
+    @asynccontextmanager
+    async def handing_over(self) -> AsyncIterator[None]:
+        """Transfer the leadership at the end of the block.
+
+        Clients' ports close after that, so that requests already read are answered through the
+        next leader.
+        """
+        try:
+            yield
+        except AS_IT_IS:
+            await self.hand_over()
+            raise
+        await self.hand_over()
+        if self.parts.removed.is_set():
+            await self.stopped.wait()  # see `_leave_when_removed`
+
     async def hand_over(self) -> None:
         """Transfer the leadership before stopping, so that clients wait for no election."""
         raft, links = self.parts.raft, self.parts.links
@@ -273,10 +297,6 @@ class Node:
             # back.  A member of Go's etcd gets none back, and its clients would time out.
             settings, is_mixed = self.parts.settings, bool(links.etcd_members)
             await trio.sleep(settings.election_timeout if is_mixed else settings.heartbeat_interval)
-
-    async def publish(self) -> None:
-        """Make this member's name and client URLs known to the cluster again."""
-        await publish(self.parts, self.log)
 
 
 def _admit_members(parts: Components, services: Services) -> None:

@@ -7,20 +7,21 @@ import random
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
-from pathlib import Path
+from functools import partial
 from typing import TYPE_CHECKING
 
 import trio
 
-from trioetcd.actors.backend.engine import Engine, MemoryEngine
-from trioetcd.actors.backend.lmdb_engine import LMDBEngine
+from trioetcd.actors.backend.engine import MemoryEngine
+from trioetcd.actors.backend.lmdb_engine import LMDBEngine, has_database
 from trioetcd.actors.kernel import DedicatedThread, InlineWorker, ThreadWorker, Worker
 from trioetcd.actors.kernel.worker import AbandoningWorker
 from trioetcd.actors.wal.disk import Disk, RealDisk
 from trioetcd.server.api.services.auth import THREADS as PASSWORD_THREADS
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Seams
-from trioetcd.server.storage.recovery import StartError
+from trioetcd.server.storage.data_directory import Databases
 from trioetcd.wire.net.network import Network
 from trioetcd.wire.support import portability
 from trioetcd.wire.tls.factory import ClientTLS
@@ -110,11 +111,11 @@ async def _worker(name: str, settings: NodeSettings, stack: AsyncExitStack) -> W
     return await stack.enter_async_context(DedicatedThread(name))
 
 
-def open_engine(settings: NodeSettings, directory: Path) -> Engine:
+def real_databases(settings: NodeSettings) -> Databases:
     """The database of a member; in memory without a data directory."""
     if settings.data_dir is None:
-        return MemoryEngine()
-    return LMDBEngine(directory, fsync=settings.fsync, tolerate_damage=True)
+        return Databases(lambda _: MemoryEngine(), lambda _: False)
+    return Databases(partial(LMDBEngine, fsync=settings.fsync, tolerate_damage=True), has_database)
 
 
 WAIT_PER_RUN = 0.5  # seconds spent waiting for a CPU, per second of running

@@ -33,8 +33,13 @@ from trioetcd.actors.backend.engine import Engine, Row
 from trioetcd.actors.bolt.reader import ByteSource
 from trioetcd.actors.bolt.snapshot_contents import rows_for_new_cluster
 from trioetcd.actors.bolt.snapshot_file import SnapshotRefused, check_digest, open_database
-from trioetcd.actors.cluster.initial_cluster import check_bootstrap, parse_initial_cluster
-from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_json, format_id, member_id
+from trioetcd.actors.cluster.initial_cluster import (
+    check_bootstrap,
+    first_entries,
+    initial_members,
+    parse_initial_cluster,
+)
+from trioetcd.actors.cluster.member import Member, cluster_id, conf_state_json, format_id
 from trioetcd.actors.cluster.urls import check_urls
 from trioetcd.actors.mvcc.rows import FIRST_REVISION, parse_row_key, row_key
 from trioetcd.actors.raft.types import ConfState, HardState, Snapshot, SnapshotMetadata
@@ -44,7 +49,6 @@ from trioetcd.actors.wal.disk import Disk
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.log_messages import member_fields
-from trioetcd.server.storage.recovery import first_entries
 from trioetcd.wire.net.dns import resolve_blocking
 from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.support.log import Log
@@ -169,11 +173,7 @@ def _members(task: RestoreTask) -> list[Member]:
     """The members of the new cluster, by id."""
     cluster = parse_initial_cluster(task.initial_cluster)
     check_bootstrap(cluster, task.name, check_urls(task.peer_urls), resolve_blocking)
-    members = [
-        Member(member_id(urls, task.cluster_token), urls, name=name)
-        for name, urls in cluster.items()
-    ]
-    return sorted(members, key=lambda one: one.id)
+    return sorted(initial_members(cluster, task.cluster_token).values(), key=lambda one: one.id)
 
 
 def _check_directories(task: RestoreTask, disk: Disk) -> None:

@@ -32,6 +32,7 @@ from trioetcd.server.peer.protocol import (
     VERSION,
     ClusterMismatch,
     ForcedOut,
+    ForeignHistory,
     ForeignReplica,
     TooOld,
     etcd_name,
@@ -353,8 +354,11 @@ class PeerLink(MemberLink):
                 self._settings.removed()
             is_replica = self._settings.is_replica(self._settings.own)
             # A restore usually gives the voters a new cluster id.
-            if reason == ForeignReplica.text or (is_replica and reason == ClusterMismatch.text):
-                self._settings.disowned(self.peer)
+            disowns = reason == ForeignReplica.text or (
+                is_replica and reason == ClusterMismatch.text
+            )
+            if disowns or reason == ForeignHistory.text:
+                self._settings.refused_as_foreign(self.peer, self.urls, disowns)
         finally:
             self._closed(queue, reason)
         return reason

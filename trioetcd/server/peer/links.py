@@ -17,13 +17,13 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import trio
 
-from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.versions import FORMAT, parse_version
+from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.actors.kernel import Child, Restart
 from trioetcd.actors.raft.types import Message, MessageType, NodeID
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.tunnels import TunnelCall
-from trioetcd.server.peer.join import ONLY_HTTP1, ask_members, passes_only_http1
+from trioetcd.server.peer.direct_calls import ONLY_HTTP1, NoResponse, ask_members, passes_only_http1
 from trioetcd.server.peer.link import CatchUp, PeerLink
 from trioetcd.server.peer.protocol import MemberRPCs
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
@@ -189,18 +189,19 @@ class Links:
             raise Refused(Status.UNAVAILABLE, "there is no link to the caller yet")
         await link.connector.tunnels.serve(call)
 
-    async def ask_members(self, urls: Sequence[str], peer: NodeID = 0) -> list[Member] | None:
+    async def ask_members(self, urls: Sequence[str], peer: NodeID = 0) -> ClusterView | None:
         """The member list of `peer`, which has these URLs; None unless this cluster responds."""
         settings, link = self._settings, self._links.get(peer)
         networks = [settings.network]
         if isinstance(link, PeerLink) and link.connector.failure and link.connector.has_tunnel:
             networks.insert(0, link.connector.tunnels)
         for network, url in product(networks, urls):
-            with trio.move_on_after(self.timeouts.request):  # callers repeat, and lookups continue
+            # Callers repeat the request, and a DNS lookup continues meanwhile.
+            with suppress(NoResponse), trio.move_on_after(self.timeouts.request):
                 seams = network, settings.tls, settings.rng
-                response = await ask_members(*seams, url, self.timeouts.connect)
-                if response is not None and response.header.cluster_id == settings.cluster_id:
-                    return [Member.from_message(one) for one in response.members]
+                view = await ask_members(*seams, url, self.timeouts.connect)
+                if view.cluster_id == settings.cluster_id:
+                    return view
         return None
 
     async def add_members_of(self, peer: NodeID) -> None:
@@ -208,21 +209,21 @@ class Links:
         if not self._wanted and peer in self._callers:
             self._add_listed(await self.ask_members(self._callers[peer], peer))
 
-    def _add_listed(self, members: list[Member] | None) -> None:
-        for member in members or ():
+    def _add_listed(self, view: ClusterView | None) -> None:
+        for member in () if view is None else view.members:
             if member.id != self._settings.own and not member.is_replica:
                 self.add_caller(member.id, member.peer_urls)
 
     async def _find_members(self) -> None:
         """Call the others first if this member is new: they may be unable to dial it."""
-        members, urls = None, self._settings.initial_urls
-        while urls and not members:
+        view, urls = None, self._settings.initial_urls
+        while urls and not (view and view.members):
             await trio.sleep(PROBE_SECONDS)
             if self._wanted:
                 return
-            members = await self.ask_members(urls)
+            view = await self.ask_members(urls)
         if not self._wanted:
-            self._add_listed(members)
+            self._add_listed(view)
 
     def retry(self) -> None:
         """Open the missing connections without the usual pause."""

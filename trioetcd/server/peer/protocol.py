@@ -144,6 +144,15 @@ class ForcedOut(Removed):
     )
 
 
+class ForeignHistory(Refused):
+    """The caller's data were bootstrapped or restored apart from this member's."""
+
+    text = "the data of the two members have different histories"
+
+    def __init__(self) -> None:
+        super().__init__(Status.FAILED_PRECONDITION, self.text)
+
+
 class ForeignReplica(Refused):
     """The caller is a replica whose data this member's history does not continue."""
 

@@ -1,4 +1,4 @@
-"""Runs a member with its listeners, which are bound first and accept clients once it has joined.
+"""Runs the member of `serve` with its listeners, which are bound first.
 
 Other members and monitoring are served from the start.  If probes at `--listen-metrics-urls` had
 to wait for a leader, an orchestrator would restart members again and again, and no leader could
@@ -20,35 +20,38 @@ from typing import TYPE_CHECKING
 import trio
 
 from trioetcd.actors.auth.tokens import BadTokenOptions
-from trioetcd.actors.wal.disk import RealDisk
 from trioetcd.server.api.pages.origin_policy import LateGateway, OriginPolicy
 from trioetcd.server.api.pages.startup_probe import serving_on_thread, starting_page
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.config.tokens import token_settings
+from trioetcd.server.errors import StartError
 from trioetcd.server.memory import keep_freed_memory, return_freed_memory, spare_collector
+from trioetcd.server.node.embedded_node import ending_with
 from trioetcd.server.node.ports import (
     Answers,
     PeerTLS,
+    PortGroup,
     make_port,
     peer_answers,
+    protocols_of,
     running,
     tunnel_ports,
 )
 from trioetcd.server.node.running_node import Node
-from trioetcd.server.storage.recovery import StartError, has_log
+from trioetcd.server.node.seams import real_databases, real_seams
+from trioetcd.server.startup.start import Host, start_node
+from trioetcd.server.startup.waiting_port import WaitingProtocols
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found, plain_refusal
 from trioetcd.wire.net.network import Address, RealNetwork, UnixListener, parse_url
 from trioetcd.wire.port.listener import Port
 from trioetcd.wire.support.invariant import invariant
 from trioetcd.wire.support.log import Log
-from trioetcd.wire.support.tasks import background_tasks
+from trioetcd.wire.support.tasks import background_tasks, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, DeprecationLog, ServerTLS, TLSError, TLSSettings
 
 if TYPE_CHECKING:
     from trioetcd.server.config.server import ListenSettings, ServerConfig
-
-OpenNode = Callable[..., AbstractAsyncContextManager[Node]]
 
 # A thread demands the interpreter lock only after waiting this long, and each system call of the
 # event loop restarts that wait.  With Python's 5 ms, slices of long work can starve the log's sync.
@@ -84,46 +87,54 @@ class _Certificates:
 
 
 @asynccontextmanager
-async def serve_node(config: ServerConfig, log: Log, open_node: OpenNode) -> AsyncIterator[Node]:
-    """Serve a member on the configured URLs.
+async def serve_node(
+    config: ServerConfig, log: Log, *, is_new: bool, ready: Callable[[], None]
+) -> AsyncIterator[Node]:
+    """Serve a member on the configured URLs, and call `ready` once it serves clients.
 
     Raises:
         StartError: a port is in use, a certificate is unreadable, or the storage is not usable.
     """
-    tls = _read_certificates(config, log)
-    settings = _with_tokens(config)
-    network = RealNetwork(config.listen.reuse_port, reuse_address=True)
-    async with _listening(network, config.listen) as places, AsyncExitStack() as probes:
+    listen, tls, settings = config.listen, _read_certificates(config, log), _with_tokens(config)
+    _look_at_certificates(config, log, is_new=is_new)
+    network, host = RealNetwork(listen.reuse_port, reuse_address=True), Host(built=spare_collector)
+    starting = partial(starting_page, lambda: host.why_waiting())
+    explaining = Answers(Registry(), starting, listen.limits, listen.keep_alive, time.time, 0.0)
+    async with (
+        _listening(network, listen) as places,
+        AsyncExitStack() as probes,
+        outer_nursery() as nursery,
+    ):
         if places.metrics:
-            probe_ports = partial(_probe_ports, config.listen, places.metrics, tls, log)
+            probe_ports = partial(_ports_on_copies, places.metrics, explaining, tls.clients, log)
             probes.enter_context(serving_on_thread(probe_ports))
-        async with open_node(
-            settings,
-            log=log,
-            network=network,
-            peer_tls=tls.peers,
-            serve_early=partial(_serve_early, config.listen, places, tls, log, probes),
-            serve_lobby=partial(_serve_lobby, config.listen, places, tls, log),
-            built=spare_collector,
-        ) as node:
+        for url in listen.metrics_urls:
+            log.info("serving metrics", address=url)
+        client_ports = _ClientPorts(places, explaining, tls.clients, log)
+        await nursery.start(client_ports.group.run)
+        host.serve_early = partial(_serve_early, listen, places, tls, log, probes)
+        host.serve_lobby = partial(_serve_lobby, places, tls, log)
+        databases = real_databases(settings)
+        async with (
+            real_seams(settings, network, tls.peers.client, None, None, None) as seams,
+            start_node(settings, seams, databases, log=log, tls=tls.peers, host=host) as node,
+            ending_with(node, is_embedded=False),
+        ):
             keep_freed_memory()
             sys.setswitchinterval(SWITCH_SECONDS)
-            node.transport.start("client-port", _client_ports(config, node, places, tls, log))
-            _announce(config, places, log)
-            async with background_tasks(partial(return_freed_memory, node.registry.backlogs)):
+            client_ports.open(config, node)
+            announce = partial(_announce, config, places, node, ready, log)
+            free_memory = partial(return_freed_memory, node.registry.backlogs)
+            async with background_tasks(announce, free_memory):
                 yield node
 
 
-def _probe_ports(
-    listen: ListenSettings, groups: list[_Bound], tls: _Certificates, log: Log
+def _ports_on_copies(
+    groups: list[_Bound], answers: Answers, tls: ServerTLS | None, log: Log
 ) -> list[Port]:
-    """Ports for the startup, on copies of the sockets: a port closes its listeners."""
-    copies = [
-        replace(group, listeners=[_copy(listener) for listener in group.listeners])
-        for group in groups
-    ]
-    answers = Answers(Registry(), starting_page, listen.limits, listen.keep_alive, time.time, 0.0)
-    return _ports(copies, answers, tls.clients, log)
+    """Ports for a part of the startup, on copies of the sockets: a port closes its listeners."""
+    copies = [replace(group, listeners=[*map(_copy, group.listeners)]) for group in groups]
+    return _ports(copies, answers, tls, log)
 
 
 def _copy(listener: trio.abc.Listener[trio.abc.Stream]) -> trio.abc.Listener[trio.abc.Stream]:
@@ -150,13 +161,9 @@ async def _listening(network: RealNetwork, listen: ListenSettings) -> AsyncItera
 
 
 def _serve_lobby(
-    listen: ListenSettings, places: _Places, tls: _Certificates, log: Log, answers: Answers
+    places: _Places, tls: _Certificates, log: Log, answers: Answers
 ) -> AbstractAsyncContextManager[None]:
-    """Serve other members while this one has no storage yet, and the startup's probes continue."""
-    for url in listen.metrics_urls:
-        log.info("serving metrics", address=url)
-    copies = [replace(one, listeners=[*map(_copy, one.listeners)]) for one in places.peers]
-    return running(_ports(copies, answers, tls.peers.server, log))
+    return running(_ports_on_copies(places.peers, answers, tls.peers.server, log))
 
 
 async def _serve_early(
@@ -181,14 +188,35 @@ async def _serve_early(
     node.transport.start("metrics-port", _ports(places.metrics, for_metrics, tls.clients, log))
     for url in listen.peer_urls:
         log.info("serving peer traffic", address=str(parse_url(url)))
-    for url in listen.metrics_urls:
-        log.info("serving metrics", address=url)
 
 
-def _client_ports(
-    config: ServerConfig, node: Node, places: _Places, tls: _Certificates, log: Log
-) -> list[Port]:
-    """The ports for clients; with `client_http_urls`, HTTP endpoints are served only there."""
+class _ClientPorts:
+    """The ports for clients.  They run during the startup, too; see `waiting_port.py`."""
+
+    def __init__(
+        self, places: _Places, explaining: Answers, tls: ServerTLS | None, log: Log
+    ) -> None:
+        explain = protocols_of(explaining, log).http1
+        self._clients, self._pages = WaitingProtocols(explain), WaitingProtocols(explain)
+        self._log = log
+        ports = [
+            Port(
+                group.listeners, waiting.protocols, log, _tls_of(group, tls), also_plain=group.plain
+            )
+            for groups, waiting in ((places.clients, self._clients), (places.pages, self._pages))
+            for group in groups
+        ]
+        self.group = PortGroup(ports)
+
+    def open(self, config: ServerConfig, node: Node) -> None:
+        for_clients, for_pages = _client_answers(config, node)
+        self._clients.open(protocols_of(for_clients, self._log))
+        self._pages.open(protocols_of(for_pages, self._log))
+        node.transport.adopt("client-port", self.group)
+
+
+def _client_answers(config: ServerConfig, node: Node) -> tuple[Answers, Answers]:
+    """What the client URLs serve, and `client_http_urls`; with those, HTTP is served only there."""
     listen = config.listen
     gateway = LateGateway(node.registry, listen.limits.message_bytes, node.parts.clients)
     access = OriginPolicy(
@@ -198,17 +226,14 @@ def _client_ports(
         hosts=config.http.host_whitelist,
         names_count=lambda: config.node.client_cert_auth and node.parts.auth.enabled,
     )
-    endpoints = not_found if places.pages else access.handle
-    refuse_body = plain_refusal if places.pages else access.refuse_body
+    endpoints = not_found if listen.client_http_urls else access.handle
+    refuse_body = plain_refusal if listen.client_http_urls else access.refuse_body
     how = (listen.limits, listen.keep_alive, node.parts.unix_seconds)
     for_clients = Answers(node.registry, endpoints, *how, refuse_body=refuse_body)
     for_pages = Answers(
         node.registry.without_methods(), access.handle, *how, refuse_body=access.refuse_body
     )
-    return [
-        *_ports(places.clients, for_clients, tls.clients, log),
-        *_ports(places.pages, for_pages, tls.clients, log),
-    ]
+    return for_clients, for_pages
 
 
 def _with_tokens(config: ServerConfig) -> NodeSettings:
@@ -219,7 +244,13 @@ def _with_tokens(config: ServerConfig) -> NodeSettings:
     return replace(config.node, tokens=tokens)
 
 
-def _announce(config: ServerConfig, places: _Places, log: Log) -> None:
+async def _announce(
+    config: ServerConfig, places: _Places, node: Node, ready: Callable[[], None], log: Log
+) -> None:
+    """Wait until the member serves, and say so."""
+    await node.has_entered.wait()
+    while node.parts.gate.is_refusing:
+        await node.parts.gate.damage_changed.wait()
     log.info(
         "now serving peer/client/metrics",
         initial_advertise_peer_urls=config.node.peer_urls,
@@ -236,6 +267,7 @@ def _announce(config: ServerConfig, places: _Places, log: Log) -> None:
             if not address.secure:
                 manner = "insecurely; this is strongly discouraged!"
             log.info(f"serving client traffic {manner}", traffic="grpc+http", address=str(address))
+    ready()
 
 
 async def _bind(network: RealNetwork, urls: Sequence[str], bound: list[_Bound]) -> list[_Bound]:
@@ -273,9 +305,7 @@ def _read_certificates(config: ServerConfig, log: Log) -> _Certificates:
         listen.client_tls, listen.client_auto_tls, root, "client", listen, log, deprecations
     )
     peers = _tls(listen.peer_tls, listen.peer_auto_tls, root, "peer", listen, log, deprecations)
-    between = PeerTLS(peers, _client_tls(listen, peers, log, deprecations))
-    _look_at_certificates(config, log)
-    return _Certificates(clients, between)
+    return _Certificates(clients, PeerTLS(peers, _client_tls(listen, peers, log, deprecations)))
 
 
 def _client_tls(
@@ -324,7 +354,7 @@ def _tls(
         raise StartError(str(error)) from error
 
 
-def _look_at_certificates(config: ServerConfig, log: Log) -> None:
+def _look_at_certificates(config: ServerConfig, log: Log, *, is_new: bool) -> None:
     """Raises StartError."""
     if config.listen.client_tls.cert_file or config.listen.peer_tls.cert_file:
         # Imported on demand: slow to load.
@@ -334,20 +364,17 @@ def _look_at_certificates(config: ServerConfig, log: Log) -> None:
             refusals = warn_of_certificates(config, datetime.datetime.now(datetime.UTC), log)
         except TLSError as error:
             raise StartError(str(error)) from error
-        if refusals and config.node.join and not has_log(config.node, RealDisk()):
+        if refusals and config.node.join and is_new:
             raise StartError(f"cannot join with a certificate that will be refused: {refusals[0]}")
 
 
 def _ports(groups: list[_Bound], answers: Answers, tls: ServerTLS | None, log: Log) -> list[Port]:
-    for group in groups:
-        invariant(tls is not None or not group.secure, "an https URL has a certificate")
     return [
-        make_port(
-            group.listeners,
-            answers,
-            tls if group.secure else None,
-            log,
-            also_plain=group.plain,
-        )
+        make_port(group.listeners, answers, _tls_of(group, tls), log, also_plain=group.plain)
         for group in groups
     ]
+
+
+def _tls_of(group: _Bound, tls: ServerTLS | None) -> ServerTLS | None:
+    invariant(tls is not None or not group.secure, "an https URL has a certificate")
+    return tls if group.secure else None

@@ -26,7 +26,7 @@ from trioetcd.server.storage.disk_policy import (
     margin,
     second_database_room,
 )
-from trioetcd.server.storage.recovery import Storage
+from trioetcd.server.storage.storage import Storage
 from trioetcd.wire.support.log import Log
 
 MEASURED_BYTES = 1 << 20  # that a follower appends between two measurements

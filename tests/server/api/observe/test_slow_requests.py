@@ -11,6 +11,7 @@ import trio
 
 from tests.server.node.caller import Caller
 from tests.server.peer.cluster import three_members
+from trioetcd import Node
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.mvcc.ranges import SLICE_KEYS
@@ -21,7 +22,8 @@ from trioetcd.server.api.observe.slow_requests import MAX_LINES, SlowRequestLog
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import PeerTLS
-from trioetcd.server.startup.start import Node, start_node
+from trioetcd.server.startup.start import start_node
+from trioetcd.server.storage.data_directory import Databases
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.pb import etcdserverpb
@@ -64,7 +66,7 @@ async def member_with_slow_disk(
         network, None, SimulatedDisk(rng), worker, fast, fast, rng, rng, lambda: 1_700_000_000.0
     )
     async with start_node(
-        NodeSettings(**settings), seams, lambda _: MemoryEngine(), log=log, tls=PeerTLS()
+        NodeSettings(**settings), seams, Databases(lambda _: MemoryEngine()), log=log, tls=PeerTLS()
     ) as node:
         log.warnings.clear()  # those of the start
         yield node

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from trioetcd.cli.ctl.doctor import backup, disk_space, histories, peers, replicas
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, answering_members, name_of
 from trioetcd.cli.ctl.doctor.mixed_cluster import mixed
+from trioetcd.cli.ctl.member_http import STARTING
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.cli.ctl.monitor.prometheus import quantile
 from trioetcd.wire.errors import (
@@ -92,6 +93,8 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
     cannot_commit = is_quorum_lost or disk_space.lacks_writing_majority(facts)
     leaders = {status.leader for _, status in answering_members(facts)}
     for one in lost:
+        if one.error.startswith(STARTING):
+            continue  # see `_starting`
         if (is_majority_absent and facts.has_leader) or one.member_id in leaders - {0}:
             yield Finding.about(
                 Severity.WARNING,
@@ -118,6 +121,15 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding.about(severity, ("", name_of(one), " does not answer"), one.error, fix)
     if facts.list_error and not any(one.error for one in facts.members):
         yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error)
+
+
+def _starting(facts: ClusterFacts) -> Iterator[Finding]:
+    """Report members that wait to start; their own reason says what ends the wait."""
+    for url, reason in facts.silent.items():
+        if reason.startswith(STARTING):
+            severity = Severity.WARNING if facts.has_leader else Severity.CRITICAL
+            what = "the member at ", url, " does not serve yet"
+            yield Finding.about(severity, what, reason.removeprefix(STARTING), ())
 
 
 def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
@@ -509,6 +521,7 @@ CHECKS: tuple[Callable[[ClusterFacts], Iterator[Finding]], ...] = (
     disk_space.waiting_repairs,
     _damaged,
     histories.findings,
+    _starting,
     _unreachable,
     _no_leader,
     peers.findings,

@@ -1,11 +1,12 @@
 """Answers probes while a member reads its storage, which blocks its event loop for up to minutes.
 
 A second event loop on a thread serves the listeners for monitoring until the member takes them
-over.  It shares no state with the member.
+over.  It shares nothing with the member but the reason for its wait.
 """
 
 from __future__ import annotations
 
+import json
 import queue
 import threading
 from collections.abc import Callable, Iterator
@@ -18,14 +19,16 @@ from trioetcd.server.api.pages.endpoints import LIVEZ
 from trioetcd.wire.http import HTTPRequest, HTTPResponse
 from trioetcd.wire.port.listener import Port
 
-_TEXT = (b"content-type", b"text/plain; charset=utf-8")
+# The next request needs a new connection, which reaches the member if it has started by then.
+_HEADERS = [(b"content-type", b"text/plain; charset=utf-8"), (b"connection", b"close")]
 
 
-async def starting_page(request: HTTPRequest) -> HTTPResponse:
+async def starting_page(why_waiting: Callable[[], str], request: HTTPRequest) -> HTTPResponse:
     """The endpoints of a member that is alive, and not ready for anything."""
     if request.path in ("/livez", *(f"/livez/{check}" for check in LIVEZ)):
-        return HTTPResponse(200, b"ok\n", [_TEXT])
-    return HTTPResponse(503, b"the member is starting\n", [_TEXT])
+        return HTTPResponse(200, b"ok\n", _HEADERS)
+    body = json.dumps({"health": "false", "reason": why_waiting()}, separators=(",", ":"))
+    return HTTPResponse(503, f"{body}\n".encode(), _HEADERS)
 
 
 @contextmanager

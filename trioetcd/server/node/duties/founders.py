@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.config.node_settings import NodeSettings
-from trioetcd.server.peer.lobby import Sighting
 from trioetcd.wire.support.log import Log
 
 LOOK_SECONDS = 5.0  # between requests to founders that are no members
@@ -31,7 +31,7 @@ def other_founders(settings: NodeSettings, membership: Membership, member_id: in
     ]
 
 
-def _size(cluster: Sighting) -> int:
+def _size(cluster: ClusterView) -> int:
     return sum(not member.is_replica for member in cluster.members)
 
 
@@ -45,7 +45,7 @@ class OtherClusters:
         self,
         settings: NodeSettings,
         membership: Membership,
-        ask: Callable[[list[str]], Awaitable[dict[str, Sighting]]],
+        ask: Callable[[list[str]], Awaitable[dict[str, ClusterView]]],
         log: Log,
     ) -> None:
         self._settings = settings
@@ -60,7 +60,7 @@ class OtherClusters:
         inside = {self._settings.name, *(one.name for one in membership.members.values())}
         names = {url: name for name in founders if name not in inside for url in founders[name]}
         seen = await self._ask(list(names))
-        own = Sighting(membership.cluster_id, tuple(membership.members.values()))
+        own = ClusterView(membership.cluster_id, tuple(membership.members.values()))
         for url, other in seen.items():
             if not (other.has_history and own.differs_from(other, founders)):
                 continue

@@ -1,6 +1,6 @@
 """A leader's duty: promotes learners that were added with `--auto-promote`, once they caught up.
 
-Each learner has one way.  Since 0.3 it promotes itself (`node/joining/join.py`), because its
+Each learner has one way.  Since 0.3 it promotes itself (`startup/entering.py`), because its
 leader may run etcd or an earlier release.  This duty is only for learners that run those.
 """
 

@@ -61,7 +61,8 @@ class LinkSettings:
     ] = ()  # of the other members, as the flags of a new member list them
     is_replica: Callable[[NodeID], bool] = lambda _: False
     name_of: Callable[[NodeID], str] = lambda _: ""  # for the log
-    disowned: Callable[[NodeID], None] = lambda _: None  # a voter lacks this replica's writes
+    # Gets a member that has another history, its URLs, and whether it lacks this replica's writes.
+    refused_as_foreign: Callable[[NodeID, tuple[str, ...], bool], None] = lambda *_: None
     forced_out: Callable[[], None] = lambda: None  # `removed` follows, because of `ForcedOut`
     turns: SnapshotTurns = field(default_factory=SnapshotTurns)
 

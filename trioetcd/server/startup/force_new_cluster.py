@@ -41,10 +41,6 @@ from trioetcd.wire.replica_ids import has_replica_mark
 NOWHERE = ("http://127.0.0.2:0",)  # peer URLs of no member; etcd panics on an addition without any
 
 
-class NothingToGoOnWith(Exception):
-    """The member has no data from its cluster."""
-
-
 @dataclass(frozen=True)
 class LastMember:
     """The log of a member that continues alone."""
@@ -52,7 +48,6 @@ class LastMember:
     member_id: int  # a new one if the old id was removed: ids are never used again
     entries: list[Entry]  # after the snapshot; all committed
     hard_state: HardState
-    other_voters: list[Member]  # that the entries remove
     was_replica: bool
 
 
@@ -68,16 +63,10 @@ def go_on_alone(
     """Make the entries that leave `own` as the only member; None if it is that already.
 
     Pure.  `conf_state` is that of the backend's last applied entry; `entries` follow `snapshot`.
-
-    Raises:
-        NothingToGoOnWith
     """
-    if not entries and not backend.applied_index:
-        raise NothingToGoOnWith
     future = _Future(backend, conf_state)
     kept = [_applicable(entry, future, backend.applied_index) for entry in entries]
     is_replica = has_replica_mark(own) and not future.configuration.is_voter(own)
-    others = [voter for voter in future.membership.voters if voter.id != own]
     own = _permitted_id(own, peer_urls, future.membership)
     changes = list(_changes(own, peer_urls, future))
     if not changes and kept == entries:
@@ -95,7 +84,7 @@ def go_on_alone(
         for index, change in enumerate(changes, last_index + 1)
     ]
     committed = HardState(term, own, last_index + len(changes))
-    return LastMember(own, kept, committed, others, is_replica)
+    return LastMember(own, kept, committed, is_replica)
 
 
 class _Future:

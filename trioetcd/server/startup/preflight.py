@@ -1,82 +1,46 @@
-"""The local checks of a member with `--join`, which all come before it changes the membership.
+"""The local checks of a member that has itself added, which come before the membership changes.
 
 A voter that `--replace` has removed stays removed, so whatever could keep its successor from
-starting is tried first.  `serve` has bound its ports and read its certificates even earlier.
+starting is tried first.  The member has bound its ports and read its certificates even earlier.
 """
 
 from __future__ import annotations
 
 import os.path
-from collections.abc import AsyncIterator, Callable
-from contextlib import AsyncExitStack, asynccontextmanager, closing
-from pathlib import Path
+from contextlib import closing
 
 from trioetcd.actors.auth.tokens import BadTokenOptions, JWTSettings
-from trioetcd.actors.backend.engine import Engine
-from trioetcd.actors.backend.errors import UnusableDatabase
-from trioetcd.actors.wal.disk import DataDirLocked, Disk, DiskFull, write_file
+from trioetcd.actors.wal.disk import Disk, DiskFull, write_file
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
 from trioetcd.server.audit import AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.errors import StartError, as_start_error, describe_os_error
 from trioetcd.server.node.components import Seams
+from trioetcd.server.startup.actions import Situation
+from trioetcd.server.startup.disk_state import Condition
+from trioetcd.server.storage.data_directory import DataDirectory
 from trioetcd.server.storage.disk_policy import lack_of_room_to_join
-from trioetcd.server.storage.recovery import (
-    StartError,
-    describe_os_error,
-    wal_directory,
-)
 from trioetcd.wire.go import show_size
-from trioetcd.wire.net.network import parse_url
 
 PROBE = "probe.tmp"  # a file that is written and removed again
 SPARE_FILES = 8  # that each disk must have inodes for; a startup creates fewer
 
 
-@asynccontextmanager
-async def preflight(
-    settings: NodeSettings,
-    seams: Seams,
-    open_engine: Callable[[Path], Engine] | None,
-    *,
-    binds_peer_urls: bool,
-) -> AsyncIterator[None]:
-    """Check that this member could start, and hold its lock and its ports during the block.
-
-    `open_engine` is None if the storage is open already; the caller closes the database.  Without
-    `join` nothing is checked.
-
-    Raises:
-        StartError: it could not start.
-    """
-    async with AsyncExitStack() as held:
-        try:
-            if settings.join:
-                if open_engine is not None:
-                    _check_storage(settings, seams.disk, open_engine, held)
-                _check_files(settings, seams)
-                for url in settings.peer_urls if binds_peer_urls else ():
-                    for listener in await seams.network.listen(parse_url(url)):
-                        await held.enter_async_context(listener)
-        except (DataDirLocked, UnusableDatabase, BadTokenOptions) as error:
-            raise StartError(str(error)) from error
-        except OSError as error:
-            raise StartError(f"cannot join the cluster: {describe_os_error(error)}") from error
-        yield
+def check_can_start(situation: Situation, seams: Seams) -> None:
+    """Raises StartError."""
+    with as_start_error("cannot join the cluster: "):
+        if situation.state.condition is Condition.EMPTY:
+            _check_storage(situation.settings, situation.directory)
+        _check_files(situation.settings, seams)
 
 
-def _check_storage(
-    settings: NodeSettings, disk: Disk, open_engine: Callable[[Path], Engine], held: AsyncExitStack
-) -> None:
-    member, wal = f"{settings.data_dir or ''}/member", wal_directory(settings)
-    snap = f"{member}/snap"
-    disk.mkdir(snap)
-    held.callback(disk.lock(f"{member}/lock").release)
-    open_engine(Path(snap))
-    if others := disk.list(wal):
-        raise StartError(f"no log in {wal}, but {others[0]}: a new log needs an empty directory")
+def _check_storage(settings: NodeSettings, directory: DataDirectory) -> None:
+    disk, member, wal = directory.disk, directory.paths.member, directory.paths.wal
+    directory.open_backend()
+    directory.require_room_for_new_log()
     try:
-        for directory in (member, snap):
-            _try_files(disk, directory)
+        for path in (member, directory.paths.snap):
+            _try_files(disk, path)
         _try_log_directory(disk, wal)
     except DiskFull as error:
         disk.mkdir(parent := os.path.dirname(wal) or ".")
@@ -136,7 +100,10 @@ def _check_files(settings: NodeSettings, seams: Seams) -> None:
     if isinstance(settings.tokens, JWTSettings):
         from trioetcd.actors.auth.jwt_tokens import JWTTokens  # slow to load, and rarely used
 
-        JWTTokens(settings.tokens, seams.unix_seconds)
+        try:
+            JWTTokens(settings.tokens, seams.unix_seconds)
+        except BadTokenOptions as error:
+            raise StartError(str(error)) from error
     if settings.audit_log is not None:
         with closing(AuditFile(seams.disk, str(settings.audit_log), seams.unix_seconds)) as audit:
             audit.open()

@@ -1,52 +1,44 @@
-"""`--join`: a member without data has itself added to a running cluster, as a learner.
+"""With `--join` or `--founders`, a member has itself added to a running cluster, as a learner.
 
 It makes the calls that an operator would, so the cluster may run etcd or an earlier release.  Each
 attempt starts from the member list, and so continues after an attempt that ended at any point.
-The only change of the voters is the removal of one that is down.  `join.py` has the promotion.
+The only change of the voters is the removal of one that is down.  `entering.py` has the promotion.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import replace
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass
 
 import trio
 
 from trioetcd.actors.cluster.change_checks import HEALTH_INTERVAL, NAME_TAKEN, REPLICAS_NEED
 from trioetcd.actors.cluster.join_checks import (
     JoinRefused,
-    awaited_voter,
     check_peer_urls,
     displaced_replicas,
     predecessors,
 )
 from trioetcd.actors.cluster.member import Member
-from trioetcd.actors.wal.disk import Disk
+from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.client.client import Client, open_client
 from trioetcd.client.transport.endpoints import Retry
-from trioetcd.client.transport.urls import address_of
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.errors import StartError, as_start_error
+from trioetcd.server.healing.identity import Identity
 from trioetcd.server.node.components import Seams
-from trioetcd.server.peer.join import (
-    CannotJoin,
-    Joining,
-    JoinStalled,
-    PeerReport,
-    ask_reports,
-    started_member,
-)
+from trioetcd.server.peer.direct_calls import PeerReport, ask_reports
 from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.startup.actions import Situation
+from trioetcd.server.startup.survey import Response, Survey
 from trioetcd.server.storage.disk_policy import lack_of_room_to_join
-from trioetcd.server.storage.recovery import has_log, wal_directory
 from trioetcd.wire import errors
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.go import show_size
-from trioetcd.wire.net.network import LookupFailed, look_up, parse_url
+from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.pb import etcdserverpb, learnerpb
-from trioetcd.wire.replica_ids import has_replica_mark
-from trioetcd.wire.support.log import Log
-from trioetcd.wire.tls.factory import TLSError
+from trioetcd.wire.tls.factory import TLSError, TLSSettings
 
 RETRY_SECONDS = 0.5  # between attempts
 _MEMBER_LIST = "/etcdserverpb.Cluster/MemberList"
@@ -69,167 +61,163 @@ class _Obstacle(Exception):
         self.patience = patience
 
 
-async def request_join(settings: NodeSettings, seams: Seams, log: Log, earlier: int) -> Joining:
-    """Have this member added.  `earlier` is the id of its unfinished join, or 0.
+@dataclass(frozen=True)
+class _Access:
+    """Where a join makes its calls, and with which credentials."""
 
-    Raises:
-        CannotJoin: the cluster refuses, or an obstacle has lasted too long.
-    """
-    own = Member(earlier, settings.peer_urls, name=settings.name)
-    async with open_join_client(settings, seams) as client:
-        return await _JoinRequest(client, own, settings, seams, log).run()
+    urls: tuple[str, ...]
+    tls: TLSSettings | None
+    user: str = ""
+    password: str = ""
 
-
-async def withdraw(settings: NodeSettings, seams: Seams, log: Log, member_id: int) -> None:
-    """Remove this learner again, so that it does not keep other members from joining."""
-    async with open_join_client(settings, seams) as client:
-        try:
-            await client.with_timeout(settings.request_timeout).cluster.remove(member_id)
-        except EtcdError as error:
-            log.warning("failed to remove this learner; the next join will", error=str(error))
-
-
-@asynccontextmanager
-async def open_join_client(settings: NodeSettings, seams: Seams) -> AsyncIterator[Client]:
-    """Raises CannotJoin if the URLs or the TLS files cannot be used."""
-    async with AsyncExitStack() as stack:
-        try:
-            client = await stack.enter_async_context(
-                open_client(
-                    *settings.join,
-                    user=settings.join_user,
-                    password=settings.join_password,
-                    tls=settings.join_tls,
-                    allow_plain=True,
-                    network=seams.network,
-                    retry=Retry(rounds=1),
-                    rng=seams.rng,
+    @asynccontextmanager
+    async def open_client(self, seams: Seams) -> AsyncIterator[Client]:
+        """Raises StartError if the URLs or the TLS files cannot be used."""
+        async with AsyncExitStack() as stack:
+            try:
+                client = await stack.enter_async_context(
+                    open_client(
+                        *self.urls,
+                        user=self.user,
+                        password=self.password,
+                        tls=self.tls,
+                        allow_plain=True,
+                        network=seams.network,
+                        retry=Retry(rounds=1),
+                        rng=seams.rng,
+                    )
                 )
-            )
-        except (ValueError, TLSError) as error:
-            raise CannotJoin(f"cannot use --join: {error}") from error
-        yield client
+            except (ValueError, TLSError) as error:
+                raise StartError(f"cannot use --join: {error}") from error
+            yield client
 
 
-async def require_room(client: Client, settings: NodeSettings, disk: Disk) -> None:
-    """Check that this member's disks can hold the cluster's database.  Raises CannotJoin."""
-    directory = f"{settings.data_dir or ''}/member"
+def _at_client_urls(settings: NodeSettings) -> _Access:
+    if settings.force_new_cluster:  # a login would wait for a quorum, which running voters may lack
+        return _Access(settings.join, settings.join_tls)
+    return _Access(settings.join, settings.join_tls, settings.join_user, settings.join_password)
+
+
+def _at_peer_urls(settings: NodeSettings, seams: Seams, survey: Survey) -> _Access:
+    """Members with founders take the calls of a join at their peer ports."""
+    voters = (voter for view in survey.histories.values() for voter in view.voters)
+    urls = {url: None for one in voters for url in one.peer_urls if url not in settings.peer_urls}
+    tls = None if seams.peer_tls is None else seams.peer_tls.settings
+    return _Access(tuple(urls) or settings.peer_urls, tls)
+
+
+async def ask_at_join(settings: NodeSettings, seams: Seams) -> Response:
+    """Ask for the member list at the client URLs of `--join`."""
     try:
-        data, wal = disk.space(directory), disk.space(wal_directory(settings))
-    except OSError as error:
-        raise CannotJoin(f"cannot measure the free disk space: {error}") from error
-    if data is None or wal is None:
-        return
-    status = await _status(client)
-    size, keeps_copy = status.dbSizeInUse, settings.reserve_defrag_space
-    if lack := lack_of_room_to_join(
-        data, wal, size, has_log=has_log(settings, disk), keeps_copy=keeps_copy
-    ):
-        raise CannotJoin(
-            f"no space left on device to join: the cluster's database has {show_size(size)}, "
-            f"and the disks of {directory} and its log need at least {show_size(lack)} more"
-        )
-
-
-async def running_at_join(
-    settings: NodeSettings, seams: Seams, cluster_id: int, seconds: float
-) -> set[str]:
-    """The URLs of `--join` at which this cluster may run.  Raises CannotJoin if one is unusable."""
-    running: set[str] = set()
-    for url in settings.join:
-        # A login would wait for a quorum, which a running voter may lack.
-        anonymous = replace(settings, join=(url,), join_user="", join_password="")
-        async with open_join_client(anonymous, seams) as client:
-            with suppress(LookupFailed):  # slow DNS must not make a voter seem down
-                await look_up(seams.network, address_of(url, secure=False))
-            if await _may_run(client.with_timeout(seconds), cluster_id):
-                running.add(url)
-    return running
-
-
-async def _may_run(client: Client, cluster_id: int) -> bool:
-    """Whether a voter of this cluster responds, or a member that has a leader."""
-    try:
-        status = await _status(client)
+        async with _at_client_urls(settings).open_client(seams) as client:
+            return Response(await _list_members(client, linearizable=False))
+    except StartError as error:
+        return Response(error=str(error), is_final=True)
     except EtcdError as error:
-        return isinstance(error, _NOT_ROOT)  # a member runs, and does not say in which cluster
-    return status.header.cluster_id == cluster_id and bool(status.leader or not status.isLearner)
+        refusal = _lasting_refusal(error, settings)
+        return Response(error=refusal or _describe(error), is_final=bool(refusal))
 
 
-async def _status(client: Client) -> etcdserverpb.StatusResponse:
-    request = etcdserverpb.StatusRequest()
-    return await client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
+async def _list_members(client: Client, *, linearizable: bool) -> ClusterView:
+    request = etcdserverpb.MemberListRequest(linearizable=linearizable)
+    response = await client.cluster.call(_MEMBER_LIST, request, etcdserverpb.MemberListResponse)
+    return ClusterView.from_message(response)
 
 
-def raise_if_not_root(error: EtcdError) -> None:
-    """Raise CannotJoin if the cluster has refused this member's credentials."""
+def _describe(error: EtcdError) -> str:
+    if isinstance(error, errors.RequestTimeout | errors.NoLeader):
+        return f"it has no leader ({error}); a majority of its members must run"
+    return str(error)
+
+
+def _lasting_refusal(error: EtcdError, settings: NodeSettings) -> str:
+    """The message for an error that another attempt would get, too; empty for other errors."""
     if isinstance(error, _NOT_ROOT):
-        raise CannotJoin(
+        return (
             f"joining needs a user with the role root ({error}): give --join-user and "
             "ETCD_JOIN_PASSWORD, or --join-cert and --join-key"
-        ) from error
+        )
+    if error.status is Status.UNIMPLEMENTED and not settings.join:
+        return (
+            f"cannot join the cluster: {error}: its members were started without --founders; "
+            "give that setting to all of them, or give this one --join with a client URL"
+        )
+    if error.status is Status.UNIMPLEMENTED or isinstance(error, errors.InvalidMemberURLs):
+        return (
+            f"cannot join the cluster: {error}: --join takes client URLs, and "
+            "--initial-advertise-peer-urls has the form scheme://host:port"
+        )
+    return ""
 
 
-class _JoinRequest:
-    def __init__(
-        self, client: Client, own: Member, settings: NodeSettings, seams: Seams, log: Log
-    ) -> None:
-        self._client = client
-        self._own = own
+class JoinRequest:
+    """The attempts of one startup to have this member added."""
+
+    _access: _Access  # of the latest attempt
+    _client: Client
+
+    def __init__(self, situation: Situation, seams: Seams, report: Callable[[str], None]) -> None:
+        """`report` gets the reason for each wait."""
+        settings, state = situation.settings, situation.state
+        unfinished = state.member_id if state.is_blank else 0
+        self._own = Member(unfinished, settings.peer_urls, name=settings.name)
         self._settings = settings
+        self._directory = situation.directory
         self._seams = seams
-        self._log = log
+        self._log = situation.log
+        self._report = report
         self._timeouts = PeerTimeouts(settings.election_timeout)
-        self._members: list[Member] = []  # at the last attempt
+        self._members: tuple[Member, ...] = ()  # at the last attempt
         self._last_progress = trio.current_time()
+        self._logged: object = None
 
-    async def run(self) -> Joining:
-        logged: object = None
-        while True:
+    async def attempt(self, survey: Survey) -> Identity | None:
+        """Return the ids of the added member, or None after an obstacle and a pause.
+
+        Raises:
+            StartError: the cluster refuses, or an obstacle to `--join` has lasted too long.
+        """
+        settings, seams = self._settings, self._seams
+        by_client_urls = _at_client_urls(settings)
+        self._access = by_client_urls if settings.join else _at_peer_urls(settings, seams, survey)
+        try:
+            async with self._access.open_client(seams) as self._client:
+                return await self._add_self()
+        except JoinRefused as refusal:
+            raise StartError(str(refusal)) from refusal
+        except EtcdError as error:
+            if lasting := _lasting_refusal(error, settings):
+                raise StartError(lasting) from error
+            text = f"{','.join(self._access.urls)}: {_describe(error)}"
+            await self._pause(_Obstacle(text, self._timeouts.join))
+        except _Obstacle as obstacle:
+            await self._pause(obstacle)
+        return None
+
+    async def withdraw(self, member_id: int) -> None:
+        """Remove this learner again, so that it does not keep other members from joining."""
+        async with self._access.open_client(self._seams) as client:
             try:
-                return await self._attempt()
-            except JoinRefused as refusal:
-                raise CannotJoin(str(refusal)) from refusal
+                await client.with_timeout(self._settings.request_timeout).cluster.remove(member_id)
             except EtcdError as error:
-                self._raise_if_final(error)
-                text = f"{','.join(self._settings.join)}: {error}"
-                obstacle = _Obstacle(text, self._timeouts.join)
-            except _Obstacle as error:
-                obstacle = error
-            waited = trio.current_time() - self._last_progress
-            if waited > obstacle.patience:
-                raise JoinStalled(f"cannot join the cluster: {obstacle}")
-            # An orderly join waits, too: members must have been connected for five seconds.
-            say = self._log.info if waited < 2 * HEALTH_INTERVAL else self._log.warning
-            if logged != (logged := (say, str(obstacle))):
-                say("waiting to join the cluster", reason=str(obstacle))
-            await trio.sleep(RETRY_SECONDS)
+                message = "failed to remove this learner; the next join will"
+                self._log.warning(message, error=str(error))
 
-    def _raise_if_final(self, error: EtcdError) -> None:
-        raise_if_not_root(error)
-        if error.status is Status.UNIMPLEMENTED and self._settings.founders:
-            raise CannotJoin(
-                f"cannot join the cluster: {error}: its members were started without --founders; "
-                "give that setting to all of them, or give this one --join with a client URL"
-            ) from error
-        if error.status is Status.UNIMPLEMENTED or isinstance(error, errors.InvalidMemberURLs):
-            raise CannotJoin(
-                f"cannot join the cluster: {error}: --join takes client URLs, and "
-                "--initial-advertise-peer-urls has the form scheme://host:port"
-            ) from error
+    async def _pause(self, obstacle: _Obstacle) -> None:
+        waited = trio.current_time() - self._last_progress
+        if waited > obstacle.patience and self._settings.join:  # founders wait for their cluster
+            raise StartError(f"cannot join the cluster: {obstacle}")
+        self._report(f"waiting to join the cluster: {obstacle}")
+        # An orderly join waits, too: members must have been connected for five seconds.
+        say = self._log.info if waited < 2 * HEALTH_INTERVAL else self._log.warning
+        if self._logged != (say, str(obstacle)):
+            self._logged = say, str(obstacle)
+            say("waiting to join the cluster", reason=str(obstacle))
+        await trio.sleep(RETRY_SECONDS)
 
-    async def _attempt(self) -> Joining:
-        cluster_id, members = await self._list_members(linearizable=False)
-        lost = started_member(members, self._own.name, self._own.peer_urls)
-        may_heal = self._settings.auto_repair and not (self._settings.replace or self._own.id)
-        is_replica = self._settings.replica
-        if is_replica and lost is not None:  # it must not become a voter, unless it was promoted
-            may_heal &= has_replica_mark(lost.id)
-        if may_heal and lost is not None and not lost.is_learner:
-            return Joining(cluster_id, lost.id, has_started=True)
-        if not is_replica and (awaited := awaited_voter(members, self._own)) is not None:
-            return Joining(cluster_id, awaited.id)
-        cluster_id, members = await self._list_members(linearizable=True)
+    async def _add_self(self) -> Identity:
+        view = await _list_members(self._client, linearizable=True)
+        cluster_id, members, is_replica = view.cluster_id, view.members, self._settings.replica
         if members != self._members:
             self._members, self._last_progress = members, trio.current_time()
         check_peer_urls(members, self._own.peer_urls)
@@ -246,7 +234,7 @@ class _JoinRequest:
         is_full = sum(member.is_learner for member in asked) >= self._settings.max_learners
         if is_full and not all(member.is_learner for member in leaving):
             raise self._other_learners(reports)  # before a voter is removed in vain
-        await require_room(self._client, self._settings, self._seams.disk)
+        await self._require_room()
         if any(member.is_started for member in leaving):
             await self._require_own_urls()
         if is_replica and leaving:
@@ -259,18 +247,24 @@ class _JoinRequest:
         self._log.info(f"added this member as a {kind}", id=f"{added:x}")
         if self._settings.replace and not leaving:  # it may have been removed by an earlier attempt
             self._log.warning("found no member of this name to replace", name=self._own.name)
-        return Joining(cluster_id, added)
+        return Identity(added, cluster_id)
 
-    async def _list_members(self, *, linearizable: bool) -> tuple[int, list[Member]]:
-        request = etcdserverpb.MemberListRequest(linearizable=linearizable)
-        try:
-            found = await self._client.cluster.call(
-                _MEMBER_LIST, request, etcdserverpb.MemberListResponse
+    async def _require_room(self) -> None:
+        """Check that this member's disks can hold the cluster's database.  Raises StartError."""
+        disk, paths = self._directory.disk, self._directory.paths
+        with as_start_error("cannot measure the free disk space: "):
+            data, wal = disk.space(paths.member), disk.space(paths.wal)
+            has_log = self._directory.has_log()
+        if data is None or wal is None:
+            return
+        request = etcdserverpb.StatusRequest()
+        status = await self._client.cluster.call(_STATUS, request, etcdserverpb.StatusResponse)
+        size, keeps_copy = status.dbSizeInUse, self._settings.reserve_defrag_space
+        if lack := lack_of_room_to_join(data, wal, size, has_log=has_log, keeps_copy=keeps_copy):
+            raise StartError(
+                f"no space left on device to join: the cluster's database has {show_size(size)}, "
+                f"and the disks of {paths.member} and its log need at least {show_size(lack)} more"
             )
-        except (errors.RequestTimeout, errors.NoLeader) as error:
-            text = f"it has no leader ({error}); a majority of its members must run"
-            raise _Obstacle(text, self._timeouts.join) from error
-        return found.header.cluster_id, [Member.from_message(one) for one in found.members]
 
     async def _ask_reports(
         self, members: Sequence[Member], cluster_id: int

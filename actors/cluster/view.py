@@ -1,0 +1,86 @@
+"""A cluster as one of its members reports it, and what other members conclude from that.
+
+Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.urls import share_url
+from trioetcd.wire.pb import etcdserverpb
+
+
+@dataclass(frozen=True)
+class ClusterView:
+    """The member list of one member, which may be behind its cluster."""
+
+    cluster_id: int
+    members: tuple[Member, ...] = ()
+    responder: int = 0  # the id of that member; Go's etcd does not say
+
+    @classmethod
+    def from_message(cls, response: etcdserverpb.MemberListResponse) -> ClusterView:
+        members = tuple(map(Member.from_message, response.members))
+        return cls(response.header.cluster_id, members, response.header.member_id)
+
+    @property
+    def has_history(self) -> bool:
+        """Whether any member of the cluster has served clients."""
+        return any(member.has_published for member in self.members)
+
+    @property
+    def voters(self) -> list[Member]:
+        return [member for member in self.members if not member.is_learner]
+
+    def member(self, member_id: int) -> Member | None:
+        return next((one for one in self.members if one.id == member_id), None)
+
+    def member_at(self, peer_urls: Collection[str]) -> Member | None:
+        """The member that has one of these peer URLs."""
+        return next((one for one in self.members if share_url(one.peer_urls, peer_urls)), None)
+
+    def has_seen_run(self, member_id: int) -> bool:
+        """Whether this member has run, and so may have voted or acknowledged entries."""
+        member = self.member(member_id)
+        return member is not None and member.has_published
+
+    def awaits(self, member_id: int) -> bool:
+        """Whether it lists this member as one that has never run."""
+        member = self.member(member_id)
+        return member is not None and not member.has_published
+
+    def differs_from(self, other: ClusterView, founders: Collection[str]) -> bool:
+        """Whether these are two clusters.
+
+        Processes that have run alone with the default peer URL have the same ids, under two names.
+        """
+        names = {one.id: one.name for one in self.members if one.name in founders}
+        return self.cluster_id != other.cluster_id or any(
+            names.get(one.id, one.name) != one.name for one in other.members if one.name in founders
+        )
+
+
+def witnesses_needed(voters: int, *, has_waited: bool) -> int:
+    """How many intact members must deny that a member without data has run before.
+
+    `voters` counts that member, too.  At first every quorum has to be among the witnesses, which
+    is proof.  After a wait it is enough that they form a majority with the member, as in etcd:
+    otherwise two members of three would stay without a quorum while the third one is down.
+    """
+    return voters // 2 if has_waited else (voters + 1) // 2
+
+
+def has_to_yield(own_id: int, own_side: Iterable[Member], other: ClusterView) -> bool:
+    """Whether a member must stop serving next to `other`, which has a different history.
+
+    Members that were restored, or have lost their data, begin a new history in which the rest of
+    the older cluster has never run.  They may replace that cluster only if they are its majority.
+    `own_side` are the members that are known to have this member's history.
+    """
+    is_older = other.has_history and not other.awaits(own_id)
+    urls = [url for member in own_side for url in member.peer_urls]
+    taken_over = sum(share_url(voter.peer_urls, urls) for voter in other.voters)
+    return is_older and 2 * taken_over <= len(other.voters)

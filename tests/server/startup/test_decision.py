@@ -1,0 +1,247 @@
+"""Enumerates the inputs of the startup's decision, and checks its invariants and its table."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from functools import cache
+from itertools import product
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from trioetcd import NodeSettings
+from trioetcd.actors.cluster.initial_cluster import initial_members
+from trioetcd.actors.cluster.member import Member, cluster_id
+from trioetcd.actors.cluster.view import ClusterView
+from trioetcd.server.healing.identity import Identity
+from trioetcd.server.peer.direct_calls import ReplicaCheck
+from trioetcd.server.startup.decision import decide
+from trioetcd.server.startup.disk_state import Condition, DiskState
+from trioetcd.server.startup.plan import Action, Plan
+from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey
+from trioetcd.wire.replica_ids import replica_id
+
+PAGE = Path(__file__).parents[3] / "docs/internals/startup.md"
+
+URLS = {name: (f"http://{name}:2380",) for name in "abc"}
+UNSTARTED = initial_members(URLS, NodeSettings.cluster_token)
+A, B, C = (replace(one, client_urls=("http://x:2379",)) for one in UNSTARTED.values())
+CLUSTER = cluster_id([A.id, B.id, C.id])
+REPLICA = replace(A, id=replica_id(1), is_learner=True)
+ADDED = Member(77, A.peer_urls)
+
+# The member that starts is always `a`.
+JOIN = {"join": ("http://b:2379",)}
+WAYS = {
+    "alone": {},
+    "alone and joinable": {"joinable": True},
+    "initial cluster": {"initial_cluster": URLS},
+    "another token": {"initial_cluster": URLS, "cluster_token": "new"},
+    "not listed": {"initial_cluster": {"b": URLS["b"]}},
+    "existing cluster": {"initial_cluster": URLS, "joins": True},
+    "founder": {"founders": URLS},
+    "no founder": {"founders": {name: URLS[name] for name in "bc"}},
+    "founder at another URL": {"founders": URLS | {"a": ("http://elsewhere:2380",)}},
+    "join": JOIN,
+    "replace": JOIN | {"replace": True},
+    "replace without join": {"replace": True},
+    "replica": JOIN | {"replica": True},
+}
+FLAGS = [{}, {"force_new_cluster": True}, {"auto_repair": False}]
+
+
+def disks():
+    yield DiskState(Condition.EMPTY)
+    yield DiskState(Condition.UNUSABLE, "unusable")
+    yield DiskState(Condition.INTACT, identity=Identity(ADDED.id, CLUSTER), is_blank=True)
+    yield DiskState(Condition.LOG_INCOMPLETE, "no log")
+    for own, members in ((A, (A,)), (A, (A, B, C)), (REPLICA, (REPLICA, B, C))):
+        intact = DiskState(Condition.INTACT, "", Identity(own.id, CLUSTER), members, True)
+        cut = replace(intact, condition=Condition.LOG_INCOMPLETE, problem="cut")
+        yield intact
+        yield replace(intact, has_origin=False)
+        yield replace(intact, condition=Condition.DATABASE_DAMAGED, database_problem="damaged")
+        yield cut
+        yield replace(cut, log_fits_database=True)
+        yield replace(cut, log_fits_database=True, database_problem="behind the log")
+
+
+def responses(peer: Member):
+    """What the member `peer` may respond; None while the request is under way."""
+
+    def listing(*members, cluster=CLUSTER, check=None):
+        return Response(ClusterView(cluster, members, peer.id), replica_check=check)
+
+    moved = replace(REPLICA, peer_urls=("http://earlier:2380",))
+    return [
+        None,
+        Response(error="connection refused"),
+        listing(cluster=0),  # it has not decided either
+        listing(UNSTARTED[peer.name]),  # a founder's consent
+        listing(A, B, C),
+        listing(UNSTARTED["a"], B, C),
+        listing(ADDED, B, C),
+        listing(ADDED, peer),  # it cannot remove the second voter without that voter
+        listing(peer, check=ReplicaCheck.REMOVED),
+        listing(replace(peer, id=peer.id ^ 1), cluster=peer.id, check=ReplicaCheck.FOREIGN),
+        listing(REPLICA, B, C, check=ReplicaCheck.ACCEPTED),
+        listing(moved, B, C, check=ReplicaCheck.ACCEPTED),
+    ]
+
+
+def surveys(settings: NodeSettings):
+    yield Survey()
+    first = JOIN_URLS if settings.join else B.peer_urls[0]
+    refusal = Response(error="user name is empty", is_final=True)
+    at_first = responses(B) + [refusal] * bool(settings.join)
+    for one, other, seconds in product(at_first, responses(C), (0.1, 60.0)):
+        both = {first: one, C.peer_urls[0]: other}
+        known = {url: response for url, response in both.items() if response is not None}
+        if len(known) == 2 or seconds < 1:  # each request has a timeout
+            yield Survey(known, C.peer_urls if seconds > 1 else (), len(known) == 2, seconds)
+
+
+class Case(NamedTuple):
+    settings: NodeSettings
+    disk: DiskState
+    survey: Survey
+    plan: Plan
+
+
+@cache
+def cases(action: Action | None = None) -> list[Case]:
+    if action is not None:
+        return [case for case in cases() if case.plan.action is action]
+    found = []
+    for way, flags, disk in product(WAYS.values(), FLAGS, disks()):
+        settings = NodeSettings(name="a", peer_urls=URLS["a"], **way, **flags)
+        for survey in surveys(settings):
+            plan = decide(settings, disk, survey, is_embedded=True)
+            found.append(Case(settings, disk, survey, plan))
+            if survey == Survey() and plan.action is not Action.WAIT:
+                break  # no survey takes place
+    return found
+
+
+def test_nothing_bootstraps_over_data_or_next_to_a_history_that_does_not_expect_it():
+    for settings, disk, survey, _ in cases(Action.BOOTSTRAP):
+        assert disk.condition is Condition.EMPTY
+        assert (settings.join, settings.joins) == ((), False)
+        assert all(view.awaits(A.id) for view in survey.histories.values())
+
+
+def test_founders_bootstrap_only_with_the_consent_of_all_or_after_the_others():
+    founders = [case for case in cases(Action.BOOTSTRAP) if case.settings.founders]
+    assert founders
+    for _, _, survey, _ in founders:
+        has_consent = [any(view.awaits(one.id) for view in survey.views.values()) for one in (B, C)]
+        assert survey.histories or all(has_consent)
+
+
+def test_a_member_without_data_never_takes_an_id_that_has_run_except_to_recover():
+    for _, _, survey, plan in cases(Action.JOIN):
+        views = survey.views.values()
+        assert plan.identity is None or any(one.awaits(plan.identity.member_id) for one in views)
+
+
+def test_a_voter_that_has_lost_its_data_recovers_whenever_a_peer_says_that_it_has_run():
+    ways = [WAYS[name] for name in ("initial cluster", "founder")]
+    lost = [
+        case
+        for case in cases()
+        if case.settings in [NodeSettings(name="a", peer_urls=URLS["a"], **way) for way in ways]
+        and case.disk.condition is Condition.EMPTY
+        and any(view.has_seen_run(A.id) for view in case.survey.views.values())
+    ]
+    assert {case.plan.rule for case in lost} == {"lost-data", "asking", "two-clusters"}
+
+
+def test_an_incomplete_log_is_continued_only_if_it_fits_and_no_peer_may_have_more():
+    for action in (Action.RESUME, Action.RECOVER, Action.FORCE):
+        for settings, disk, _, plan in cases(action):
+            if disk.condition is Condition.LOG_INCOMPLETE and not plan.lost_log:
+                assert disk.log_fits_database
+                assert settings.force_new_cluster or not disk.peers
+                assert plan.is_warning
+                assert "later writes may be missing" in str(plan)
+
+
+def test_data_are_given_up_only_by_a_replica_whose_writes_a_voter_has():
+    for settings, disk, survey, _ in cases(Action.JOIN):
+        if disk.condition is not Condition.EMPTY and not disk.is_blank:
+            checks = {one.replica_check for one in survey.responses.values()} - {None}
+            assert (settings.replica, disk.is_replica, disk.has_origin) == (True, True, True)
+            assert survey.is_complete
+            assert checks
+            assert ReplicaCheck.FOREIGN not in checks
+
+
+def test_only_the_flag_forces_and_a_replica_only_after_no_voter_has_responded():
+    for settings, disk, survey, _ in cases(Action.FORCE):
+        assert settings.force_new_cluster
+        if disk.is_replica:
+            assert survey.is_complete
+            assert all(view.cluster_id != CLUSTER for view in survey.histories.values())
+
+
+def test_nothing_is_recovered_if_repairs_are_off():
+    assert all(case.settings.auto_repair for case in cases(Action.RECOVER))
+
+
+def test_an_intact_voter_resumes_without_asking_anybody():
+    intact = [
+        case
+        for case in cases()
+        if case.disk.condition is Condition.INTACT
+        and case.disk.member_id == A.id
+        and not case.settings.force_new_cluster
+    ]
+    assert {(case.plan.action, case.survey.seconds) for case in intact} == {(Action.RESUME, 0)}
+
+
+def test_a_lasting_wait_says_what_ends_it():
+    lasting = {case.plan.reason for case in cases(Action.WAIT) if case.survey.seconds >= 60}
+    remedy = re.compile(r"[:;] (start|restart|keep) ")
+    assert [reason for reason in lasting if not remedy.search(reason)] == []
+
+
+def table_rows() -> set[tuple[str, str, str]]:
+    rows = re.findall(r"^\| `([a-z-]+)` \| ([^|]+) \| [^|]+ \| ([^|]+) \|$", PAGE.read_text(), re.M)
+    return {
+        (rule, condition, action)
+        for rule, conditions, actions in rows
+        for condition in conditions.split(", ")
+        for action in actions.split(" or ")
+    }
+
+
+def test_the_page_lists_exactly_the_rules_with_their_directories_and_plans():
+    def condition(disk: DiskState) -> str:
+        return "blank" if disk.is_blank else disk.condition.value
+
+    decided = {
+        (plan.rule, condition(disk), plan.action.name.lower()) for _, disk, _, plan in cases()
+    }
+    assert decided == table_rows()
+
+
+@pytest.mark.parametrize(
+    ("way", "listed", "rule"),
+    [
+        ("initial cluster", (B,), "not-expected"),
+        ("alone and joinable", (B,), "not-expected"),
+        ("another token", (A, B, C), "not-expected"),
+        ("initial cluster", (ADDED, B), "added"),
+        ("initial cluster", (replace(A, id=5), B, C), "lost-data"),
+        ("initial cluster", (UNSTARTED["a"], B, C), "late"),
+        ("existing cluster", (ADDED, B), "cannot-join"),
+        ("existing cluster", (ADDED, B, C), "added"),
+        ("founder", (B, C), "request"),
+    ],
+)
+def test_what_a_member_without_data_makes_of_a_member_list(way, listed, rule):
+    settings = NodeSettings(name="a", peer_urls=URLS["a"], **WAYS[way])
+    survey = Survey({B.peer_urls[0]: Response(ClusterView(CLUSTER, listed))}, is_complete=True)
+    assert decide(settings, DiskState(Condition.EMPTY), survey, is_embedded=False).rule == rule

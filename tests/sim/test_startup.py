@@ -1,0 +1,236 @@
+"""Members that start for the first time, or without their data, next to those that have some."""
+
+from __future__ import annotations
+
+import shutil
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import partial
+
+import pytest
+import trio
+
+from tests.sim.cluster import Cluster, run_cluster, simple_settings
+from tests.sim.damage.test_healing import damage, healings, refusal
+from tests.sim.member import FaultyMember
+from tests.sim.test_join import by_hand, joining, outcome
+from tests.sim.test_repair import KEYS, scenario, until
+from tests.sim.test_scenarios import library
+from trioetcd.actors.cluster.initial_cluster import format_initial_cluster
+from trioetcd.errors import OtherHistory
+from trioetcd.server.offline.restore import RestoreTask, restore
+from trioetcd.testing.machine import Mount
+from trioetcd.wire.support.log import NullLog
+
+LATE_SECONDS = 10.0  # within which a late member and one other have a quorum
+
+
+def allow_two_histories(cluster: Cluster) -> None:
+    cluster.observer._members = []
+
+
+async def keys_at(cluster: Cluster, member: FaultyMember) -> set[bytes]:
+    async with library(cluster, member) as client:
+        return {kv.key for kv in await client.get_prefix("")}
+
+
+async def snapshot_of(cluster: Cluster) -> bytes:
+    async with (
+        cluster.connect(cluster.members[0]) as connection,
+        connection.stream("Maintenance/Snapshot", {}) as stream,
+    ):
+        return b"".join(response.blob for response in await stream.rest())
+
+
+async def restore_member(member: FaultyMember, snapshot: bytes) -> None:
+    await damage(member, "volume")
+    settings, disk = member.settings, member.disk
+    disk.mkdir("/saved")
+    disk.poke("/saved/db", snapshot)
+    listed = format_initial_cluster(settings.initial_cluster)
+    data = str(settings.data_dir)
+    task = RestoreTask(
+        "/saved/db",
+        data,
+        f"{data}/member/wal",
+        settings.name,
+        listed,
+        settings.cluster_token,
+        settings.peer_urls,
+    )
+    open_engine = partial(member.open_engine, Mount(disk, disk.crash))
+    restore(task, disk, open_engine, shutil.rmtree, NullLog(), nullcontext)
+
+
+# -- A member starts for the first time while another one is down
+
+
+@pytest.mark.parametrize("is_reset", [pytest.param(False, marks=pytest.mark.slow), True])
+def test_a_late_initial_member_forms_a_quorum_with_one_other(is_reset):
+    async def play(cluster: Cluster) -> None:
+        late, first, second = cluster.members
+        first.boot()
+        second.boot()
+        await until(lambda: first.node and second.node)
+        second.kill() if is_reset else second.lose_power()
+        late.boot()
+        with trio.fail_after(LATE_SECONDS):
+            assert await outcome(late) == ""
+        assert not healings(late)
+
+    run_cluster(1, play, lambda rng: simple_settings(3), boot=False)
+
+
+@pytest.mark.slow
+def test_an_added_member_forms_a_quorum_with_one_other():
+    async def play(cluster: Cluster) -> None:
+        async with library(cluster, *cluster.members) as client:
+            await client.cluster.add("http://new:2380")
+        await trio.sleep(1)
+        added = cluster.add(by_hand(cluster))
+        await damage(cluster.members[1])
+        with trio.fail_after(LATE_SECONDS):
+            assert await outcome(added) == ""
+        assert await keys_at(cluster, added) == KEYS.keys()
+
+    scenario(play, members=2, strict_reconfig_check=False)
+
+
+@pytest.mark.slow
+def test_a_late_restored_member_forms_a_quorum_with_one_other():
+    async def play(cluster: Cluster) -> None:
+        snapshot, (late, first, second) = await snapshot_of(cluster), cluster.members
+        allow_two_histories(cluster)
+        for member in cluster.members:
+            await restore_member(member, snapshot)
+        first.boot()
+        assert await outcome(second) == await outcome(first) == ""
+        await damage(second)
+        with trio.fail_after(LATE_SECONDS):
+            assert await outcome(late) == ""
+
+    scenario(play, data_dir="data")
+
+
+@pytest.mark.slow
+def test_a_late_member_waits_until_the_members_that_respond_are_a_majority_with_it():
+    async def play(cluster: Cluster) -> None:
+        late, *others = cluster.members[1:]
+        for member in others:
+            member.boot()
+        await cluster.leader()
+        await until(lambda: all(member.node for member in others))
+        await trio.sleep(2)
+        for member in others[1:]:
+            await damage(member)
+        late.boot()
+        await trio.sleep(30)
+        assert late.node is None
+        others[1].boot()
+        with trio.fail_after(LATE_SECONDS):
+            assert await outcome(late) == ""
+
+    run_cluster(1, play, lambda rng: simple_settings(5), boot=False)
+
+
+# -- Members without data next to a cluster that has some
+
+
+async def force_survivor(cluster: Cluster) -> list[FaultyMember]:
+    """Lose all members but the first, which is forced; return them, with empty disks."""
+    survivor, *lost = cluster.members
+    allow_two_histories(cluster)
+    for member in lost:
+        await damage(member, "volume")
+    await damage(survivor)
+    survivor.settings = replace(survivor.settings, force_new_cluster=True)
+    assert await outcome(survivor) == ""
+    return lost
+
+
+@pytest.mark.slow
+def test_reinstalled_members_wait_next_to_a_forced_survivor_until_they_are_added():
+    async def play(cluster: Cluster) -> None:
+        survivor, lost = cluster.members[0], await force_survivor(cluster)
+        for member in lost:
+            member.boot()
+        await trio.sleep(5)
+        assert [(member.is_up, member.node) for member in lost] == [(True, None)] * 2
+        async with library(cluster, survivor) as client:
+            await client.cluster.add(*lost[0].settings.peer_urls)
+        assert await outcome(lost[0]) == ""
+        assert await keys_at(cluster, lost[0]) == KEYS.keys()
+
+    scenario(play)
+
+
+@pytest.mark.slow
+def test_reinstalled_members_that_have_bootstrapped_yield_to_a_forced_survivor():
+    async def play(cluster: Cluster) -> None:
+        survivor, lost = cluster.members[0], await force_survivor(cluster)
+        cluster.network.cut([survivor.name], [member.name for member in lost])
+        lost[0].boot()
+        assert await outcome(lost[1]) == await outcome(lost[0]) == ""
+        cluster.network.heal()
+        await until(lambda: all("another history" in refusal(member) for member in lost))
+        await trio.sleep(20)
+        assert all(map(refusal, lost))
+        assert await keys_at(cluster, survivor) == KEYS.keys()
+
+    scenario(play)
+
+
+@pytest.mark.slow
+def test_a_minority_that_has_bootstrapped_again_stops_when_it_meets_the_older_cluster():
+    async def play(cluster: Cluster) -> None:
+        for name in ("m4", "m5"):
+            assert await outcome(cluster.add(joining(name))) == ""
+        await trio.sleep(2)
+        allow_two_histories(cluster)
+        wiped, intact = cluster.members[:2], cluster.members[2:]
+        for member in cluster.members:
+            await damage(member, *["volume"] * (member in wiped))
+        wiped[0].boot()
+        assert await outcome(wiped[1]) == await outcome(wiped[0]) == ""
+        async with library(cluster, *wiped) as client:
+            await client.put("new", "")
+            for member in intact:
+                member.boot()
+            await until(lambda: all(map(refusal, wiped)) and all(one.node for one in intact))
+            with pytest.raises(OtherHistory):
+                await client.get("new", serializable=True)
+        await trio.sleep(20)
+        assert [await keys_at(cluster, member) for member in intact] == [KEYS.keys()] * 3
+        for member in intact:
+            await damage(member)
+        await until(lambda: not any(map(refusal, wiped)))
+        assert await keys_at(cluster, wiped[0]) == {b"new"}
+
+    scenario(play, strict_reconfig_check=False)
+
+
+# -- Restores
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("members", [3, 5])
+def test_recovery_does_not_undo_a_restore_of_one_member_after_the_other(members):
+    async def play(cluster: Cluster) -> None:
+        snapshot = await snapshot_of(cluster)
+        allow_two_histories(cluster)
+        for member in cluster.members:
+            await restore_member(member, snapshot)
+        for member in cluster.members:
+            member.boot()
+        await cluster.until_serving(LATE_SECONDS)
+        async with library(cluster, *cluster.members) as client:
+            await client.put("later", "")
+        for number, member in enumerate(cluster.members, 1):
+            await restore_member(member, snapshot)
+            assert await outcome(member) == ""
+            assert ("another history" in refusal(member)) == (2 * number < members)
+        await until(lambda: not any(map(refusal, cluster.members)))
+        for member in cluster.members:
+            assert (await keys_at(cluster, member), healings(member)) == (KEYS.keys(), 0)
+
+    scenario(play, members=members, data_dir="data")

@@ -1,0 +1,31 @@
+"""The error of a member that cannot start."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from trioetcd.actors.backend.errors import UnusableDatabase
+from trioetcd.actors.wal.disk import DataDirLocked
+from trioetcd.actors.wal.segments import LogCorrupt, SegmentsBroken
+from trioetcd.wire.net.network import reason
+
+
+class StartError(Exception):
+    """The member cannot start; the message is for the operator, in one line."""
+
+
+@contextmanager
+def as_start_error(prefix: str = "") -> Iterator[None]:
+    """Raise the errors of files as StartError; `prefix` precedes those of the operating system."""
+    try:
+        yield
+    except (DataDirLocked, UnusableDatabase, LogCorrupt, SegmentsBroken) as error:
+        raise StartError(str(error)) from error
+    except OSError as error:
+        raise StartError(prefix + describe_os_error(error)) from error
+
+
+def describe_os_error(error: OSError) -> str:
+    """An error of the operating system as Go prints it, with the file's name."""
+    return f"{error.filename}: {reason(error)}" if error.filename else reason(error)

@@ -1,0 +1,87 @@
+"""Publishes a member's name and client URLs; from then on its cluster knows that it has run.
+
+Source: etcd server/etcdserver/server.go (publishV3).
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import trio
+
+from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.kernel import ActorStopped
+from trioetcd.actors.raft.actor import RaftActor
+from trioetcd.server.api.pipeline.proposals import Proposals
+from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.duties.cluster_version import attributes, may_hold_3_4
+from trioetcd.server.peer.links import Links
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.support.log import Log
+
+RETRY_SECONDS = 1.0
+LEADERLESS_SECONDS = 10.0  # without a leader at startup; then a warning is logged, repeatedly
+NO_LEADER_YET = "no leader yet: most members must run, and reach this one at its peer URLs"
+
+
+@dataclass(frozen=True)
+class Publisher:
+    settings: NodeSettings
+    membership: Membership
+    raft: RaftActor
+    links: Links
+    reads: Reads
+    proposals: Proposals
+    log: Log
+
+    async def publish(self) -> None:
+        """Propose the attributes until they are applied."""
+        settings = self.settings
+        shown = f"{{Name:{settings.name} ClientURLs:[{' '.join(settings.client_urls)}]}}"
+        fields = {
+            "local_member_attributes": shown,
+            "publish_timeout": f"{settings.request_timeout:g}s",
+        }
+        while True:
+            try:
+                await self._propose()
+                break
+            except EtcdError as refusal:
+                message = "failed to publish local member to cluster through raft"
+                self.log.warning(message, **fields, error=str(refusal))
+                await trio.sleep(RETRY_SECONDS)
+            except ActorStopped:
+                await trio.sleep_forever()  # the member is exiting, and its supervisor reports why
+        cluster_id = f"{self.membership.cluster_id:x}"
+        self.log.info(
+            "published local member to cluster through raft", **fields, cluster_id=cluster_id
+        )
+
+    async def _propose(self) -> None:
+        settings, own = self.settings, self.raft.status.node_id
+        await self.wait_for_leader()
+        if self.membership.members.keys() != {own}:
+            await self.reads.current()  # the cluster's version decides the entry's form
+        v2 = may_hold_3_4(self.membership, self.links)
+        await self.proposals.propose(*attributes(own, settings.name, settings.client_urls, v2=v2))
+
+    async def wait_for_leader(self) -> None:
+        """A new member has no leader until another member connects to it."""
+        while not self.raft.status.leader:
+            with trio.move_on_after(LEADERLESS_SECONDS):
+                await self.raft.wait_leader()
+                return
+            urls = list(self.settings.peer_urls)
+            self.log.warning(
+                NO_LEADER_YET, advertise_peer_urls=urls, waiting_for=self.missing_voters
+            )
+
+    @property
+    def missing_voters(self) -> str:
+        """The names of the voters that this member does not reach, or that take no part in raft."""
+        return ", ".join(
+            voter.name or f"{voter.id:x}"
+            for voter in self.membership.voters
+            if voter.id != self.raft.status.node_id and self.links.active_since(voter.id) is None
+        )

@@ -1,0 +1,130 @@
+"""Surveys the peers and decides again, until a starting member has a plan for its storage."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import nullcontext
+from dataclasses import replace
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+import trio
+
+from trioetcd.server.errors import StartError
+from trioetcd.server.node.components import Seams
+from trioetcd.server.node.ports import ServeLobby, lobby_answers
+from trioetcd.server.peer.direct_calls import NoResponse, ask_members, check_replica
+from trioetcd.server.peer.protocol import Introduction
+from trioetcd.server.peer.timeouts import PeerTimeouts
+from trioetcd.server.startup.actions import Situation
+from trioetcd.server.startup.decision import checks_replica, decide, urls_to_ask
+from trioetcd.server.startup.disk_state import Condition
+from trioetcd.server.startup.inspection import replica_standing
+from trioetcd.server.startup.lobby import Lobby
+from trioetcd.server.startup.plan import Action, Plan
+from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey, Surveyor
+from trioetcd.wire.support.tasks import background_tasks
+
+if TYPE_CHECKING:
+    from trioetcd.server.startup.join_request import JoinRequest
+
+WARN_SECONDS = 30.0  # of waiting; then the reason is logged as a warning, repeatedly
+QUIET_SECONDS = 2.0  # for which an orderly startup waits without logging why
+
+
+class Planner:
+    """Finds the plan of one startup, and logs it.  `report` gets the reason for each wait."""
+
+    def __init__(
+        self,
+        situation: Situation,
+        seams: Seams,
+        report: Callable[[str], None],
+        *,
+        is_embedded: bool,
+    ) -> None:
+        self._situation = situation
+        self._settings, self._state = situation.settings, situation.state
+        self._seams = seams
+        self._report = report
+        self._is_embedded = is_embedded
+        self._logged_rule = ""
+        self._warn_at = trio.current_time() + WARN_SECONDS
+        self.join_request: JoinRequest | None = None  # if this member has had itself added
+
+    async def find_plan(self, serve_lobby: ServeLobby) -> Plan:
+        """Return a plan for `open_storage`.  Raises StartError."""
+        plan = self._decide(Survey())
+        if plan.action is not Action.WAIT:
+            return plan
+        settings = self._settings
+        async with background_tasks() as nursery:
+            urls = urls_to_ask(settings, self._state)
+            surveyor = Surveyor(urls, settings.peer_urls, self._ask, nursery)
+            lobby = Lobby(settings, surveyor, is_empty=self._state.condition is Condition.EMPTY)
+            answers = lobby_answers(lobby, self._seams.unix_seconds)
+            async with serve_lobby(answers) if settings.has_peers else nullcontext():
+                while not _is_complete(plan):
+                    survey = await surveyor.refresh()
+                    plan = self._decide(survey)
+                    if plan.action is Action.JOIN and plan.identity is None:
+                        plan = await self._request_join(plan, survey)
+        return plan
+
+    def _decide(self, survey: Survey) -> Plan:
+        plan = decide(self._settings, self._state, survey, is_embedded=self._is_embedded)
+        if plan.action is Action.REFUSE:
+            raise StartError(plan.reason)
+        self._report(str(plan))
+        is_quiet = plan.action is Action.WAIT and survey.seconds < QUIET_SECONDS
+        is_overdue = plan.action is Action.WAIT and trio.current_time() >= self._warn_at
+        if is_overdue or (plan.rule != self._logged_rule and not is_quiet):
+            log = self._situation.log
+            write = log.warning if plan.is_warning or is_overdue else log.info
+            write(str(plan), plan=plan.action.name.lower(), rule=plan.rule)
+            self._logged_rule, self._warn_at = plan.rule, trio.current_time() + WARN_SECONDS
+        return plan
+
+    async def _request_join(self, plan: Plan, survey: Survey) -> Plan:
+        """Make one attempt to have this member added.  Raises StartError."""
+        from trioetcd.server.startup.join_request import JoinRequest  # loads the whole client
+        from trioetcd.server.startup.preflight import check_can_start
+
+        if self.join_request is None:
+            check_can_start(self._situation, self._seams)
+            self.join_request = JoinRequest(self._situation, self._seams, self._report)
+        return replace(plan, identity=await self.join_request.attempt(survey))
+
+    # -- Requests
+
+    async def _ask(self, url: str) -> Response:
+        seams, seconds = self._seams, PeerTimeouts(self._settings.election_timeout).connect
+        if url == JOIN_URLS:
+            from trioetcd.server.startup.join_request import ask_at_join  # loads the whole client
+
+            return await ask_at_join(self._settings, seams)
+        dialing = seams.network, seams.peer_tls, seams.rng
+        try:
+            view = await ask_members(*dialing, url, seconds)
+        except NoResponse as error:
+            return Response(error=str(error))
+        if self._replica is None or view.member(view.responder) not in view.voters:
+            return Response(view)
+        caller = self._replica._replace(to=view.responder)
+        return Response(view, replica_check=await check_replica(*dialing, url, caller, seconds))
+
+    @cached_property
+    def _replica(self) -> Introduction | None:
+        """How this member introduces itself to voters that have to check its data, if they do."""
+        identity, facts = self._state.identity, self._situation.facts
+        if not checks_replica(self._settings, self._state, is_embedded=self._is_embedded):
+            return None
+        assert identity is not None
+        assert facts is not None
+        standing = replica_standing(identity, facts, self._seams.disk).encode()
+        return Introduction(identity.cluster_id, identity.member_id, 0, standing=standing)
+
+
+def _is_complete(plan: Plan) -> bool:
+    lacks_ids = plan.action is Action.JOIN and plan.identity is None
+    return plan.action is not Action.WAIT and not lacks_ids

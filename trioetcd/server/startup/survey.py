@@ -1,0 +1,124 @@
+"""Asks the other members about their cluster, for as long as a starting member cannot decide.
+
+It asks the members that the settings and the data directory name, the members that connect to this
+one, and the voters that any of them list.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+
+import trio
+
+from trioetcd.actors.cluster.view import ClusterView
+from trioetcd.server.peer.dialing.link_settings import MAX_PAUSE
+from trioetcd.server.peer.direct_calls import ReplicaCheck
+from trioetcd.server.peer.links import MAX_CALLERS
+
+LISTEN_SECONDS = 2 * MAX_PAUSE  # within which a running member connects to one that it misses
+MIN_PAUSE, LONGEST_PAUSE = 0.02, 1.0  # seconds between two requests to one URL
+JOIN_URLS = "--join"  # in place of a peer URL: the client URLs of that flag, as one target
+
+
+@dataclass(frozen=True)
+class Response:
+    """The outcome of the latest request to one URL."""
+
+    view: ClusterView | None = None
+    error: str = ""  # why there is no view
+    is_final: bool = False  # repeating the request would not change the error
+    replica_check: ReplicaCheck | None = None  # if this member is a replica, and has asked a voter
+
+
+@dataclass(frozen=True)
+class Survey:
+    """What a starting member knows of its peers at one moment."""
+
+    responses: Mapping[str, Response] = field(default_factory=dict)  # by URL
+    callers: tuple[str, ...] = ()  # the peer URLs of members that have connected to this one
+    is_complete: bool = False  # each URL has responded or failed
+    seconds: float = 0.0  # since the survey began
+
+    @cached_property
+    def views(self) -> dict[str, ClusterView]:
+        return {url: one.view for url, one in self.responses.items() if one.view is not None}
+
+    @cached_property
+    def histories(self) -> dict[str, ClusterView]:
+        """The views of the members whose cluster has served clients."""
+        return {url: view for url, view in self.views.items() if view.has_history}
+
+    @property
+    def finds_no_cluster(self) -> bool:
+        """Whether no member with a history has responded, or may be among those that connect."""
+        have_responded = self.views.keys() >= set(self.callers)
+        return self.seconds >= LISTEN_SECONDS and have_responded and not self.histories
+
+    def error_at(self, url: str) -> str:
+        response = self.responses.get(url, Response(error="no response yet"))
+        return response.error or "it responds"
+
+
+class Surveyor:
+    """Keeps the latest response of each URL.  Its requests run in `nursery`."""
+
+    def __init__(
+        self,
+        urls: Iterable[str],
+        own_urls: Iterable[str],
+        ask: Callable[[str], Awaitable[Response]],
+        nursery: trio.Nursery,
+    ) -> None:
+        self._urls = list(urls)
+        self._own_urls = set(own_urls)
+        self._ask = ask
+        self._nursery = nursery
+        self._began = trio.current_time()
+        self._callers: dict[str, None] = {}
+        self._responses: dict[str, Response] = {}
+        self._busy: set[str] = set()  # with a request, or in the pause after it
+        self._has_response = trio.Event()
+
+    def note_caller(self, urls: Iterable[str]) -> None:
+        for url in urls:
+            if len(self._callers) < MAX_CALLERS and url not in self._own_urls:
+                self._callers[url] = None
+
+    def current(self) -> Survey:
+        targets = self._targets()
+        responses = {url: self._responses[url] for url in targets if url in self._responses}
+        seconds = trio.current_time() - self._began
+        return Survey(responses, tuple(self._callers), len(responses) == len(targets), seconds)
+
+    async def refresh(self) -> Survey:
+        """Repeat the requests that are due; return at the next response, or after a pause."""
+        self._has_response = trio.Event()
+        for url in self._targets():
+            if url not in self._busy:
+                self._busy.add(url)
+                self._nursery.start_soon(self._update, url)
+        with trio.move_on_after(self._pause()):
+            await self._has_response.wait()
+        return self.current()
+
+    def _targets(self) -> list[str]:
+        views = (one.view for one in self._responses.values() if one.view is not None)
+        listed = [url for view in views for voter in view.voters for url in voter.peer_urls]
+        distinct = dict.fromkeys([*self._urls, *self._callers, *listed])
+        return [url for url in distinct if url not in self._own_urls]
+
+    def _pause(self) -> float:
+        """Short at first, for members that start together."""
+        return min(max((trio.current_time() - self._began) / 4, MIN_PAUSE), LONGEST_PAUSE)
+
+    async def _update(self, url: str) -> None:
+        response = await self._ask(url)
+        # Once a cluster has responded at `--join`, the attempts to join deal with its outages.
+        is_outage = url == JOIN_URLS and response.view is None and not response.is_final
+        if not (is_outage and url in self.current().views):
+            self._responses[url] = response
+        self._has_response.set()
+        await trio.sleep(self._pause())
+        self._busy.remove(url)

@@ -1,0 +1,174 @@
+"""A member's data directory: its layout, its lock, and its database.
+
+The layout is etcd's, with a few small files more:
+
+    member/wal         the log, unless --wal-dir puts it elsewhere
+    member/snap        the database, and snapshot files
+    member/log-end     how far the log was synced (`actors/wal/log_end.py`)
+    member/identity    the ids, and the origin of the history (`healing/identity.py`)
+    member/ID.joined   see `DataDirectory.record_join`
+
+The small files describe the log and the database, and mean nothing without them.
+"""
+
+from __future__ import annotations
+
+import os.path
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from trioetcd.actors.backend.backend import Backend
+from trioetcd.actors.backend.engine import Engine, MemoryEngine
+from trioetcd.actors.cluster.member import auto_promoted_id
+from trioetcd.actors.wal.disk import Disk, Lock, write_file
+from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.errors import StartError, as_start_error
+from trioetcd.wire.replica_ids import has_replica_mark
+
+MOVING = ".moving"  # suffix of a directory that will replace another; see `util migrate`
+_NO_ACCESS = "cannot access data directory: "
+
+
+@dataclass(frozen=True)
+class Paths:
+    root: str
+    wal: str
+
+    @classmethod
+    def of(cls, settings: NodeSettings) -> Paths:
+        root = str(settings.data_dir or "")
+        return cls(root, str(settings.wal_dir or f"{root}/member/wal"))
+
+    @property
+    def member(self) -> str:
+        return f"{self.root}/member"
+
+    @property
+    def snap(self) -> str:
+        return f"{self.member}/snap"
+
+    @property
+    def log_end(self) -> str:
+        return f"{self.member}/log-end"
+
+    @property
+    def identity(self) -> str:
+        return f"{self.member}/identity"
+
+
+@dataclass(frozen=True)
+class Databases:
+    """The seam through which a member reaches the database in a directory."""
+
+    open: Callable[[Path], Engine]  # creates the database if there is none
+    exists: Callable[[Path], bool] = lambda _: True
+
+
+class DataDirectory:
+    """The directory of one member, until `close`.  All methods block."""
+
+    def __init__(self, settings: NodeSettings, disk: Disk, databases: Databases) -> None:
+        self.paths = Paths.of(settings)
+        self.disk = disk
+        self._databases = databases
+        self._lock: Lock | None = None
+        self._backend: Backend | None = None
+
+    def lock(self) -> None:
+        """Keep other processes out.  Raises StartError, also if the directory is not ours."""
+        paths, disk = self.paths, self.disk
+        with as_start_error(_NO_ACCESS):
+            if self.exists(paths.member + MOVING) and not self.exists(paths.member):
+                raise StartError(
+                    f"`trioetcd util migrate --in-place {paths.root}` was interrupted: run it again"
+                )
+            if self.exists(f"{paths.snap}/db"):
+                raise StartError(
+                    f"{paths.snap}/db is a database of etcd itself; take a snapshot of it and "
+                    "restore that into a new directory"
+                )
+            if self._lock is None:
+                for directory in (paths.root, paths.member):
+                    disk.mkdir(directory or "/")
+                self._lock = disk.lock(f"{paths.member}/lock")
+
+    def exists(self, path: str) -> bool:
+        return os.path.basename(path) in self.disk.list(os.path.dirname(path) or ".")
+
+    def has_log(self) -> bool:
+        return any(name.endswith(".wal") for name in self.disk.list(self.paths.wal))
+
+    def has_database(self) -> bool:
+        return self._databases.exists(Path(self.paths.snap))
+
+    def is_empty(self) -> bool:
+        """Whether nothing here shows that the member has run before.  Raises StartError."""
+        with as_start_error(_NO_ACCESS):
+            if self.has_log() or any(".snap" in name for name in self.disk.list(self.paths.snap)):
+                return False
+            backend = self.read_backend()
+            return not (backend.applied_index or backend.engine.damage)
+
+    def read_backend(self) -> Backend:
+        """The database, or an empty one in memory if there is none."""
+        return self.open_backend() if self.has_database() else Backend(MemoryEngine())
+
+    def open_backend(self) -> Backend:
+        """The database, which is created if there is none."""
+        if self._backend is None:
+            self.lock()
+            self.disk.mkdir(self.paths.snap)
+            self._backend = Backend(self._databases.open(Path(self.paths.snap)))
+        return self._backend
+
+    def require_room_for_new_log(self) -> None:
+        """Raises StartError."""
+        if others := self.disk.list(self.paths.wal):
+            raise StartError(
+                f"no log in {self.paths.wal}, but {others[0]}: a new log needs an empty directory"
+            )
+
+    def remove(self, *paths: str) -> None:
+        """Remove those of these files that exist; durable when this returns."""
+        for path in filter(self.exists, paths):
+            self.disk.unlink(path)
+            self.disk.sync_directory(os.path.dirname(path))
+
+    def delete_data(self) -> None:
+        """Delete the log, and then the database.  A crash in between leaves an incomplete log."""
+        self._delete_files(self.paths.wal)
+        if not self.is_empty():
+            self._close_backend()
+            self._delete_files(self.paths.snap)
+
+    def _delete_files(self, directory: str) -> None:
+        self.remove(*(f"{directory}/{name}" for name in self.disk.list(directory)))
+
+    def record_join(self, member_id: int) -> None:
+        """Record that this learner is to promote itself, unless its id says what it is.
+
+        etcd and earlier releases do not mark the id of a member that `--join` adds, and a restart
+        has to tell it from other learners.
+        """
+        if member_id != auto_promoted_id(member_id) and not has_replica_mark(member_id):
+            path = self._joined(member_id)
+            write_file(self.disk, path, f"{path}.tmp", [])
+
+    def has_joined(self, member_id: int) -> bool:
+        return self.exists(self._joined(member_id))
+
+    def _joined(self, member_id: int) -> str:
+        return f"{self.paths.member}/{member_id:x}.joined"
+
+    def _close_backend(self) -> None:
+        backend, self._backend = self._backend, None
+        if backend is not None:
+            backend.engine.close()
+
+    def close(self) -> None:
+        try:
+            self._close_backend()
+        finally:
+            if self._lock is not None:
+                self._lock.release()
