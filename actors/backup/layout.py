@@ -1,4 +1,4 @@
-"""Names in an archive, layout 1; docs/operate/backup-format.md describes it for users.
+"""Names in an archive, layout 1; docs/internals/backup-format.md describes it for users.
 
     HISTORY/START_END.log   the entries after position START, through position END
     HISTORY/START_END.gap   the entries between the two positions were not archived

@@ -92,7 +92,7 @@ def texts_of_the_source() -> str:
 
 
 def messages() -> list[str]:
-    page = (OPERATE / "messages.md").read_text(encoding="utf-8")
+    page = (OPERATE.parent / "troubleshooting.md").read_text(encoding="utf-8")
     cells = re.findall(r"^\| (`[^|]+) \|", page, re.MULTILINE)
     return [message for cell in cells for message in re.findall(r"`([^`]+)`", cell)]
 
