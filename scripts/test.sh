@@ -34,7 +34,7 @@ fi
 echo "== Lint and spelling"
 .venv/bin/ruff check .
 .venv/bin/ruff format --check .
-.venv/bin/codespell ./*.md actors docs examples scripts tests trioetcd wire
+.venv/bin/codespell ./*.md actors deploy docs examples scripts tests trioetcd wire
 
 echo "== Types"
 .venv/bin/mypy

@@ -27,12 +27,12 @@ from trioetcd.cli.main import main
 
 pytestmark = pytest.mark.realtime
 
-OPERATE = ROOT / "docs" / "operate"
+DEPLOY = ROOT / "deploy"
 PROBES = ("startupProbe", "livenessProbe", "readinessProbe")
 
 
 def manifest(name: str, kind: str) -> dict:
-    documents = yaml.safe_load_all((OPERATE / "kubernetes" / name).read_text())
+    documents = yaml.safe_load_all((DEPLOY / "kubernetes" / name).read_text())
     return next(one for one in documents if one["kind"] == kind)
 
 
@@ -44,7 +44,7 @@ class Kubelet:
         self.ports: dict[tuple[str, int], int] = defaultdict(free_port)
         self._stack = stack
         # The image's own command creates the links.
-        [line] = re.findall(r"trioetcd (util link \S+)", (OPERATE / "Containerfile").read_text())
+        [line] = re.findall(r"trioetcd (util link \S+)", (DEPLOY / "Containerfile").read_text())
         assert main(shlex.split(line.replace(" /", f" {home}/"))) == 0
         self.bin = home / "usr/local/bin"
 
@@ -167,7 +167,7 @@ def test_replicas_of_the_statefulset_join_heal_and_are_removed(kubelet):
 
 @pytest.mark.parametrize("arguments", ["--version", "etcd --version"])
 def test_the_image_accepts_flags_and_commands(arguments: str, kubelet):
-    [line] = re.findall(r"^ENTRYPOINT (.*)", (OPERATE / "Containerfile").read_text(), re.MULTILINE)
+    [line] = re.findall(r"^ENTRYPOINT (.*)", (DEPLOY / "Containerfile").read_text(), re.MULTILINE)
     environment = clean_environment(PATH=f"{kubelet.bin}:/usr/bin:/bin")
     out = subprocess.check_output([*json.loads(line), *arguments.split()], env=environment)
     assert out.startswith(b"etcd Version: 3.6")

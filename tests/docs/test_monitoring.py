@@ -26,8 +26,8 @@ from trioetcd.server.storage.disk_policy import Usage
 from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.wire.support.timing import long_steps
 
-ALERTS = ROOT / "docs" / "operate" / "alerts.yaml"
-DASHBOARD = ROOT / "docs" / "operate" / "dashboard.json"
+ALERTS = ROOT / "deploy" / "monitoring" / "alerts.yaml"
+DASHBOARD = ROOT / "deploy" / "monitoring" / "dashboard.json"
 _SELECTED = re.compile(r"([a-z][a-z0-9_]+)\{([^}]*)\}")
 _SERIES = re.compile(r"_(bucket|sum|count)$")
 OF_PROMETHEUS = {"up"}

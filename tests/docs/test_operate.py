@@ -20,6 +20,7 @@ from tests.prerequisites import missing, require_program
 from trioetcd.wire import errors
 
 OPERATE = ROOT / "docs" / "operate"
+UNITS = ROOT / "deploy" / "systemd"
 # Played one after the other on the same machines, which `install.md` has set up.
 SESSIONS = (
     ("install.md", "../ctl.md", "../util.md", "clients.md", "users.md", "backup.md"),
@@ -136,13 +137,13 @@ def test_the_message_is_one_of_ours(message: str):
 @pytest.mark.slow
 def test_units_are_sound():
     verify = require_program("systemd-analyze")
-    units = [*OPERATE.glob("*.service"), *OPERATE.glob("*.timer")]
+    units = [*UNITS.glob("*.service"), *UNITS.glob("*.timer")]
     done = subprocess.run([verify, "verify", *units], stderr=subprocess.PIPE, text=True)
     faults = [line for line in done.stderr.splitlines() if "is not executable" not in line]
     assert faults == []
 
 
 def test_units_start_what_there_is():
-    for unit in OPERATE.glob("*.service"):
+    for unit in UNITS.glob("*.service"):
         assert "/opt/trioetcd/bin/trioetcd " in unit.read_text(encoding="utf-8"), unit
     assert Path(sys.executable).with_name("trioetcd").exists()

@@ -1,5 +1,5 @@
 # Three members without TLS, which clients in the namespace reach at http://etcd-client:2379.
-# Replace the image by yours.  Raising `replicas` adds members; see ../etcd-names.md to lower it.
+# Replace the image by yours.  Raising `replicas` adds members; see docs/operate/etcd-names.md to lower it.
 apiVersion: v1
 kind: Service
 metadata:
