@@ -116,8 +116,7 @@ async def run_unary(
 ) -> bytes:
     """Run a unary method, or one message of `each_message`, and return its response.
 
-    Raises the refusal, or the handler's error.  If a batch handler answers at once, as it does
-    most reads, no other task runs meanwhile.
+    Raises the refusal, or the handler's error.
     """
     slot = ResponseSlot(holder)
     deadline = None if context.timeout is None else trio.current_time() + context.timeout
@@ -127,10 +126,10 @@ async def run_unary(
             await _run_coroutine(call)
         else:
             handler.submit([call])
-            if not call.closed:
-                # So the writes that tasks make in one pass of the loop share a proposal.
-                await trio.lowlevel.cancel_shielded_checkpoint()
-                handler.flush()
+            # So the writes that tasks make in one pass of the loop share a proposal.  Reads gain a
+            # tenth, too: all requests of a pass are parsed before the first response is written.
+            await trio.lowlevel.cancel_shielded_checkpoint()
+            handler.flush()
             if call.closed:  # waiting would cost another pass of the loop
                 await trio.lowlevel.checkpoint_if_cancelled()
             else:

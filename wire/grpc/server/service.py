@@ -222,10 +222,9 @@ class BatchHandler(Protocol):
         ...
 
     def flush(self) -> None:
-        """Begin the work that the calls of several connections share.
+        """Begin the work that the calls of several connections share.  It follows every `submit`.
 
-        It follows every `submit` that leaves a call open.  A port calls it once all connections
-        that had input have submitted their calls.
+        A port calls it once all connections that had input have submitted their calls.
         """
         ...
 
