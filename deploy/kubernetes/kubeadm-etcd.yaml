@@ -17,7 +17,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: etcd
-      image: registry.example.com/trioetcd:0.4.0
+      image: registry.example.com/trioetcd:0.5.0
       command:
         - etcd
         - --name=control-1

@@ -61,7 +61,7 @@ spec:
                   matchLabels: {app: etcd}
       containers:
         - name: etcd
-          image: registry.example.com/trioetcd:0.4.0
+          image: registry.example.com/trioetcd:0.5.0
           env:
             - name: POD
               valueFrom:
