@@ -16,6 +16,7 @@ from hypothesis import HealthCheck, settings
 pytest_plugins = ["pytester", "tests.prerequisites", "tests.selection", "tests.timing"]
 
 CPU_SECONDS = 240  # for one test, without the processes that it starts
+COLLECTED_OBJECTS = 20_000  # new objects, after which the garbage collector runs
 
 # The same examples at every run, however slow the machine is at the moment.  Others are found with
 # `--hypothesis-profile=default`.
@@ -65,7 +66,10 @@ def _take_interrupts() -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def pytest_collection_finish() -> None:
-    if hasattr(gc, "freeze"):  # or every full collection walks through all the collected tests
+@pytest.fixture(autouse=True, scope="module")
+def _cheap_garbage_collection() -> None:
+    """Collect less often, and exempt the collected tests and the caches of earlier files."""
+    if hasattr(gc, "freeze"):  # not on PyPy
         gc.collect()
         gc.freeze()
+        gc.set_threshold(COLLECTED_OBJECTS)
