@@ -1,12 +1,14 @@
-"""etcd v3 on Trio: a distributed, strongly consistent key-value store.
+"""A distributed, strongly consistent key-value store that implements etcd v3 on Trio.
 
     async with trioetcd.open_client("http://127.0.0.1:2379") as client: ...
     async with trioetcd.open_node() as node, node.client() as client: ...
 
+`open_client` connects to a running cluster, and `open_node` runs a member inside your program.
+`trioetcd.aio` has both functions for asyncio, and `trioetcd.blocking` has them for code without
+`async`.  The client's other classes are in `trioetcd.client`, all errors are in `trioetcd.errors`,
+and `trioetcd.testing` provides servers and simulations for tests.
+
 Names are imported on first use, so a program that only needs the client does not load the server.
-`trioetcd.aio` is the client for asyncio, and `trioetcd.blocking` the one for scripts and threads.
-`trioetcd.client` has the client's other classes, `trioetcd.errors` all errors, and
-`trioetcd.testing` servers and simulations for tests.
 """
 
 from __future__ import annotations

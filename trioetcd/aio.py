@@ -12,12 +12,12 @@
 
     asyncio.run(main())
 
-It works on any loop: `asyncio.run`, uvloop, a web server, a notebook or pytest-asyncio,
-and `trio_asyncio.open_loop()` in a Trio program.  A client is used in the thread that opened it.
+The client works on any asyncio event loop, including those of uvloop, web servers, notebooks,
+pytest-asyncio and `trio_asyncio.open_loop()`.  Use a client only in the thread that opened it.
 
-It has the methods of `trioetcd.Client`, as coroutines, async context managers and async iterators
-of asyncio.  Each block runs in a Trio task; when that is cancelled from inside, for example because
-a lease is lost, the asyncio task in the block is cancelled, too.
+It has the same methods as `trioetcd.Client`, in the form of asyncio coroutines, context managers
+and iterators.  Where the Trio client cancels a block, for example because a lease is lost, this
+client cancels the asyncio task that is inside the block.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ async def open_node(
     listen: Sequence[str] = (),
     tls: TLSSettings | None = None,
 ) -> AsyncIterator[Node]:
-    """Start a member on a thread of its own, wait until it has joined, and stop it on the way out.
+    """Run a member on a thread of its own for the duration of the `async with` block.
 
         import asyncio
 
@@ -124,13 +124,15 @@ async def open_node(
 
         asyncio.run(main())
 
-    The arguments are those of `trioetcd.open_node`.  The member keeps working while the program's
-    event loop is blocked.
+    The arguments are the same as for `trioetcd.open_node`.  The block begins once the member has
+    joined its cluster.  The member keeps working even while the program's event loop is blocked.
 
     Raises:
-        StartError: a port is taken, the storage cannot be used, or the cluster not be joined.
-        NodeStopped: the member was removed, or has another history; the block was cancelled.
-        ExceptionGroup: a part failed that the member cannot go on without; it is named.
+        StartError: a port is in use, the data directory is unusable, or the member cannot join its
+            cluster.
+        NodeStopped: the member was removed from its cluster, or its data does not belong to the
+            same cluster as its peers' data.  The block was cancelled.
+        ExceptionGroup: an essential part of the member has failed.  The message names the part.
     """
     if is_in_trio():
         raise RuntimeError("this node is asyncio's; for Trio there is trioetcd.open_node")
@@ -139,20 +141,23 @@ async def open_node(
 
 
 class Node:
-    """A member that runs on a thread of its own.  The event loop of any thread may use it."""
+    """A member that runs on a thread of its own.  You can use it from any thread's event loop."""
 
     def __init__(self, member: ThreadedNode) -> None:
-        self.member_id: int = member.node.member_id  # as in `client.cluster.members()`
-        self.cluster_id: int = member.node.cluster_id  # the same on all members
-        self.client_urls: tuple[str, ...] = member.node.client_urls  # at which it listens
+        # The member's id, as in `client.cluster.members()`.
+        self.member_id: int = member.node.member_id
+        # The cluster's id, which is the same on all members.
+        self.cluster_id: int = member.node.cluster_id
+        # The URLs at which the member listens for clients.
+        self.client_urls: tuple[str, ...] = member.node.client_urls
         self._member = member
 
     def client(self, *, user: str = "", password: str = "") -> AbstractAsyncContextManager[Client]:
-        """`async with`: an asyncio client of this member.  It needs no port."""
+        """Open an asyncio client that calls this member without a port.  Use `async with`."""
         return Block(self._member.client(user, password), is_client=True)
 
     async def leave(self) -> None:
-        """Take this member out of its cluster for good.  See `trioetcd.Node.leave`."""
+        """Remove this member from its cluster permanently.  See `trioetcd.Node.leave`."""
         await run(partial(self._member.thread.call, self._member.leave), is_first=True)
 
 
@@ -163,15 +168,16 @@ async def run_in_trio(
     user: str = "",
     password: str = "",
 ) -> T:
-    """From Trio, run the asyncio code `function(client, *arguments)` on the same thread.
+    """Run the asyncio function `function(client, *arguments)` from Trio, on the same thread.
 
-    `node` comes from `trioetcd.open_node`, and `client` is an asyncio client of it.  The call
-    returns or raises what the function does, and cancelling the call cancels the function.  As with
-    `asyncio.run`, each call has an event loop of its own, unless the caller is inside
-    `trio_asyncio.open_loop()`.
+    `node` must come from `trioetcd.open_node`, and the function receives an asyncio client of that
+    node.  The function's result or exception is passed on, and cancelling this call cancels the
+    function.  As with `asyncio.run`, each call gets an event loop of its own, unless the caller is
+    inside `trio_asyncio.open_loop()`.
 
     Raises:
-        ImportError: trio-asyncio cannot be imported, as on Python 3.14; the message has the reason.
+        ImportError: trio-asyncio cannot be imported, as is the case on Python 3.14.  The message
+            gives the reason.
     """
     if not is_in_trio():
         raise RuntimeError("this call is for Trio; an asyncio program uses trioetcd.aio.open_node")

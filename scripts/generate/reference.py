@@ -61,7 +61,7 @@ PARTS = {  # public for the client's other classes alone
     "Lease": {"ends_at", "loss", "lose", "renewed", "renewed_at", "run_out", "scope"},
     "Node": {
         *("defragment_at_start", "hand_over", "handing_over", "hasten_election", "run"),
-        *("has_entered", "publisher"),
+        *("has_entered", "leaving_if_replica", "publisher"),
         *("block", "end_block", "stop_reason", "why_removed"),
         *("log", "parts", "registry", "services", "transport", "tree", "web"),
     },
@@ -229,7 +229,7 @@ class Shown:
             if name not in PARTS.get(self.kind.__name__, ())
         ]
         if rows:
-            yield "\n".join(["| attribute | type | |", "|---|---|---|", *rows])
+            yield "\n".join(["| Attribute | Type | Description |", "|---|---|---|", *rows])
 
     def _type(self, name: str, kind: ast.expr | None) -> str:
         """Of an attribute, with its default."""
@@ -341,7 +341,7 @@ def table_of_links(module: ModuleType, names: list[tuple[str, str]]) -> str:
         is_whole = inspect.ismodule(thing) or home == "trioetcd.errors"
         link = f"{home}.md" + ("" if is_whole else f"#{name.lower()}")
         rows.append(f"| [`{name}`]({link}) | {meaning(thing)} |")
-    return "\n".join(["## Described elsewhere", "", "| name | |", "|---|---|", *rows])
+    return "\n".join(["## Described elsewhere", "", "| Name | Summary |", "|---|---|", *rows])
 
 
 def meaning(thing: object) -> str:
@@ -359,7 +359,8 @@ def table_of_errors(module: ModuleType, names: list[str]) -> str:
         bases = ", ".join(one.__name__ for one in kind.__bases__)
         words = f"“{kind.text}” " if getattr(kind, "text", "") and vars(kind)["__doc__"] else ""
         rows.append(f"| `{name}` | {bases} | {status} | {words}{meaning(kind)} |")
-    return "\n".join(["## Errors", "", "| name | is a | status | |", "|---|---|---|---|", *rows])
+    header = "| Name | Base classes | gRPC status | Message and meaning |"
+    return "\n".join(["## Errors", "", header, "|---|---|---|---|", *rows])
 
 
 def text_of(name: str, thing: Any, role: str) -> str:

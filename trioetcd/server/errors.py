@@ -12,7 +12,7 @@ from trioetcd.wire.net.network import reason
 
 
 class StartError(Exception):
-    """The member cannot start; the message is for the operator, in one line."""
+    """The member cannot start.  The message explains the cause in one line."""
 
 
 @contextmanager

@@ -18,26 +18,36 @@ RECORD_BYTES = 16384  # most plaintext in one TLS record
 
 @dataclass(frozen=True, kw_only=True)
 class TLSSettings:
-    """The TLS settings of one port or client.  Files are given by name; empty means none.
+    """The TLS settings of a client, or of a port at which a member listens.
 
-    A name that begins with `~` is in the home directory.
+    Files are given as paths, and an empty string means that there is no such file.  A leading `~`
+    stands for the home directory.
     """
 
-    cert_file: str = ""  # the own certificate, with its intermediates, in PEM
-    key_file: str = ""  # its private key
-    client_cert_file: str = ""  # used when connecting; if empty, `cert_file` is used
-    client_key_file: str = ""  # the private key of `client_cert_file`
-    trusted_ca_file: str = ""  # the CAs of the other side; when connecting, empty: the system's
-    crl_file: str = ""  # lists of revoked certificates
-    client_cert_auth: bool = False  # a port requires a certificate from its clients
-    allowed_cn: tuple[str, ...] = ()  # common names of which a client's certificate needs one
-    allowed_hostname: tuple[str, ...] = ()  # hosts of which a client's certificate needs one
-    checks_addresses: bool = False  # a client's certificate must match its address
-    min_version: str = "TLS1.2"  # or "TLS1.3"
-    max_version: str = ""  # empty: the latest
-    cipher_suites: tuple[str, ...] = ()  # of TLS 1.2, by Go's names; empty: etcd's defaults
-    skip_verify: bool = False  # when connecting: accept any certificate
-    server_name: str = ""  # when connecting: in the certificate; if empty, the address's host
+    # This side's certificate in PEM format, followed by any intermediate certificates.
+    cert_file: str = ""
+    key_file: str = ""  # The private key of `cert_file`.
+    # The certificate for outgoing connections.  If it is empty, `cert_file` is used.
+    client_cert_file: str = ""
+    client_key_file: str = ""  # The private key of `client_cert_file`.
+    # The CAs that may sign the other side's certificate.  If it is empty, outgoing connections
+    # trust the system's CAs.
+    trusted_ca_file: str = ""
+    crl_file: str = ""  # A file with certificate revocation lists.
+    client_cert_auth: bool = False  # Require a certificate from every client of the port.
+    # If this is not empty, a client's certificate must have one of these common names.
+    allowed_cn: tuple[str, ...] = ()
+    # If this is not empty, a client's certificate must be valid for one of these hosts.
+    allowed_hostname: tuple[str, ...] = ()
+    # Require that a client's certificate matches the address from which it connects.
+    checks_addresses: bool = False
+    min_version: str = "TLS1.2"  # The oldest version to accept: "TLS1.2" or "TLS1.3".
+    max_version: str = ""  # The newest version to accept.  If it is empty, there is no limit.
+    # The cipher suites for TLS 1.2, by their names in Go.  If it is empty, etcd's defaults apply.
+    cipher_suites: tuple[str, ...] = ()
+    skip_verify: bool = False  # Accept any certificate from a server.  This is insecure.
+    # The name that a server's certificate must have.  If it is empty, the host in the URL is used.
+    server_name: str = ""
 
     def __post_init__(self) -> None:
         for field in fields(self):

@@ -70,81 +70,128 @@ class _OptionalPath:
 
 @dataclass(frozen=True, kw_only=True)
 class NodeSettings:
-    """One member's settings, with etcd's defaults.  Times in seconds."""
+    """The settings of one member.  The defaults are etcd's, and all times are in seconds."""
 
-    name: str = "default"  # unique in its cluster
-    release: str = ETCD_VERSION  # the etcd release that this member reports
-    data_dir: _OptionalPath = _OptionalPath()  # None: everything in memory
-    wal_dir: _OptionalPath = _OptionalPath()  # None: inside `data_dir`
+    name: str = "default"  # The member's name, which must be unique in its cluster.
+    release: str = ETCD_VERSION  # The etcd version that the member reports.
+    # The data directory.  With None, the member keeps everything in memory.
+    data_dir: _OptionalPath = _OptionalPath()
+    # A separate directory for the write-ahead log.  By default the log is inside `data_dir`.
+    wal_dir: _OptionalPath = _OptionalPath()
 
-    # At which other members reach this one; a founder's default is its entry in `founders`.
+    # The URLs at which the other members reach this member.  For a founder, the default is its
+    # entry in `founders`.
     peer_urls: tuple[str, ...] = ("http://localhost:2380",)
-    # That it advertises to clients; by default those in `listen`, if there are any.
+    # The URLs that the member advertises to clients.  If `open_node` is given `listen`, those URLs
+    # are the default.
     client_urls: tuple[str, ...] = ("http://localhost:2379",)
-    # The peer URLs of the founding members by name, the same in all processes.  Without data a
-    # member founds the cluster with them, joins it, or is healed.
+    # The names and peer URLs of the initial members.  Give all processes the same mapping.  A
+    # member without data asks the founders whether to bootstrap the cluster, join it, or recover
+    # its data.
     founders: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    # Mutual TLS between members, with `ca.pem`, `NAME.pem` and `NAME-key.pem` of `util certs`.
+    # Enables mutual TLS between members.  The directory must have the files `ca.pem`, `NAME.pem`
+    # and `NAME-key.pem`, which `trioetcd util certs` creates.
     peer_certs_dir: _OptionalPath = _OptionalPath()
 
-    # The first members as in etcd, instead of `founders`; empty: this one.  Ignored with data.
+    # etcd's list of initial members, as an alternative to `founders`.  If it is empty, the member
+    # starts alone.  A member that has data ignores it.
     initial_cluster: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    cluster_token: str = DEFAULT_TOKEN  # keeps clusters with the same URLs apart
-    joins: bool = False  # the running cluster that `initial_cluster` describes
-    force_new_cluster: bool = False  # continue as the only member, with the data in `data_dir`
-    joinable: bool = False  # listen at `peer_urls` even when alone, so that members can `join`
+    cluster_token: str = DEFAULT_TOKEN  # Distinguishes clusters that use the same peer URLs.
+    # Join the running cluster that `initial_cluster` describes, like etcd's
+    # `--initial-cluster-state=existing`.
+    joins: bool = False
+    # Recover from quorum loss: continue as the only member, with the data in `data_dir`.
+    force_new_cluster: bool = False
+    # Listen at `peer_urls` even as the only member, so that other members can `join`.
+    joinable: bool = False
 
-    # Client URLs of a running cluster to join; overrides the first members.  Ignored with data.
+    # The client URLs of a running cluster to join.  They take precedence over the initial members.
+    # A member that has data does not join again.
     join: tuple[str, ...] = ()
-    replace: bool = False  # `join` in place of the member with this name, if that is down
-    replica: bool = False  # join as a read replica, which serves clients and does not vote
-    join_user: str = ""  # with the role root, if authentication is on
-    join_password: str = field(default="", repr=False)  # of `join_user`
-    join_tls: TLSSettings | None = None  # CA and client certificate for `https` URLs in `join`
+    # When joining, replace the member that has the same name, provided that it is down.
+    replace: bool = False
+    replica: bool = False  # Join as a read replica, which serves clients but does not vote.
+    # The user for `join` if authentication is enabled.  It needs the role `root`.
+    join_user: str = ""
+    join_password: str = field(default="", repr=False)  # The password of `join_user`.
+    # The trusted CA and the client certificate for `https` URLs in `join`.
+    join_tls: TLSSettings | None = None
 
-    heartbeat_interval: float = 0.1  # between a leader's messages to an idle follower
-    election_timeout: float = 1.0  # without a message from the leader, before an election
-    pre_vote: bool = True  # a member that was cut off does not disturb the leader
-    hasten_first_election: bool = True  # do not wait a whole election timeout at startup
+    heartbeat_interval: float = 0.1  # The time between the leader's heartbeats.
+    # How long a follower waits for a message from the leader before it may start an election.
+    election_timeout: float = 1.0
+    # Use Raft's pre-vote phase, so that a member that returns from a partition does not disrupt the
+    # leader.
+    pre_vote: bool = True
+    # Start the first election after startup without waiting for a whole election timeout.
+    hasten_first_election: bool = True
 
-    fsync: bool = True  # False: a power failure loses writes; for tests only
-    batch_interval: float = 1.0  # longest time between backend commits
-    batch_rows: int = 10_000  # changes after which the backend commits earlier
-    quota_bytes: int = 0  # 0: etcd's default; negative: none
-    auto_reclaim: bool = False  # compact and defragment before old revisions fill the quota
-    reserve_defrag_space: bool = False  # refuse writes that leave no disk space to defragment
-    retention: Retention = field(default_factory=Retention)  # of log entries and snapshots
+    # Sync writes to disk.  Turn this off only in tests, since a power failure then loses writes.
+    fsync: bool = True
+    batch_interval: float = 1.0  # The longest time between two commits of the database.
+    batch_rows: int = 10_000  # The number of changes that triggers an earlier commit.
+    # The storage quota. 0 selects etcd's default, and a negative number disables the quota.
+    quota_bytes: int = 0
+    # Compact and defragment automatically, before old revisions fill the quota.
+    auto_reclaim: bool = False
+    # Refuse writes that would leave too little disk space for a defragmentation.
+    reserve_defrag_space: bool = False
+    # How many log entries and snapshots the member keeps.
+    retention: Retention = field(default_factory=Retention)
 
-    backup_to: str | Path | None = None  # a directory, or s3://BUCKET/PREFIX
-    backup_retention: float = 7 * 86400.0  # for which points stay restorable; 0: for ever
-    backup_interval: float = 0.5  # between uploads; so much can be lost
-    backup_key_file: _OptionalPath = _OptionalPath()  # its random contents encrypt the backup
+    # The destination of the continuous backup: a directory, or `s3://BUCKET/PREFIX`.
+    backup_to: str | Path | None = None
+    # How far back the backup can be restored.  With 0, nothing is ever deleted from the backup.
+    backup_retention: float = 7 * 86400.0
+    # The time between uploads.  Writes since the last upload are not in the backup yet.
+    backup_interval: float = 0.5
+    # A file with random contents, which are the key that encrypts the backup.
+    backup_key_file: _OptionalPath = _OptionalPath()
 
-    max_request_bytes: int = DEFAULT_MAX_REQUEST_BYTES  # of one write
-    max_txn_ops: int = DEFAULT_MAX_TXN_OPS  # in each list of a transaction
-    max_learners: int = 1  # members that may be joining at once
-    compaction: CompactionSettings = field(default_factory=CompactionSettings)  # off by default
-    defrag_threshold_bytes: int = 0  # defragment before serving if it frees this much; 0: do not
-    lease_checkpoints: bool = False  # a new leader continues the TTLs instead of restarting them
-    strict_reconfig_check: bool = True  # refuse member changes that would cost the quorum
-    watch_progress_interval: float = 600.0  # between messages to watches that ask for progress
+    max_request_bytes: int = DEFAULT_MAX_REQUEST_BYTES  # The size limit for one write request.
+    # The maximum length of each list of conditions or operations in a transaction.
+    max_txn_ops: int = DEFAULT_MAX_TXN_OPS
+    # The maximum number of learners, and thus of members that can be joining at the same time.
+    # Replicas do not count.
+    max_learners: int = 1
+    # etcd's automatic compaction by age or by number of revisions.  It is off by default.
+    compaction: CompactionSettings = field(default_factory=CompactionSettings)
+    # Defragment the database at startup if that frees at least this many bytes. 0 disables this.
+    defrag_threshold_bytes: int = 0
+    # Record the remaining TTLs of leases, so that a new leader does not restart them.
+    lease_checkpoints: bool = False
+    # Refuse membership changes that would leave the cluster without a quorum.
+    strict_reconfig_check: bool = True
+    # The time between progress notifications, for watches that request them.
+    watch_progress_interval: float = 600.0
 
-    tokens: TokenSettings = field(default_factory=SimpleTokenSettings)  # that a log-in gives
-    bcrypt_cost: int = DEFAULT_COST  # of the hashes of passwords
-    client_cert_auth: bool = False  # the common name of a client's certificate is its user
-    slow_apply: float = APPLY_SECONDS  # seconds; slower entries and listings are logged
-    slow_request: float = REQUEST_SECONDS  # seconds; slower requests are logged
+    # The kind of token that a login returns.
+    tokens: TokenSettings = field(default_factory=SimpleTokenSettings)
+    bcrypt_cost: int = DEFAULT_COST  # The cost factor of password hashes.
+    # Use the common name in a client's certificate as its user name.
+    client_cert_auth: bool = False
+    # Log entries and range reads that take longer than this to apply are reported in the log.
+    slow_apply: float = APPLY_SECONDS
+    # Requests that take longer than this are reported in the log.
+    slow_request: float = REQUEST_SECONDS
     gates: Mapping[str, bool] = field(default_factory=lambda: all_gates({}))  # shown in metrics
-    audit_log: _OptionalPath = _OptionalPath()  # gets a line for each call
-    tracing: TracingSettings | None = None  # export of spans to an OTLP collector
-    profiles: bool = False  # serve /debug/profile
-    extensive_metrics: bool = False  # durations of calls, by method
+    audit_log: _OptionalPath = _OptionalPath()  # A file in which the member records each call.
+    tracing: TracingSettings | None = None  # Export traces to an OTLP collector.
+    profiles: bool = False  # Serve the HTTP endpoint `/debug/profile`.
+    extensive_metrics: bool = False  # Add the durations of calls, by method, to the metrics.
 
-    auto_repair: bool = True  # heal a damaged database or log, or a lost one; False: stop
-    scrub_interval: float = 10.0  # pause between passes over the checksums; 0: no passes
-    check_initially: bool = False  # compare with the other members before serving
-    corrupt_check_interval: float = 0.0  # between comparisons by the leader; 0: none
-    compact_hash_check_interval: float = 0.0  # between comparisons after compactions; 0: none
+    # Recover a damaged or lost database or log automatically.  With False, the member stops
+    # instead.
+    auto_repair: bool = True
+    # The pause between background passes that verify the checksums on disk. 0 disables them.
+    scrub_interval: float = 10.0
+    # Compare the member's data with the other members' data before serving clients.
+    check_initially: bool = False
+    # How often the leader compares the data of all members. 0 disables this check.
+    corrupt_check_interval: float = 0.0
+    # How often the leader compares the hashes that members compute during compactions. 0 disables
+    # this check.
+    compact_hash_check_interval: float = 0.0
 
     # An idle actor's step may run in the sender's task.  False: every message travels through the
     # actor's memory channel, which is slower and behaves the same.
@@ -166,7 +213,7 @@ class NodeSettings:
 
     @property
     def request_timeout(self) -> float:
-        """How long a write may take: five seconds and two elections, as in etcd."""
+        """The time limit for a write: five seconds plus two election timeouts, as in etcd."""
         return 5.0 + 2 * self.election_timeout
 
     @property

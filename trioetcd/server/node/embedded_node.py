@@ -51,7 +51,7 @@ _ROUTINE_WARNINGS = (
 
 
 class NodeStopped(Exception):
-    """The block of `open_node` was ended because its member has stopped; the message says why."""
+    """The member has stopped, which ended the `open_node` block.  The message gives the reason."""
 
 
 class RunningNode(Protocol):

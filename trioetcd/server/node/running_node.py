@@ -54,7 +54,7 @@ EXIT_TIMEOUTS = 4  # election timeouts in which a replica tries to leave at its 
 
 
 class Node:
-    """A member that has joined its cluster and serves."""
+    """A running member of a cluster, as returned by `open_node`."""
 
     def __init__(self, parts: Components, log: Log, peer_tls: ClientTLS | None = None) -> None:
         self.parts = parts
@@ -62,8 +62,8 @@ class Node:
         self.registry = services.registry
         if parts.settings.founders:
             _admit_members(parts, services)
-        self.member_id = parts.member_id  # as in `client.cluster.members()`
-        self.cluster_id = parts.cluster_id  # the same on all members
+        self.member_id = parts.member_id  # The member's id, as in `client.cluster.members()`.
+        self.cluster_id = parts.cluster_id  # The cluster's id, which is the same on all members.
         self.tree = TreeNode("member")
         self.web = ClientPages(
             self.tree,
@@ -87,27 +87,32 @@ class Node:
             log,
         )
         self.has_entered = trio.Event()  # set at the end of its startup
-        self.stopped = trio.Event()  # set when it was removed from its cluster and has ended
-        # The failure that ended it, with names of the tree.
+        # An event that is set once the member has been removed from its cluster and has stopped.
+        self.stopped = trio.Event()
+        # The error that stopped the member, if any.  It names the part that failed.
         self.failure: ExceptionGroup | None = None
-        self.client_urls: tuple[str, ...] = ()  # the URLs at which `open_node` listens
+        self.client_urls: tuple[str, ...] = ()  # The URLs at which the member listens for clients.
         self.block = trio.CancelScope()  # of the block of `open_node`
         self.stop_reason = ""  # why `block` was cancelled
         self._is_leaving = False
 
     def client(self, *, user: str = "", password: str = "") -> AbstractAsyncContextManager[Client]:
-        """`async with`: a client in this program, without any socket."""
+        """Open a client that calls this member directly, without a socket.  Use `async with`."""
         return open_node_client(self, user=user, password=password)
 
     async def leave(self) -> None:
-        """Take this member out of its cluster for good; a leader hands over first.
+        """Remove this member from its cluster permanently.
 
-        The block of `open_node` should end next; otherwise it is ended with `NodeStopped`.
+        If the member is the leader, it first transfers the leadership.  Make this call the last
+        statement in the `open_node` block.  If the block continues, it is cancelled and raises
+        `NodeStopped`.
 
         Raises:
-            RuntimeError: it is the only voter, or the last of the `founders`.
-            UnhealthyCluster: for 21 s the others have had no majority without it; it stays.
-            NoAnswer: the cluster has not responded, and may still remove it.
+            RuntimeError: the member is the only voter, or the last of the `founders` in the
+                cluster.
+            UnhealthyCluster: the other members would have no majority without this member, and that
+                has not changed for 21 s.  The member stays in the cluster.
+            NoAnswer: the cluster did not respond.  It may still remove the member.
         """
         parts = self.parts
         deadline = trio.current_time() + parts.links.timeouts.join

@@ -85,22 +85,29 @@ async def open_node(
     serve_lobby: ServeLobby | None = None,
     built: Callable[[], None] = lambda: None,
 ) -> AsyncIterator[Node]:
-    """Start a member, wait until it has joined its cluster, and stop it on the way out.
+    """Run a member inside this program for the duration of the `async with` block.
 
         async with trioetcd.open_node(listen=["http://127.0.0.1:0"]) as node:
             print(node.client_urls)
 
-    Without a data directory everything is in memory and gone afterwards.  It answers clients at
-    the URLs in `listen` (`http`, `https` with the certificate in `tls`, `unix`; port 0: any free
-    one), and those of `Node.client` without any.  A member of several listens on its peer URLs.
-    What the block raises is raised as it is.
+    The block begins once the member has joined its cluster, and the member stops when the block
+    ends.  Without a `data_dir` in the settings, the member keeps its data in memory, and loses it
+    when it stops.
 
-    It logs to the logger `trioetcd.node` of the module `logging`.
+    `listen` gives the URLs at which other programs can connect.  They may use `http`, `https` or
+    `unix`, and port 0 selects any free port.  An `https` URL needs a certificate in `tls`.  The
+    clients from `Node.client` work without any URL.  A member that has peers also listens at its
+    peer URLs.
+
+    An exception in the block propagates unchanged.  The member logs to the standard logger
+    `trioetcd.node`.
 
     Raises:
-        StartError: a port is taken, the storage cannot be used, or the cluster not be joined.
-        NodeStopped: the member was removed, or has another history; the block was cancelled.
-        ExceptionGroup: a part failed that the member cannot go on without; it is named.
+        StartError: a port is in use, the data directory is unusable, or the member cannot join its
+            cluster.
+        NodeStopped: the member was removed from its cluster, or its data does not belong to the
+            same cluster as its peers' data.  The block was cancelled.
+        ExceptionGroup: an essential part of the member has failed.  The message names the part.
     """
     if not is_in_trio():
         raise RuntimeError(
