@@ -1,13 +1,13 @@
-"""All errors by name: those of servers, and those that the client raises itself.
+"""All errors that servers return, and those that the client raises itself.
 
     try:
         await client.put("a", "1")
     except trioetcd.errors.PermissionDenied: ...
     except trioetcd.errors.NoAnswer: ...  # no server could be reached, or none responded
 
-Each of etcd's error messages has a class; an unknown message is a `Refused`.  All derive from
-`EtcdError`, which has a `status` and a `text`.  A write without a response raises `MaybeApplied` or
-`NotApplied`, both subclasses of `NoAnswer`.
+Each of etcd's error messages has a class of its own, and an unknown message is raised as `Refused`.
+These classes derive from `EtcdError`, which has the attributes `status` and `text`.  A write that
+gets no response raises `MaybeApplied` or `NotApplied`, which are both subclasses of `NoAnswer`.
 """
 
 from __future__ import annotations

@@ -1,14 +1,16 @@
-"""`trioetcd.client.op` under a shorter name: conditions and operations of transactions.
+"""The conditions and operations from which transactions are built.
 
-from trioetcd import op
+    from trioetcd import op
 
-done = await client.txn(
-    when=[op.key("stock").value == 3],
-    then=[op.put("stock", 2), op.delete("reserved")],
-    otherwise=[op.get("stock")],
-)
-if not done.succeeded:
-    print("there are", done.text("stock", "none"))
+    done = await client.txn(
+        when=[op.key("stock").value == 3],
+        then=[op.put("stock", 2), op.delete("reserved")],
+        otherwise=[op.get("stock")],
+    )
+    if not done.succeeded:
+        print("there are", done.text("stock", "none"))
+
+`trioetcd.client.op` has the same functions.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ def code_name(status: Status) -> str:
 
 
 class EtcdError(Exception):
-    """An error that is the answer to a call, with a gRPC status and a text.
+    """The base class of the errors of calls, which have a gRPC `status` and a `text`.
 
     Subclasses have both as class attributes; instances of `Refused` have their own.
     """
@@ -84,18 +84,18 @@ class Refused(EtcdError):
 
 
 class NoAnswer(EtcdError):
-    """No server was reached, or none could tell the result; the call may succeed later."""
+    """No server was reached, or no server knew the result, so the call may succeed later."""
 
 
 class Unanswered(Refused, NoAnswer):
-    """An error of a proxy, or of the server's gRPC runtime, in place of etcd's answer."""
+    """A proxy or the server's gRPC runtime returned an error in place of etcd's response."""
 
 
 # KV
 
 
 class QuotaExceeded(Refused):
-    """A write would exceed the quota of a prefix, which the text names.  It has changed nothing."""
+    """The write would exceed the quota of the prefix in the message, so it changed nothing."""
 
     START = "etcdserver: quota exceeded: "  # of the text
 
@@ -243,13 +243,13 @@ class Stopped(NoAnswer):
 
 
 class MemberDamaged(NoAnswer):
-    """The member repairs its database, and serves no calls until then.  Nothing was proposed."""
+    """The member serves no calls until it has repaired its database.  Nothing was proposed."""
 
     status, text = Status.UNAVAILABLE, "etcdserver: the database of this member is damaged"
 
 
 class MemberDiskFull(NoAnswer):
-    """The member has stepped aside until its disk has space.  Nothing was proposed."""
+    """The member is low on disk space, and has refused the call.  Nothing was proposed."""
 
     status, text = Status.UNAVAILABLE, "etcdserver: the disk of this member is nearly full"
 
@@ -258,13 +258,13 @@ MEMBER_REFUSALS = MemberDamaged, MemberDiskFull  # after which a write may go to
 
 
 class LogIncomplete(MemberDamaged):
-    """The member may have lost entries, and serves no calls until a leader has healed it."""
+    """The member may have lost log entries, and serves no calls until it has recovered them."""
 
     text = "etcdserver: the log of this member is incomplete"
 
 
 class OtherHistory(MemberDamaged):
-    """The member was founded or restored apart from the others, and serves no calls."""
+    """The member was bootstrapped or restored separately from its peers, and serves no calls."""
 
     text = "etcdserver: the data of this member have another history than those of its peers"
 

@@ -33,11 +33,14 @@ T = TypeVar("T")
 A = TypeVar("A", bound=Message)
 
 class Auth:
-    """Users, roles and permissions.  Every method raises EtcdError, such as PermissionDenied."""
+    """The methods of `client.auth`, which manage users, roles and permissions.
+
+    Every method can raise an `EtcdError`, such as `PermissionDenied`.
+    """
     def add_role(self, name: str) -> None:
-        """Add a role, without any permission."""
+        """Add a role, which has no permissions at first."""
     def add_user(self, name: str, password: str | None = None) -> None:
-        """Add a user.  Without a password it needs a client certificate of that name."""
+        """Add a user.  A user without a password needs a client certificate with its name."""
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """All responses of a streaming method, as a list.  Raises EtcdError."""
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
@@ -50,11 +53,11 @@ class Auth:
     def delete_role(self, name: str) -> None:
         """Delete a role, and revoke it from all users."""
     def delete_user(self, name: str) -> None:
-        """Delete a user.  Raises UserNotFound."""
+        """Delete a user.  Raises UserNotFound if the user does not exist."""
     def disable(self) -> None:
         """Turn authentication off.  Users and roles are kept."""
     def enable(self) -> None:
-        """Require a user for every call.  There must be a user `root` with the role `root`."""
+        """Enable authentication.  The user `root` must exist, and must have the role `root`."""
     def grant(
         self,
         role: str,
@@ -64,14 +67,14 @@ class Auth:
         prefix: Data | None = None,
         end: Data = b"",
     ) -> None:
-        """Let a role read or write a key, the keys from `key` up to `end`, or all with a prefix.
+        """Give a role access to a key, the keys from `key` up to `end`, or all keys with a prefix.
 
-        A second grant of the same keys replaces the first.
+        A second grant for the same keys replaces the first.
         """
     def grant_role(self, user: str, role: str) -> None:
         """Give a user the permissions of a role."""
     def permissions(self, role: str) -> list[Permission]:
-        """The permissions of a role."""
+        """Return the permissions of a role."""
     def revoke(
         self, role: str, key: Data | None = None, *, prefix: Data | None = None, end: Data = b""
     ) -> None:
@@ -79,44 +82,50 @@ class Auth:
     def revoke_role(self, user: str, role: str) -> None:
         """Revoke a role from a user."""
     def roles(self) -> list[str]:
-        """The names of all roles."""
+        """Return the names of all roles."""
     def roles_of(self, user: str) -> list[str]:
-        """The names of a user's roles."""
+        """Return the names of a user's roles."""
     def status(self) -> AuthStatus:
-        """Whether authentication is on."""
+        """Return whether authentication is enabled."""
     def users(self) -> list[str]:
-        """The names of all users."""
+        """Return the names of all users."""
 
 class Barrier:
-    """A barrier: programs that `wait` continue when it is released."""
+    """A barrier at which programs `wait` for as long as another program holds it."""
     def held(self, *, ttl: float = 30) -> AbstractContextManager[Lease]:
-        """`with`: hold the barrier in the block.  It is released however the block ends.
+        """Hold the barrier for the duration of the `with` block.
+
+        The barrier is released however the block ends.  If the program crashes, it is released
+        after `ttl` seconds.
 
         Raises:
-            LeaseLost: the barrier is lost; the block was cancelled.
+            BarrierHeld: another program holds the barrier.
+            LeaseLost: the barrier was lost.  The block was cancelled.
         """
     def hold(self, *, lease: AnyLease | None = None, lease_id: int = 0) -> int:
-        """Make others wait, until `release`, or until the lease expires if one is given.
+        """Hold the barrier until `release` is called, or until the given lease expires.
 
         Returns the revision at which the barrier was created.
 
         Raises:
-            BarrierHeld: another program holds it.
+            BarrierHeld: another program holds the barrier.
         """
     def release(self) -> None:
-        """Let all waiting programs continue."""
+        """Release the barrier, so that all waiting programs continue."""
     def wait(self) -> None:
         """Wait until no program holds the barrier."""
 
 class Cache:
-    """A local copy of all keys with a prefix, in key order.
+    """A local copy of all keys with a prefix, as returned by `Client.cache`.
 
-    `cache[key]`, `key in cache` and `len(cache)` work as for a dict, but it is not a Mapping:
-    iteration yields each `KeyValue`, as for a `Listing`.  `keys()` and `items()` give the keys.
+    `cache[key]`, `key in cache` and `len(cache)` work as they do for a dict.  Unlike a dict,
+    however, a cache yields a `KeyValue` for each key when you iterate over it, in key order.  Use
+    `keys()` to get only the keys.
 
-    After its block it keeps its last contents.  Reading it raises a RuntimeError once its client is
-    closed, and in a forked child, where only the blocking client's cache opens itself again.  If it
-    cannot be kept up to date, reading raises the error that has ended its block.
+    After its block has ended, the cache keeps its last contents.  If the block ended because the
+    cache could not be kept up to date, reading it raises that error instead.  Reading raises
+    RuntimeError once the client is closed.  It also does so in a forked child, except that the
+    blocking client's cache reopens itself there.
 
     Invariant: it equals the store at `revision`, as far as the prefix goes.
     """
@@ -128,9 +137,10 @@ class Cache:
     def __iter__(self) -> Iterator[KeyValue]: ...
     def __len__(self) -> int: ...
     def changes(self) -> Iterator[Change]:
-        """Iterate over changes from now on, until the block ends; from one task at a time.
+        """Iterate over the changes from now on, until the cache's block ends.
 
-        A slow reader gets only the last change of each key.
+        Use the iterator from one task at a time.  If a key changes several times before you fetch
+        the next item, you get a single `Change` with the latest value.
         """
     def close(self) -> None:
         """Wake all waiting tasks, since no more changes will come."""
@@ -139,19 +149,19 @@ class Cache:
     @overload
     def get(self, key: Data, default: T) -> KeyValue | T: ...
     def items(self) -> list[tuple[bytes, KeyValue]]:
-        """All pairs of key and `KeyValue`, in order.
+        """Return all pairs of a key and its `KeyValue`, in key order.
 
         with client.cache("config/") as config:
             settings = {key.decode(): kv.text for key, kv in config.items()}
         """
     def keys(self) -> list[bytes]:
-        """All keys, in order."""
+        """Return all keys, in order."""
     @property
     def staleness(self) -> float:
-        """Seconds for which it has been out of touch with the cluster; 0 while changes arrive.
+        """The seconds since the cache lost contact with the cluster, or 0 while it has contact.
 
-        A closed connection is noticed at once, a member without a leader within four election
-        timeouts, and a server that has fallen silent within 11 s.
+        The cache notices a closed connection at once, a member without a leader within four
+        election timeouts, and a server that has stopped responding within 11 s.
         """
     def take(self, batch: Batch) -> None:
         """Apply a batch of the watch, unless it is older than what `_poll_revision` has read.
@@ -159,25 +169,34 @@ class Cache:
         A listing may still be older, after the store was restored from a backup.
         """
     def text(self, key: Data, default: str = "") -> str:
-        """A value as UTF-8; `default` if there is none."""
+        """Return a key's value decoded as UTF-8, or `default` if the key does not exist."""
     def values(self) -> list[KeyValue]:
-        """The values of all keys, in the order of the keys."""
+        """Return the `KeyValue` of every key, in key order."""
     def wait_revision(self, revision: int) -> None:
-        """Wait until the copy has this revision, or a later one.  After a write, pass the write's.
+        """Wait until the cache has reached this revision.
+
+        To read your own write from the cache, pass the revision that the write returned.
 
         Raises:
-            trio.ClosedResourceError: the block of the cache has ended.
+            trio.ClosedResourceError: the cache's block has ended.
         """
 
 class Client:
-    """All calls to one cluster.  Created by `open_client`; any number of tasks may share it."""
+    """A client of one cluster, as returned by `open_client`.
+
+    Any number of tasks may share a client.  Reads are linearizable by default, which means that
+    they see every write that completed before them.  With `serializable=True`, one member answers
+    from its own copy, which may be stale.
+
+    Every call can raise an `EtcdError`.  A write that is cancelled may still be applied.
+    """
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """All responses of a streaming method, as a list.  Raises EtcdError."""
     @property
     def auth(self) -> Auth:
-        """Users, roles and permissions."""
+        """The methods that manage users, roles and permissions."""
     def barrier(self, name: Data) -> Barrier:
-        """Let programs `wait` until the one that has the barrier `held()` releases it.
+        """Return a barrier, at which programs wait for as long as another program holds it.
 
         with client.barrier("migration").held():
             client.put("schema", 7)
@@ -196,18 +215,24 @@ class Client:
         """
     @property
     def cluster(self) -> Cluster:
-        """The members of the cluster."""
+        """The methods that list and change the members of the cluster."""
     def compact(self, revision: int, *, physical: bool = False) -> None:
-        """Discard the history before `revision`.  `physical`: wait until it is removed on disk."""
+        """Discard the history before `revision`, so that it can no longer be read or watched.
+
+        With `physical=True`, the call waits until the old revisions have been removed from the
+        database.
+        """
     def count(self, prefix: Data) -> int:
-        """The same as `count_prefix`."""
+        """Count the keys that begin with `prefix`.  This is an alias of `count_prefix`."""
     def count_prefix(self, prefix: Data) -> int:
-        """How many keys begin with `prefix`."""
+        """Count the keys that begin with `prefix`."""
     def delete(self, key: Data, *, previous: bool = False) -> Deleted:
-        """Delete a key, if it exists.  `previous`: return its last value.
+        """Delete a key.  It is not an error if the key does not exist.
 
             if not (client.delete("color")).count:
                 print("there was none")
+
+        With `previous=True`, the result includes the key's last value.
 
         Raises:
             NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
@@ -215,15 +240,18 @@ class Client:
     def delete_prefix(self, prefix: Data, *, previous: bool = False) -> Deleted:
         """Delete all keys that begin with `prefix`, in one revision."""
     def delete_range(self, start: Data, end: Data, *, previous: bool = False) -> Deleted:
-        """Delete the keys in [`start`, `end`); only `start` if `end` is empty."""
+        """Delete the keys from `start` up to, but not including, `end`.
+
+        If `end` is empty, only the key `start` is deleted.
+        """
     def double_barrier(self, name: Data, count: int) -> DoubleBarrier:
-        """Let `count` programs start and finish together, each in a block `inside()`.
+        """Return a barrier with which `count` programs start together and finish together.
 
         with client.double_barrier("benchmark", 1).inside():
             print("all are there")
         """
     def get(self, key: Data, *, revision: int = 0, serializable: bool = False) -> KeyValue | None:
-        """Read a key, currently or at `revision`; None if it does not exist.
+        """Read a key, now or at an earlier `revision`.  Return None if it does not exist.
 
             found = client.get("color")
             if found is not None:
@@ -234,7 +262,7 @@ class Client:
             Compacted: `revision` has been compacted.
         """
     def get_from(self, key: Data, *, limit: int = 0, revision: int = 0) -> Listing:
-        """This key and all after it, in order."""
+        """Read this key and all keys that sort after it, in order."""
     def get_prefix(
         self,
         prefix: Data,
@@ -246,72 +274,81 @@ class Client:
         order_by: Order = "key",
         descending: bool = False,
     ) -> Listing:
-        """All keys that begin with `prefix`, in order; at most `limit` of them, if given.
+        """Read all keys that begin with `prefix`, sorted by key unless `order_by` is given.
 
             for kv in client.get_prefix("users/"):
                 print(kv.key, kv.text)
 
-        With `keys_only` the values are empty, and etcd 3.7 also omits `lease_id`.  For very many
-        keys use `pages`.  Raises what `get` raises.
+        `limit` restricts the number of keys.  With `keys_only`, the values are empty, and etcd 3.7
+        also omits `lease_id`.  For a very large number of keys, use `pages`.  The errors are the
+        same as for `get`.
         """
     def grant_lease(self, ttl: float, lease_id: int = 0) -> GrantedLease:
-        """A new lease that is not kept alive: its keys are deleted after `ttl` seconds.
+        """Grant a lease that the client does not keep alive.
 
             lease = client.grant_lease(3600)
             client.put("sessions/7", "anna", lease=lease)
 
+        The lease's keys are deleted after `ttl` seconds, unless you renew it with
+        `keep_alive_once`.  By default, the server chooses the lease's id.
+
         Raises:
-            LeaseExists: a lease with this id exists.
+            LeaseExists: a lease with this `lease_id` already exists.
         """
     def keep_alive_once(self, lease_id: AnyLease) -> int:
-        """Renew a lease once; its TTL in seconds, or 0 if there is no such lease."""
+        """Renew a lease once.  Return its TTL in seconds, or 0 if the lease does not exist."""
     def keep_alive_response(self, lease_id: int) -> etcdserverpb.LeaseKeepAliveResponse:
         """Renew a lease once; the server's whole response."""
     def leader(self, name: Data) -> KeyValue | None:
-        """The key of the current leader, with its value; None if there is none."""
+        """Return the key and value of an election's current leader, or None if there is none."""
     def leadership(
         self, name: Data, value: Value = b"", *, ttl: float = 60, wait: float = ...
     ) -> Lock:
         """A lock whose `value` others can see.  See `trioetcd.Client.leadership`."""
     def lease(self, ttl: float) -> AbstractContextManager[Lease]:
-        """A lease of `ttl` seconds or more, for as long as the block runs; then revoked.
+        """Grant a lease, keep it alive during the `with` block, and then revoke it.
 
             with client.lease(ttl=10) as lease:
                 client.put("workers/1", "busy", lease=lease)
 
-        For a key that must come back after a lost lease, use `presence`.
+        The server may grant more than `ttl` seconds.  If the lease is lost, its keys are deleted
+        and the block is cancelled.  For a key that should be written again in that case, use
+        `presence`.
 
         Raises:
-            LeaseLost: it was revoked, or could not be kept alive; the block was cancelled.
-            NoAnswer: no server responded to the grant.
+            LeaseLost: the lease was revoked, or could not be kept alive.  The block was cancelled.
+            NoAnswer: no server responded to the request for the lease.
         """
     def leases(self) -> list[int]:
-        """The ids of all leases."""
+        """Return the ids of all leases."""
     def lock(self, name: Data, *, ttl: float = 60, wait: float = ...) -> Lock:
         """A lock, for `with` or for `acquire` and `release`.  See `trioetcd.Client.lock`."""
     def log_in(self) -> None:
-        """Authenticate now instead of with the first call.
+        """Authenticate now, instead of with the first call.
 
         Raises:
-            AuthFailed: the password is wrong.
+            AuthFailed: the user name or the password is wrong.
         """
     @property
     def maintenance(self) -> Maintenance:
-        """Status, alarms, defragmentation and snapshots of members."""
+        """The methods for the status, alarms, quotas, defragmentation and snapshots of members."""
     def namespace(self, prefix: Data) -> Self:
         """A client whose keys are all stored below `prefix`.  It shares this client's connections.
 
         Closing it leaves this client open.
         """
     def observe(self, name: Data) -> Leaders:
-        """Iterate over the leaders of an election: the current one, then each change.
+        """Iterate over the leaders of an election, starting with the current leader.
 
         for leader in client.observe("chief"): ...
         """
     def pages(self, prefix: Data, *, page_keys: int = 1000, revision: int = 0) -> Pages:
-        """All keys that begin with `prefix`, in pages, currently or at `revision`.
+        """Iterate over all keys that begin with `prefix`, in pages of `page_keys` keys.
 
             for page in client.pages("users/"): ...
+
+        All pages show the store at the same revision, which is the current one unless you give
+        `revision`.
 
         Raises:
             Compacted: the revision was compacted during the iteration.
@@ -319,18 +356,21 @@ class Client:
     def presence(
         self, name: Data, value: Value = b"", *, ttl: float = 10
     ) -> AbstractContextManager[Presence]:
-        """`with`: keep a key in the store while the block runs.
+        """Keep a key in the store for the duration of the `with` block.
 
             with client.presence("services/web/1", "10.0.0.7:8080") as presence:
                 presence.update("10.0.0.7:8081")
 
-        The key expires `ttl` seconds after the program crashes.  It is written again after an
-        outage of any length, a lost lease, a deletion or a restore from a backup; the block keeps
-        running meanwhile, and `presence.is_there` reports the state.  If another program overwrites
-        the key, it is left alone until it is deleted.  Each presence has its own lease.
+        If the program crashes, the key expires after `ttl` seconds.  While the block runs, the key
+        is written again whenever it disappears, whether through an outage, a lost lease, a deletion
+        or a restore from a backup.  None of these cancels the block, and `presence.is_there`
+        reports the current state.
+
+        If another program overwrites the key, the presence leaves it alone until it is deleted.
+        Each presence has a lease of its own.
 
         Raises:
-            NoAnswer: no server responded on entry; or the client was closed.
+            NoAnswer: no server responded when the block was entered, or the client was closed.
             EtcdError: the server rejected the first write.
         """
     def priority_queue(
@@ -341,10 +381,12 @@ class Client:
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
     ) -> PriorityQueue:
-        """A queue whose values have a priority, the lowest number first.  See `queue`.
+        """Return a queue that delivers the item with the lowest priority number first.
 
-        jobs = client.priority_queue("jobs")
-        jobs.put("urgent", priority=1)
+            jobs = client.priority_queue("jobs")
+            jobs.put("urgent", priority=1)
+
+        The arguments are the same as for `queue`.
         """
     def put(
         self,
@@ -356,15 +398,19 @@ class Client:
         ttl: float | None = None,
         previous: bool = False,
     ) -> Put:
-        """Write a key.  Numbers are written as text.  `previous`: return the previous value.
+        """Write a key.  A number is stored as text.
 
             client.put("sessions/7", "anna", ttl=30)
             with client.lease(ttl=10) as lease:
                 client.put("workers/1", "busy", lease=lease)
 
-        With `lease` the key is deleted when the lease expires.  With `ttl` it expires after that
-        many seconds, or up to 5 % later (at least 1 s, at most 60 s): keys that expire at about the
-        same time share a lease, so do not revoke or renew it.
+        With `previous=True`, the result includes the key's previous value.  With `lease`, the key
+        is deleted when that lease expires.
+
+        With `ttl`, the key expires after that many seconds, or slightly later.  The delay is at
+        most 5 % of the TTL, but that bound is never less than 1 s or more than 60 s.  The delay
+        exists because keys that expire at about the same time share a lease, so do not revoke or
+        renew that lease.
 
         Raises:
             NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
@@ -378,17 +424,19 @@ class Client:
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
     ) -> Queue:
-        """A queue, first in, first out: `put`, `get`, and `take()` for the duration of a block.
+        """Return a first-in, first-out queue, which gives each item to one worker.
 
             jobs = client.queue("jobs", max_attempts=5)
             jobs.put("resize a.png")
             with jobs.take() as job:  # it is tried again if the block fails
                 print(job.text, job.attempt)
 
-        A failed item waits for `retry_delay` seconds while other items pass.  The delay doubles
-        with each failure, up to `max_retry_delay`.  After `max_attempts` failures the item moves
-        to the queue's `dead_letters`; without that limit it is retried for ever.  These arguments
-        are not stored, so give all workers the same ones.
+        An item whose attempt has failed waits for `retry_delay` seconds, while workers continue
+        with other items.  The delay doubles with each failure, up to `max_retry_delay`.  After
+        `max_attempts` failures, the item moves to the queue's `dead_letters`.  Without that limit,
+        it is retried forever.
+
+        The store does not record these arguments, so give all workers the same values.
         """
     def range(
         self,
@@ -406,12 +454,14 @@ class Client:
         min_create_revision: int = 0,
         max_create_revision: int = 0,
     ) -> Listing:
-        """The keys from `start` up to but excluding `end`; only `start` if `end` is empty.
+        """Read the keys from `start` up to, but not including, `end`.
 
-        Keys outside the bounds on revisions are left out, but counted; 0: no bound.
+        If `end` is empty, only the key `start` is read.  The `min_` and `max_` arguments filter the
+        keys by revision, and 0 means no bound.  The result's `count` includes the keys that were
+        filtered out.
         """
     def revoke_lease(self, lease_id: AnyLease) -> None:
-        """Revoke a lease, and delete its keys.  Raises LeaseNotFound."""
+        """Revoke a lease, which deletes its keys.  Raises LeaseNotFound if it does not exist."""
     def run_on_schedule(
         self,
         name: Data,
@@ -431,16 +481,17 @@ class Client:
 
             client.run_on_schedule("jobs/nightly", write_report, cron="0 3 * * *")
 
-        The call returns at once, and needs no server.  The job waits through any outage, and
-        continues after an exception of the function, which goes to the logger `trioetcd.client`.
+        The call returns at once, even if no server is reachable, and the job waits through any
+        outage.  If the function raises an exception, it is logged to the logger `trioetcd.client`,
+        and the next run takes place as usual.
 
-        The function gets the `Run` if it requires an argument.  A plain function runs on a thread.
-        The Trio and asyncio clients also accept an async function, which runs in the event loop,
-        and is cancelled when its lease is lost or the client closes.
+        If the function has a required argument, it receives the `Run`.  A plain function runs on a
+        thread.  The Trio and asyncio clients also accept an async function, which runs in the event
+        loop, and is cancelled when its lease is lost or the client closes.
 
         Raises:
             ValueError: the times or the time zone are invalid.
-            TypeError: the function cannot be called as described.
+            TypeError: the function cannot be called as described above.
         """
     def schedule(
         self,
@@ -453,26 +504,29 @@ class Client:
         ttl: float = 10,
         clock: Callable[[], float] | None = None,
     ) -> Schedule:
-        """Iterate over the runs of a job that is due periodically.  Each run goes to one worker.
+        """Iterate over the runs of a periodic job.  Each run goes to only one of the workers.
 
             for period in client.schedule("jobs/report", every=3600):
                 with period as run:  # waits until this worker has a run
                     print("the report for", run.due, "with token", run.token)
 
-        With `every`, periods begin `offset` after the multiples of `every` since 1970 (UTC); both
-        are seconds or timedeltas.  With `cron`, such as "0 3 * * *", they begin at the expression's
-        times in `timezone`, such as "Europe/Berlin"; the default is UTC.  A job with a fixed time
-        of day runs once on the days when the clocks change.
+        Give either `every` or `cron`.  With `every`, a period begins at each multiple of that
+        interval since 1970 (UTC), plus `offset`.  Both are seconds or timedeltas.  With `cron`,
+        such as "0 3 * * *", the periods begin at the expression's times in `timezone`, such as
+        "Europe/Berlin".  The default zone is UTC.  A job with a fixed time of day also runs exactly
+        once on the days when the clocks change.
 
-        The current period is due until it has a run, but a new cron schedule waits for its first
-        time.  The time comes from `clock`: `time.time`, or the virtual time in a test.
+        A new schedule with `every` runs its current period at once, whereas a new cron schedule
+        waits for its first time.  `clock` returns the current time.  It defaults to `time.time`, or
+        to the virtual time in a test.
 
-        No period is run twice, and a run waits for the end of the previous one.  A run whose block
-        raises, or whose worker dies, is not repeated, and missed periods are not made up for; the
-        next `Run` reports both.  A dead worker holds up the next run for `ttl` seconds at most.
+        A period is never run twice, and a run starts only after the previous run has ended.  A run
+        is not repeated if its block raises or its worker dies, and missed periods are skipped.  The
+        next `Run` reports both events.  A dead worker delays the next run by at most `ttl` seconds.
 
-        A lost lease cancels the block.  That, and a `NoAnswer` in the block, is logged, and the
-        loop continues, also through outages.  The keys are `name/last` and `name/running`.
+        If the worker loses its lease, the block is cancelled.  A lost lease and a `NoAnswer` in the
+        block are logged, and the loop continues, even through an outage.  The schedule uses the
+        keys `name/last` and `name/running`.
 
         Raises:
             NoAnswer: no server responded to the first request.
@@ -492,32 +546,36 @@ class Client:
         isolation: Isolation = "serializable-snapshot",
         attempts: int = 1000,
     ) -> T:
-        """Run a function of reads and writes as one transaction, and return what it returns.
+        """Run a function's reads and writes as one transaction, and return the function's result.
 
             async def count(stm):
                 stm.put("visits", int(stm.text("visits", "0")) + 1)
 
             client.stm(count)
 
-        The function runs again after a conflict, so it must have no effects other than through its
-        STM.  `isolation`: see `Isolation`.
+        STM stands for software transactional memory.  If another writer causes a conflict, the
+        function runs again, so it must not have any effects except through its `STM` argument.
+        `isolation` selects what counts as a conflict; see `Isolation`.
 
         Raises:
             Conflict: all `attempts` conflicted with other writers.
             MaybeApplied: it is not known whether the writes were applied.
         """
     def terms(self, name: Data, value: Value = b"", *, ttl: float = 60) -> Terms:
-        """Iterate over leaderships without end, for long-running programs.
+        """Campaign for a leadership again and again, as a long-running program needs to.
 
             for term in client.terms("scheduler", "node-1", ttl=10):
                 with term as leader:
                     print("we lead, with token", leader.token)
                     trio.sleep_forever()  # cancelled when we do not lead any more
 
-        A term ends when its block exits, when the leadership is lost (which cancels the block), or
-        with `NoAnswer`.  In each case the loop continues, and campaigns again as soon as a server
-        responds; `break` leaves it.  An earlier leader may have been cancelled in the middle of its
-        writes, so read the state before continuing its work.
+        Each item of the loop is one term, and entering it waits until this program is elected.  The
+        term ends when its block exits, when the block raises `NoAnswer`, or when the leadership is
+        lost, which cancels the block.  The loop then campaigns again as soon as a server responds,
+        until you leave it with `break`.
+
+        The previous leader may have been cancelled in the middle of its writes, so read the current
+        state before you continue its work.
 
         Raises:
             NoAnswer: no server responded to the first campaign.
@@ -527,19 +585,19 @@ class Client:
     def text(
         self, key: Data, default: str = "", *, revision: int = 0, serializable: bool = False
     ) -> str:
-        """A key's value as UTF-8; `default` if there is none.
+        """Return a key's value decoded as UTF-8, or `default` if the key does not exist.
 
         size = int(client.text("config/size", "10"))
         """
     def time_to_live(self, lease_id: AnyLease, *, keys: bool = False) -> TimeToLive:
-        """How long a lease has left; with `keys` also which keys it has."""
+        """Return the remaining time of a lease.  With `keys=True`, also return its keys."""
     def txn(
         self,
         when: Sequence[AnyCondition] = (),
         then: Sequence[Operation] = (),
         otherwise: Sequence[Operation] = (),
     ) -> Txn:
-        """Do `then` if all conditions hold, else `otherwise`, in one revision.
+        """Atomically run `then` if all conditions in `when` hold, and `otherwise` if they do not.
 
             done = client.txn(
                 when=[op.key("stock").value == 3],
@@ -549,7 +607,8 @@ class Client:
             if not done.succeeded:
                 print("there are", done.text("stock", "none"))
 
-        Conditions and operations come from `trioetcd.op`.
+        The functions in `trioetcd.op` create the conditions and operations.  All writes of a
+        transaction get the same revision.
 
         Raises:
             NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
@@ -567,20 +626,24 @@ class Client:
         puts: bool = True,
         deletes: bool = True,
     ) -> Watch:
-        """Watch a key, the keys from `key` up to `end`, or all with a prefix.
+        """Watch a single key, the keys from `key` up to `end`, or all keys with a prefix.
 
             with client.watch(prefix="config/") as batches:
                 for batch in batches:
                     for event in batch:
                         print(event.kind, event.key, event.text)
 
-        It starts at `start_revision`, or when the block is entered.  With `relist` the first batch
-        is a listing of the current keys, and so is a later batch if events were lost to compaction;
-        without `relist` that loss raises `WatchCompacted`.
+        The watch reports the changes from `start_revision` on.  By default it starts when the block
+        is entered.  It resumes after a lost connection without missing or repeating an event.
 
-        `previous`: events include the previous value.  `progress`: periodic batches without events
-        report the store's revision; `Watch.ask_progress` requests one.  `puts=False` and
-        `deletes=False` filter out those events.
+        If events that the watch has not delivered yet are compacted, it raises `WatchCompacted`.
+        With `relist=True`, it delivers a listing of the current keys instead, and continues from
+        there.  Unless you give `start_revision`, the first batch is then a listing, too.
+
+        With `previous=True`, each event includes the key's previous value.  With `progress=True`,
+        the watch periodically delivers a batch without events that reports the store's revision;
+        `Watch.ask_progress` requests such a batch at any time.  `puts=False` and `deletes=False`
+        filter out events of that kind.
         """
     def watch_responses(self, wanted: WatchRange) -> WatchResponses:
         """The same as `watch`, but the items are the server's messages."""
@@ -609,12 +672,16 @@ class Client:
         """
 
 class Cluster:
-    """The members of the cluster.  Every method raises EtcdError, such as UnhealthyCluster."""
-    def add(self, *peer_urls: str, learner: bool = False, auto_promote: bool = False) -> Member:
-        """Add a member, which is started afterwards.
+    """The methods of `client.cluster`, which list and change the members of the cluster.
 
-        With `auto_promote` the learner becomes a voter once it has caught up.  etcd, and trioetcd
-        before 0.3, refuse that with the status UNIMPLEMENTED and add no member.
+    Every method can raise an `EtcdError`, such as `UnhealthyCluster`.
+    """
+    def add(self, *peer_urls: str, learner: bool = False, auto_promote: bool = False) -> Member:
+        """Add a member with these peer URLs.  Start the new member after this call.
+
+        With `learner=True`, the member does not vote until it is promoted.  With
+        `auto_promote=True` as well, it is promoted as soon as it has caught up.  Go's etcd and
+        trioetcd before 0.3 refuse `auto_promote` with the status UNIMPLEMENTED, and add no member.
         """
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """All responses of a streaming method, as a list.  Raises EtcdError."""
@@ -624,47 +691,51 @@ class Cluster:
         A write is repeated only if no server can have seen it.  Raises EtcdError.
         """
     def members(self, *, linearizable: bool = True) -> list[Member]:
-        """All members; with `linearizable=False` from one member's local state."""
+        """Return all members.  With `linearizable=False`, the list may be stale."""
     def promote(self, member_id: int) -> None:
-        """Promote a learner that has caught up to a voting member."""
+        """Promote a learner to a voting member.  The learner must have caught up."""
     def remove(self, member_id: int) -> None:
         """Remove a member permanently.  It exits, and its data cannot be used again."""
     def update(self, member_id: int, *peer_urls: str) -> None:
-        """Change the URLs at which other members reach this one."""
+        """Change a member's peer URLs, at which the other members reach it."""
 
 class DoubleBarrier:
     """A barrier that `count` programs enter together and leave together."""
     def inside(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Lease]:
-        """`with`: enter when all programs have arrived, and exit when all have finished.
+        """Enter the `with` block together with the other programs, and leave it together.
+
+        The block begins when all `count` programs have arrived.  At its end, each program waits
+        until all have finished.
 
         Raises:
-            BarrierFull: `count` programs are there already.
-            NotAcquired: not all programs came within `wait` seconds.
-            LeaseLost: the lease is lost; the block was cancelled.
+            BarrierFull: `count` programs have already entered.
+            NotAcquired: not all programs arrived within `wait` seconds.
+            LeaseLost: this program's lease was lost.  The block was cancelled.
         """
 
 class Hold:
-    """A lock that is held, or a leadership.
+    """A lock or leadership that this program holds.
 
-    `token` is a fencing token, which increases from holder to holder.  Send it with writes to the
-    guarded resource, so that a delayed write with an older token can be rejected.
+    `token` is a fencing token: a number that increases from holder to holder.  Send it with each
+    write to the resource that the lock protects, so that the resource can reject a delayed write
+    from an earlier holder.
     """
 
     key: bytes
     token: int
     lease: Lease
     def proclaim(self, value: Value) -> None:
-        """Change the value that others see.
+        """Change the value that `Client.leader` and `Client.observe` report to other programs.
 
         Raises:
-            ElectionNotLeader: the leadership is lost.
+            ElectionNotLeader: the leadership has been lost.
         """
     @property
     def is_lost(self) -> bool:
         """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Job:
-    """A value that was taken out of a queue, for as long as the block runs."""
+    """A queue item that this worker has claimed with `Queue.take`."""
 
     value: bytes
     token: int
@@ -673,15 +744,16 @@ class Job:
     attempt: int
     @property
     def text(self) -> str:
-        """The value as UTF-8."""
+        """The value, decoded as UTF-8."""
     @property
     def is_lost(self) -> bool:
         """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Leaders:
-    """Iterate over the leaders of an election, with `with` or without.
+    """An iterator over the leaders of an election, as returned by `Client.observe`.
 
-    An item comes for each change of the leader or its value; of quick changes only the last.
+    It yields a `KeyValue` whenever the leader or its value changes.  If several changes happen in
+    quick succession, it may report only the last.  You can use it with or without `with`.
     """
     def __enter__(self) -> Self: ...
     def __exit__(
@@ -699,7 +771,7 @@ class Leaders:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
 class Lease:
-    """A lease that is kept alive while its block runs.  `scope` is the block's cancel scope."""
+    """A lease that the client keeps alive for the duration of a block."""
 
     id: int
     ttl: float
@@ -711,7 +783,7 @@ class Lease:
         """The error for a block whose lease was lost."""
     @property
     def remaining(self) -> float:
-        """Seconds until the block is cancelled, if no keep-alive succeeds; 0 once it is lost."""
+        """The seconds until the block is cancelled unless a renewal succeeds, or 0 if lost."""
     def renewed(self, sent_at: float, ttl: float) -> None:
         """Note that the server has confirmed a keep-alive sent at this (Trio) time."""
     def run_out(self) -> None:
@@ -721,12 +793,14 @@ class Lease:
         """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Maintenance:
-    """Maintenance calls.  Every method raises EtcdError.
+    """The methods of `client.maintenance`.  Every method can raise an `EtcdError`.
 
-    `endpoint` is one of the URLs that the client was opened with; without it any member is asked.
+    Some methods concern a single member, which you select with `endpoint`.  It must be one of the
+    URLs that the client was opened with, or the method raises ValueError.  Without `endpoint`, the
+    request goes to any member.
     """
     def alarms(self) -> list[Alarm]:
-        """The alarms of all members.  While there is one, writes are refused."""
+        """Return the active alarms of all members.  The cluster refuses puts while it has any."""
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """All responses of a streaming method, as a list.  Raises EtcdError."""
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
@@ -739,13 +813,13 @@ class Maintenance:
     def disarm(self, alarm: Alarm) -> None:
         """Clear an alarm.  It comes back if its cause persists."""
     def hash_keys(self, revision: int = 0, endpoint: str | None = None) -> KeysHash:
-        """A hash of all keys and their history up to `revision`; 0 means the current revision."""
+        """Hash all keys and their history up to `revision`, or up to now if it is 0."""
     def move_leader(self, member_id: int, endpoint: str | None = None) -> None:
-        """Transfer the leadership to another member.  `endpoint` must be the leader's."""
+        """Transfer the leadership to another member.  `endpoint` must be the leader's URL."""
     def quotas(self) -> list[Quota]:
-        """All quotas with their current use, ordered by prefix."""
+        """Return all quotas with their current usage, sorted by prefix."""
     def remove_quota(self, prefix: Data) -> None:
-        """Remove the quota of a prefix.  It is refused with NOT_FOUND if there is none."""
+        """Remove the quota of a prefix.  The call fails with NOT_FOUND if there is no quota."""
     def save_snapshot(
         self,
         path: str | PathLike[str],
@@ -753,10 +827,11 @@ class Maintenance:
         endpoint: str | None = None,
         progress: Callable[[int, int], None] | None = None,
     ) -> SavedSnapshot:
-        """Write the database of one member to a file, which etcdctl and etcdutl can restore.
+        """Save a snapshot of one member's database to a file that etcdctl and etcdutl can restore.
 
-        The file is named `PATH.part` until it is complete, verified and synced.  `progress` is
-        called with the bytes received and the total.
+        The file is named `PATH.part` until it is complete, verified and synced to disk.  During the
+        download, `progress` is called with the number of bytes received so far and the total
+        number.
 
         Raises:
             SnapshotDamaged: the data is truncated or fails its checksum.
@@ -765,31 +840,37 @@ class Maintenance:
     def set_quota(
         self, prefix: Data, *, max_bytes: int | None = None, max_keys: int | None = None
     ) -> Quota:
-        """Limit the keys with a prefix; a write beyond a limit raises `QuotaExceeded`.
+        """Limit the total size and the number of the keys that begin with `prefix`.
 
-        It replaces both limits of the prefix, and None is no limit.  Only root manages quotas, and
-        Go's etcd has none.  Raises ValueError: a limit is negative.
-        """
-    def snapshot(self, endpoint: str | None = None) -> AbstractContextManager[SnapshotChunks]:
-        """`with`: read the database of one member, in chunks.
-
-        with client.maintenance.snapshot() as chunks:
-            for chunk in chunks: ...
+        A write that would exceed a limit raises `QuotaExceeded`.  The call replaces both limits of
+        the prefix, and None means no limit.  With authentication enabled, it needs the role `root`.
+        Go's etcd does not support these quotas.
 
         Raises:
-            SnapshotDamaged: the data is truncated or fails its checksum; raised at the end.
+            ValueError: a limit is negative.
+        """
+    def snapshot(self, endpoint: str | None = None) -> AbstractContextManager[SnapshotChunks]:
+        """Read a snapshot of one member's database, in chunks.
+
+            with client.maintenance.snapshot() as chunks:
+                for chunk in chunks: ...
+
+        Raises:
+            SnapshotDamaged: the data is truncated or fails its checksum.  This is detected at the
+                end of the iteration.
         """
     def status(self, endpoint: str | None = None) -> MemberStatus:
-        """The state of one member.  Raises ValueError: the client has no such endpoint."""
+        """Return the state of one member."""
 
 class Pages:
-    """Iterate over listings of one revision, from one task at a time, also after a cancellation.
+    """An iterator over the pages of `Client.pages`.  Each page is a `Listing`.
 
-    If the server has RangeStream (etcd 3.7, trioetcd), all pages but the first come in one stream,
-    which the server pauses while the program does not read.  Otherwise, and after a broken stream,
-    each page is a separate range request.
+    Use it from one task at a time.  After a cancellation, the iteration can continue where it
+    stopped.  A page's `count` is the number of keys on that page and all later pages.
 
-    The `count` of a page is the number of keys from its first one on; `total` stays the same.
+    On trioetcd and etcd 3.7, all pages after the first arrive in one stream, which the server
+    pauses while the program is not reading.  On older servers, and after a broken stream, each page
+    is a separate request.
 
     Invariant: all keys before `_next` were returned or are in `_ready`.
     """
@@ -806,14 +887,14 @@ class Pages:
         """Never waits."""
     @property
     def total(self) -> int:
-        """The number of keys on all pages; 0 until the first page is there."""
+        """The number of keys on all pages together.  It is 0 until the first page has arrived."""
     def start(self) -> None:
         """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:
         """Stop the iteration.  Any thread may call it: a loop that waits for an item then ends."""
 
 class Presence:
-    """A key that a program keeps in the store, under a lease, or several in succession."""
+    """A key that `Client.presence` keeps in the store, and writes again whenever it disappears."""
 
     key: bytes
     value: bytes
@@ -823,7 +904,7 @@ class Presence:
         """Wake all waiting tasks, since the key is not written any more."""
     @property
     def is_there(self) -> bool:
-        """Whether the key has its value, as far as is known."""
+        """Whether the key is in the store with the right value, as far as the client knows."""
     def run(self) -> None:
         """Keep the key until cancelled.
 
@@ -831,106 +912,123 @@ class Presence:
             EtcdError: the key could not be put for the first time, or the client was closed.
         """
     def update(self, value: Value) -> None:
-        """Change the value, and wait until the key has it.
+        """Change the value, and wait until it has been written.
 
-        It waits through outages, and while another program owns the key.  A timeout stops the
-        waiting; the new value is still written.
+        The call keeps waiting through outages, and while another program owns the key.  If you
+        cancel the call, for example with a timeout, the new value is still written later.
 
         Raises:
-            trio.ClosedResourceError: the block has ended.
+            trio.ClosedResourceError: the presence's block has ended.
         """
     def wait_there(self) -> None:
-        """Wait until the key has its value.  Raises what `update` raises."""
+        """Wait until `is_there` is true.  The errors are the same as for `update`."""
 
 class PriorityQueue:
-    """The lowest number first; among equals first in, first out."""
+    """A queue that delivers the lowest priority number first, and equal priorities in order."""
     def dead_count(self) -> int:
-        """The number of dead letters."""
+        """Return the number of dead letters."""
     def dead_letters(
         self, *, limit: int = 0, after: DeadLetter | str | None = None
     ) -> list[DeadLetter]:
-        """The items that have had their `max_attempts`, in the order of their last attempts.
+        """Return the items that have failed `max_attempts` times, ordered by their last attempt.
 
-        To read a long list in pages, give a `limit`, and the last letter of a page as `after`.
+        To read a long list in pages, give a `limit`, and pass the last letter of each page as
+        `after` for the next.
         """
     def discard(self, letter: DeadLetter | str) -> bool:
-        """Delete a dead letter, or the one with this id.  Returns False if there is none."""
+        """Delete a dead letter, given the letter or its id.  Return False if it does not exist."""
     def get(self, *, wait: float = ...) -> bytes:
-        """Wait for the next value that no worker has claimed, and remove it.
+        """Wait for the next unclaimed item, remove it, and return its value.
+
+        The item is gone even if the program crashes before it has done the work.  Use `take` if the
+        item should be retried in that case.
 
         Raises:
-            NotAcquired: there was none within `wait` seconds.
-            MaybeApplied: a value may be gone, and no other program has it.
+            NotAcquired: no item became available within `wait` seconds.
+            MaybeApplied: no server responded.  An item may have been removed, and is then lost.
         """
     def length(self) -> int:
-        """The number of values, including those that are claimed or wait for a retry."""
+        """Return the number of items, including those that are claimed or waiting for a retry."""
     def put(self, value: Value, priority: int = 0) -> None:
-        """Add a value; priorities go from 0, the first, to 65,535.
+        """Add an item.  Priorities range from 0, which is delivered first, to 65,535.
 
-        Raises MaybeApplied: it may be in the queue.
+        Raises:
+            MaybeApplied: no server responded, and the item may or may not have been added.
         """
     def requeue(self, letter: DeadLetter | str) -> bool:
-        """Move a dead letter, or the one with this id, to the end of the queue.
+        """Move a dead letter back to the end of the queue.  You can also pass the letter's id.
 
-        Its attempts are counted from 1 again.  Returns False if there is no such letter, so the
+        Its attempts are counted from 1 again.  Returns False if the letter does not exist, so the
         call is safe to repeat.
         """
     def take(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Job]:
-        """`with`: wait for the next unclaimed value, and claim it while the block runs.
+        """Wait for the next unclaimed item, and claim it during the `with` block.
 
-        The value is removed when the block exits normally.  If the block raises or is cancelled,
-        or its lease is lost, the attempt has failed: a worker gets the value again after a delay,
-        unless it has had its `max_attempts`.  The block's exception propagates.
+        The item is removed when the block exits normally.  The attempt fails if the block raises an
+        exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
+        again after a delay, unless the item has reached `max_attempts`.  The block's exception
+        propagates.
 
         Raises:
-            NotAcquired: there was none within `wait` seconds.
-            LeaseLost: the value is lost to another worker; the block was cancelled.
+            NotAcquired: no item became available within `wait` seconds.
+            LeaseLost: the claim was lost, so another worker may get the item.  The block was
+                cancelled.
         """
 
 class Queue:
-    """First in, first out."""
+    """A first-in, first-out queue, as returned by `Client.queue`."""
     def dead_count(self) -> int:
-        """The number of dead letters."""
+        """Return the number of dead letters."""
     def dead_letters(
         self, *, limit: int = 0, after: DeadLetter | str | None = None
     ) -> list[DeadLetter]:
-        """The items that have had their `max_attempts`, in the order of their last attempts.
+        """Return the items that have failed `max_attempts` times, ordered by their last attempt.
 
-        To read a long list in pages, give a `limit`, and the last letter of a page as `after`.
+        To read a long list in pages, give a `limit`, and pass the last letter of each page as
+        `after` for the next.
         """
     def discard(self, letter: DeadLetter | str) -> bool:
-        """Delete a dead letter, or the one with this id.  Returns False if there is none."""
+        """Delete a dead letter, given the letter or its id.  Return False if it does not exist."""
     def get(self, *, wait: float = ...) -> bytes:
-        """Wait for the next value that no worker has claimed, and remove it.
+        """Wait for the next unclaimed item, remove it, and return its value.
+
+        The item is gone even if the program crashes before it has done the work.  Use `take` if the
+        item should be retried in that case.
 
         Raises:
-            NotAcquired: there was none within `wait` seconds.
-            MaybeApplied: a value may be gone, and no other program has it.
+            NotAcquired: no item became available within `wait` seconds.
+            MaybeApplied: no server responded.  An item may have been removed, and is then lost.
         """
     def length(self) -> int:
-        """The number of values, including those that are claimed or wait for a retry."""
+        """Return the number of items, including those that are claimed or waiting for a retry."""
     def put(self, value: Value) -> None:
-        """Add a value at the end.  Raises MaybeApplied: it may be in the queue."""
-    def requeue(self, letter: DeadLetter | str) -> bool:
-        """Move a dead letter, or the one with this id, to the end of the queue.
+        """Add an item at the end of the queue.
 
-        Its attempts are counted from 1 again.  Returns False if there is no such letter, so the
+        Raises:
+            MaybeApplied: no server responded, and the item may or may not have been added.
+        """
+    def requeue(self, letter: DeadLetter | str) -> bool:
+        """Move a dead letter back to the end of the queue.  You can also pass the letter's id.
+
+        Its attempts are counted from 1 again.  Returns False if the letter does not exist, so the
         call is safe to repeat.
         """
     def take(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Job]:
-        """`with`: wait for the next unclaimed value, and claim it while the block runs.
+        """Wait for the next unclaimed item, and claim it during the `with` block.
 
-        The value is removed when the block exits normally.  If the block raises or is cancelled,
-        or its lease is lost, the attempt has failed: a worker gets the value again after a delay,
-        unless it has had its `max_attempts`.  The block's exception propagates.
+        The item is removed when the block exits normally.  The attempt fails if the block raises an
+        exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
+        again after a delay, unless the item has reached `max_attempts`.  The block's exception
+        propagates.
 
         Raises:
-            NotAcquired: there was none within `wait` seconds.
-            LeaseLost: the value is lost to another worker; the block was cancelled.
+            NotAcquired: no item became available within `wait` seconds.
+            LeaseLost: the claim was lost, so another worker may get the item.  The block was
+                cancelled.
         """
 
 class Run:
-    """The run of a scheduled job for one period, for as long as the block runs."""
+    """One run of a scheduled job, which this worker has claimed."""
 
     due: float
     missed: int
@@ -943,18 +1041,22 @@ class Run:
         """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class STM:
-    """One attempt of a transaction; the argument of the function passed to `Client.stm`.
+    """One attempt of a transaction, which `Client.stm` passes to your function.
 
-    `get` and `text` read from the server.  `put` and `delete` are buffered until the commit.
+    `get` and `text` read from the server.  `put` and `delete` are buffered, and are committed
+    together when the function returns.
     """
     def beaten_to(self, changed: dict[bytes, Listing]) -> bytes:
         """The key of a conflict: the first that changed since it was read, or one written."""
     def commit(self) -> dict[bytes, Listing] | None:
         """Commit.  Returns None on success, else the current state of the keys that were read."""
     def delete(self, key: Data) -> None:
-        """Delete a key at the end of the attempt."""
+        """Delete a key when the transaction commits."""
     def get(self, key: Data) -> bytes | None:
-        """A key's value as this attempt has written or first read it; None if there is none."""
+        """Return a key's value, or None if the key does not exist.
+
+        If this attempt has already read or written the key, that value is returned again.
+        """
     def put(
         self,
         key: Data,
@@ -964,45 +1066,52 @@ class STM:
         lease_id: int = 0,
         ttl: float | None = None,
     ) -> None:
-        """Write a key at the end of the attempt.  `ttl` is as for `Client.put`."""
+        """Write a key when the transaction commits.  `ttl` works as in `Client.put`."""
     def text(self, key: Data, default: str = "") -> str:
-        """The value as UTF-8; `default` if there is none."""
+        """Like `get`, but return the value decoded as UTF-8, or `default` instead of None."""
 
 class Schedule:
-    """An endless iterator of blocks: each begins when this worker has claimed a due run."""
+    """The endless iterator of `Client.schedule`.  Entering an item waits for this worker's run."""
     def __iter__(self) -> Self: ...
     def __next__(self) -> AbstractContextManager[Run]: ...
 
 class Settings(Generic[T]):
-    """The keys with a prefix as one object, which is replaced whenever they change.
+    """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
     Invariant: `current` is what the keys were at one revision, or its parent's after a fork.
     """
     def changes(self) -> Iterator[T]:
-        """Iterate over new valid settings until the block ends; a slow reader gets the latest."""
+        """Iterate over each new valid settings object, until the block ends.
+
+        A slow reader skips intermediate objects, and gets only the latest.
+        """
     @property
     def current(self) -> T:
-        """The last valid settings.  Read it once for fields that belong together.
+        """The latest valid settings.
 
-        It sends no request, and raises what a `Cache` raises.
+        Read this property only once if you need several fields that belong together.  It sends no
+        request, and raises the same errors as reading a `Cache`.
         """
     @property
     def error(self) -> InvalidSettings | None:
-        """Why the keys in the store are not used; None if `current` has them."""
+        """Why the keys in the store are invalid, or None if `current` reflects them."""
     @property
     def staleness(self) -> float:
-        """Seconds for which changes could not arrive; see `Cache.staleness`."""
+        """The seconds since contact with the cluster was lost.  See `Cache.staleness`."""
     def wait_revision(self, revision: int) -> None:
-        """Wait until `current` or `error` reflect this revision.  After a write, pass the write's.
+        """Wait until `current` or `error` reflects this revision.
+
+        To see your own write in the settings, pass the revision that the write returned.
 
         Raises:
             trio.ClosedResourceError: the block has ended.
         """
 
 class SnapshotChunks:
-    """Iterate over the bytes, in order.  The digest is checked before the iteration ends.
+    """An iterator over the bytes of a snapshot, as returned by `Maintenance.snapshot`.
 
-    The last 32 bytes are the SHA-256 of all bytes before them, and are part of the file.
+    The last 32 bytes are the SHA-256 digest of all bytes before them, and belong in the snapshot
+    file.  The iterator verifies the digest before it ends.
     """
 
     received_bytes: int
@@ -1014,12 +1123,12 @@ class SnapshotChunks:
         """Wait for the first bytes.  Raises EtcdError if the server refuses."""
 
 class Terms:
-    """An endless iterator of terms: each item is a block that begins when this program leads."""
+    """The endless iterator of `Client.terms`.  Entering an item waits until this program leads."""
     def __iter__(self) -> Self: ...
     def __next__(self) -> AbstractContextManager[Hold]: ...
 
 class Watch:
-    """Iterate over batches in the block of `Client.watch`, from one task at a time."""
+    """An iterator over the batches of `Client.watch`.  Use it from one task at a time."""
 
     next_revision: int
     def __enter__(self) -> Self: ...
@@ -1035,12 +1144,13 @@ class Watch:
     def ask_progress(self) -> None:
         """Request a batch with the store's current revision, even if nothing has changed.
 
-        It arrives among the other batches.  Most servers drop the request while the watch is
-        catching up, so it is repeated.  Go's etcd before 3.4.31 and 3.5.13 may respond ahead of
-        events in flight (etcd #15220); those events are still delivered.
+        The batch arrives among the other batches.  Most servers ignore the request while the watch
+        is catching up, so the client repeats it until it is answered.  Go's etcd before 3.4.31 and
+        3.5.13 may send the response ahead of earlier events (etcd #15220), but those events are
+        still delivered.
         """
     def once(self) -> Batch:
-        """Wait for the first item, also through outages of any length, and close the watch."""
+        """Wait for the first batch, return it, and close the watch.  It waits through outages."""
     def start(self) -> None:
         """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:
@@ -1064,12 +1174,13 @@ class WatchResponses:
     def ask_progress(self) -> None:
         """Request a batch with the store's current revision, even if nothing has changed.
 
-        It arrives among the other batches.  Most servers drop the request while the watch is
-        catching up, so it is repeated.  Go's etcd before 3.4.31 and 3.5.13 may respond ahead of
-        events in flight (etcd #15220); those events are still delivered.
+        The batch arrives among the other batches.  Most servers ignore the request while the watch
+        is catching up, so the client repeats it until it is answered.  Go's etcd before 3.4.31 and
+        3.5.13 may send the response ahead of earlier events (etcd #15220), but those events are
+        still delivered.
         """
     def once(self) -> etcdserverpb.WatchResponse:
-        """Wait for the first item, also through outages of any length, and close the watch."""
+        """Wait for the first batch, return it, and close the watch.  It waits through outages."""
     def start(self) -> None:
         """Open the stream without a `with` block.  `close` ends it."""
     def close(self) -> None:

@@ -1,8 +1,9 @@
-"""The Trio client, for trioetcd and for Go's etcd.
+"""The Trio client, which works with trioetcd and with Go's etcd.
 
-In signatures `Data` is `bytes | str`, `Value` may also be a number, which is written as text, and
-`AnyLease` is a lease or its id.  Less common parts, such as auth and queues, are imported on first
-use.
+The signatures use three type aliases.  `Data` is `bytes | str`, and strings are encoded as UTF-8.
+`Value` also allows numbers, which are stored as text.  `AnyLease` is a lease or its id.
+
+Less common parts, such as authentication and queues, are imported on first use.
 """
 
 from __future__ import annotations

@@ -31,24 +31,27 @@ _Type = authpb.Permission.Type
 class AuthStatus:
     """The state of authentication."""
 
-    enabled: bool  # whether calls need a user
-    revision: int  # grows with every change of users, roles and permissions
+    enabled: bool  # Whether authentication is enabled.
+    revision: int  # A counter that grows with every change to users, roles or permissions.
 
 
 @dataclass(frozen=True, slots=True)
 class Permission:
-    """What a role may do with some keys."""
+    """The access that a role has to a key or a range of keys."""
 
-    access: Access  # reading, writing or both
-    key: bytes  # the first key
-    range_end: bytes  # empty for a single key
+    access: Access  # Either "read", "write" or "readwrite".
+    key: bytes  # The key, or the first key of the range.
+    range_end: bytes  # The exclusive end of the range.  It is empty for a single key.
 
 
 class Auth(Calls):
-    """Users, roles and permissions.  Every method raises EtcdError, such as PermissionDenied."""
+    """The methods of `client.auth`, which manage users, roles and permissions.
+
+    Every method can raise an `EtcdError`, such as `PermissionDenied`.
+    """
 
     async def enable(self) -> None:
-        """Require a user for every call.  There must be a user `root` with the role `root`."""
+        """Enable authentication.  The user `root` must exist, and must have the role `root`."""
         kind = etcdserverpb.AuthEnableResponse
         await self.call(f"{_AUTH}/AuthEnable", etcdserverpb.AuthEnableRequest(), kind)
 
@@ -58,7 +61,7 @@ class Auth(Calls):
         await self.call(f"{_AUTH}/AuthDisable", etcdserverpb.AuthDisableRequest(), kind)
 
     async def status(self) -> AuthStatus:
-        """Whether authentication is on."""
+        """Return whether authentication is enabled."""
         kind = etcdserverpb.AuthStatusResponse
         found = await self.call(f"{_AUTH}/AuthStatus", etcdserverpb.AuthStatusRequest(), kind)
         return AuthStatus(found.enabled, found.authRevision)
@@ -66,7 +69,7 @@ class Auth(Calls):
     # -- Users
 
     async def add_user(self, name: str, password: str | None = None) -> None:
-        """Add a user.  Without a password it needs a client certificate of that name."""
+        """Add a user.  A user without a password needs a client certificate with its name."""
         options = authpb.UserAddOptions(no_password=password is None)
         request = etcdserverpb.AuthUserAddRequest(
             name=name, password=password or "", options=options
@@ -74,7 +77,7 @@ class Auth(Calls):
         await self._change("UserAdd", request, etcdserverpb.AuthUserAddResponse)
 
     async def delete_user(self, name: str) -> None:
-        """Delete a user.  Raises UserNotFound."""
+        """Delete a user.  Raises UserNotFound if the user does not exist."""
         request = etcdserverpb.AuthUserDeleteRequest(name=name)
         await self._change("UserDelete", request, etcdserverpb.AuthUserDeleteResponse)
 
@@ -85,13 +88,13 @@ class Auth(Calls):
         await self._change("UserChangePassword", request, kind)
 
     async def users(self) -> list[str]:
-        """The names of all users."""
+        """Return the names of all users."""
         kind = etcdserverpb.AuthUserListResponse
         found = await self.call(f"{_AUTH}/UserList", etcdserverpb.AuthUserListRequest(), kind)
         return list(found.users)
 
     async def roles_of(self, user: str) -> list[str]:
-        """The names of a user's roles."""
+        """Return the names of a user's roles."""
         request = etcdserverpb.AuthUserGetRequest(name=user)
         found = await self.call(f"{_AUTH}/UserGet", request, etcdserverpb.AuthUserGetResponse)
         return list(found.roles)
@@ -109,7 +112,7 @@ class Auth(Calls):
     # -- Roles
 
     async def add_role(self, name: str) -> None:
-        """Add a role, without any permission."""
+        """Add a role, which has no permissions at first."""
         request = etcdserverpb.AuthRoleAddRequest(name=name)
         await self._change("RoleAdd", request, etcdserverpb.AuthRoleAddResponse)
 
@@ -119,13 +122,13 @@ class Auth(Calls):
         await self._change("RoleDelete", request, etcdserverpb.AuthRoleDeleteResponse)
 
     async def roles(self) -> list[str]:
-        """The names of all roles."""
+        """Return the names of all roles."""
         kind = etcdserverpb.AuthRoleListResponse
         found = await self.call(f"{_AUTH}/RoleList", etcdserverpb.AuthRoleListRequest(), kind)
         return list(found.roles)
 
     async def permissions(self, role: str) -> list[Permission]:
-        """The permissions of a role."""
+        """Return the permissions of a role."""
         request = etcdserverpb.AuthRoleGetRequest(role=role)
         found = await self.call(f"{_AUTH}/RoleGet", request, etcdserverpb.AuthRoleGetResponse)
         return [Permission(_access(p), p.key, p.range_end) for p in found.perm]
@@ -139,9 +142,9 @@ class Auth(Calls):
         prefix: Data | None = None,
         end: Data = b"",
     ) -> None:
-        """Let a role read or write a key, the keys from `key` up to `end`, or all with a prefix.
+        """Give a role access to a key, the keys from `key` up to `end`, or all keys with a prefix.
 
-        A second grant of the same keys replaces the first.
+        A second grant for the same keys replaces the first.
         """
         if access not in get_args(Access):
             raise ValueError(f"access is one of {', '.join(get_args(Access))}, not {access!r}")

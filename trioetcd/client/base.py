@@ -32,20 +32,24 @@ class BaseClient(KV, Leases, Calls):
         puts: bool = True,
         deletes: bool = True,
     ) -> Watch:
-        """Watch a key, the keys from `key` up to `end`, or all with a prefix.
+        """Watch a single key, the keys from `key` up to `end`, or all keys with a prefix.
 
             async with client.watch(prefix="config/") as batches:
                 async for batch in batches:
                     for event in batch:
                         print(event.kind, event.key, event.text)
 
-        It starts at `start_revision`, or when the block is entered.  With `relist` the first batch
-        is a listing of the current keys, and so is a later batch if events were lost to compaction;
-        without `relist` that loss raises `WatchCompacted`.
+        The watch reports the changes from `start_revision` on.  By default it starts when the block
+        is entered.  It resumes after a lost connection without missing or repeating an event.
 
-        `previous`: events include the previous value.  `progress`: periodic batches without events
-        report the store's revision; `Watch.ask_progress` requests one.  `puts=False` and
-        `deletes=False` filter out those events.
+        If events that the watch has not delivered yet are compacted, it raises `WatchCompacted`.
+        With `relist=True`, it delivers a listing of the current keys instead, and continues from
+        there.  Unless you give `start_revision`, the first batch is then a listing, too.
+
+        With `previous=True`, each event includes the key's previous value.  With `progress=True`,
+        the watch periodically delivers a batch without events that reports the store's revision;
+        `Watch.ask_progress` requests such a batch at any time.  `puts=False` and `deletes=False`
+        filter out events of that kind.
         """
         first, last = range_of(key, prefix, end)
         wanted = WatchRange(first, last, start_revision, previous, progress, relist, puts, deletes)

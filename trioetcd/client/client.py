@@ -61,7 +61,14 @@ T = TypeVar("T")
 
 
 class Client(BaseClient):
-    """All calls to one cluster.  Created by `open_client`; any number of tasks may share it."""
+    """A client of one cluster, as returned by `open_client`.
+
+    Any number of tasks may share a client.  Reads are linearizable by default, which means that
+    they see every write that completed before them.  With `serializable=True`, one member answers
+    from its own copy, which may be stale.
+
+    Every call can raise an `EtcdError`.  A write that is cancelled may still be applied.
+    """
 
     def __init__(self, endpoints: Endpoints, nursery: trio.Nursery) -> None:
         super().__init__(endpoints, nursery)
@@ -72,41 +79,44 @@ class Client(BaseClient):
 
     @cached_property
     def auth(self) -> Auth:
-        """Users, roles and permissions."""
+        """The methods that manage users, roles and permissions."""
         from trioetcd.client.auth import Auth
 
         return Auth(self._endpoints)
 
     @cached_property
     def cluster(self) -> Cluster:
-        """The members of the cluster."""
+        """The methods that list and change the members of the cluster."""
         from trioetcd.client.cluster import Cluster
 
         return Cluster(self._endpoints)
 
     @cached_property
     def maintenance(self) -> Maintenance:
-        """Status, alarms, defragmentation and snapshots of members."""
+        """The methods for the status, alarms, quotas, defragmentation and snapshots of members."""
         from trioetcd.client.maintenance import Maintenance
 
         return Maintenance(self._endpoints)
 
     def namespace(self, prefix: Data) -> Client:
-        """A client whose keys are all stored below `prefix`.  It shares this client's connections.
+        """Return a client that stores all its keys below `prefix`.
 
             shop = client.namespace("shop/")
             await shop.put("stock", 3)  # writes "shop/stock"
 
-        The prefix is added to the keys of reads, writes, transactions, watches, locks, queues and
-        caches, and removed from their results.  Revisions, leases, `compact`, `auth`, `cluster` and
-        `maintenance` concern the whole store.
+        The new client shares this client's connections.  It adds the prefix to the keys of reads,
+        writes, transactions, watches, locks, queues and caches, and removes it from their results.
+        Revisions, leases, `compact`, `auth`, `cluster` and `maintenance` still concern the whole
+        store.
         """
         return self._view(to_bytes(prefix), self._endpoints.timeout)
 
     def with_timeout(self, seconds: float | None) -> Client:
-        """A client with another `timeout`, or with none.  It shares this client's connections.
+        """Return a client with a different `timeout`.  None means that there is no limit.
 
-        await client.with_timeout(600).maintenance.defragment()
+            await client.with_timeout(600).maintenance.defragment()
+
+        The new client shares this client's connections.
         """
         return self._view(b"", timeout_seconds(seconds))
 
@@ -118,57 +128,64 @@ class Client(BaseClient):
         return view
 
     async def log_in(self) -> None:
-        """Authenticate now instead of with the first call.
+        """Authenticate now, instead of with the first call.
 
         Raises:
-            AuthFailed: the password is wrong.
+            AuthFailed: the user name or the password is wrong.
         """
         await self._endpoints.metadata()
 
     def lock(
         self, name: Data, *, ttl: float = DEFAULT_TTL, wait: float = inf
     ) -> AbstractAsyncContextManager[Hold]:
-        """`async with`: wait for the lock, and hold it in the block.
+        """Acquire a lock, and hold it for the duration of the `async with` block.
 
             async with client.lock("cron/nightly", wait=0) as lock: ...
 
-        The lock's `token` increases from holder to holder.  If the program crashes, the lock is
-        released after `ttl` seconds.  `wait` limits the wait for other holders, in seconds; 0 tries
-        once.  All keys below `name/` count as holders, so store no other keys there.
+        `wait` limits how many seconds to wait for other holders, and 0 tries only once.  If the
+        program crashes, the lock is released after `ttl` seconds.  The block receives a `Hold`,
+        whose fencing `token` increases from holder to holder.
+
+        Every key below `name/` counts as a holder of the lock, so do not store other keys there.
 
         Raises:
-            NotAcquired: others held it for `wait` seconds.
-            LeaseLost: the lock is lost, or may be soon; the block was cancelled.
-            NoAnswer: no server has answered.
-            RuntimeError: the task holds the lock already, and would wait for itself.
+            NotAcquired: the lock did not become free within `wait` seconds.
+            LeaseLost: the lock was lost, or is about to be.  The block was cancelled.
+            NoAnswer: no server responded.
+            RuntimeError: this task already holds the lock, and would wait for itself.
         """
         return self._locks.hold(name, b"", ttl, wait)
 
     def leadership(
         self, name: Data, value: Value = b"", *, ttl: float = DEFAULT_TTL, wait: float = inf
     ) -> AbstractAsyncContextManager[Hold]:
-        """`async with`: wait to be elected, and lead in the block.  `value` tells others who leads.
+        """Wait to be elected, and remain the leader for the duration of the `async with` block.
 
             async with client.leadership("chief", "node-1") as term:
                 print((await client.leader("chief")).text)
                 await term.proclaim("node-1, port 8080")
 
-        It is a lock that others can see, with `leader` and `observe`.  Raises what `lock` raises.
+        A leadership is a lock with a `value`, which other programs can read with `leader` and
+        `observe` to learn who leads.  The other arguments and the errors are the same as for
+        `lock`.
         """
         return self._locks.hold(name, value, ttl, wait)
 
     def terms(self, name: Data, value: Value = b"", *, ttl: float = DEFAULT_TTL) -> Terms:
-        """Iterate over leaderships without end, for long-running programs.
+        """Campaign for a leadership again and again, as a long-running program needs to.
 
             async for term in client.terms("scheduler", "node-1", ttl=10):
                 async with term as leader:
                     print("we lead, with token", leader.token)
                     await trio.sleep_forever()  # cancelled when we do not lead any more
 
-        A term ends when its block exits, when the leadership is lost (which cancels the block), or
-        with `NoAnswer`.  In each case the loop continues, and campaigns again as soon as a server
-        responds; `break` leaves it.  An earlier leader may have been cancelled in the middle of its
-        writes, so read the state before continuing its work.
+        Each item of the loop is one term, and entering it waits until this program is elected.  The
+        term ends when its block exits, when the block raises `NoAnswer`, or when the leadership is
+        lost, which cancels the block.  The loop then campaigns again as soon as a server responds,
+        until you leave it with `break`.
+
+        The previous leader may have been cancelled in the middle of its writes, so read the current
+        state before you continue its work.
 
         Raises:
             NoAnswer: no server responded to the first campaign.
@@ -190,26 +207,29 @@ class Client(BaseClient):
         ttl: float = PRESENCE_TTL,
         clock: Callable[[], float] | None = None,
     ) -> Schedule:
-        """Iterate over the runs of a job that is due periodically.  Each run goes to one worker.
+        """Iterate over the runs of a periodic job.  Each run goes to only one of the workers.
 
             async for period in client.schedule("jobs/report", every=3600):
                 async with period as run:  # waits until this worker has a run
                     print("the report for", run.due, "with token", run.token)
 
-        With `every`, periods begin `offset` after the multiples of `every` since 1970 (UTC); both
-        are seconds or timedeltas.  With `cron`, such as "0 3 * * *", they begin at the expression's
-        times in `timezone`, such as "Europe/Berlin"; the default is UTC.  A job with a fixed time
-        of day runs once on the days when the clocks change.
+        Give either `every` or `cron`.  With `every`, a period begins at each multiple of that
+        interval since 1970 (UTC), plus `offset`.  Both are seconds or timedeltas.  With `cron`,
+        such as "0 3 * * *", the periods begin at the expression's times in `timezone`, such as
+        "Europe/Berlin".  The default zone is UTC.  A job with a fixed time of day also runs exactly
+        once on the days when the clocks change.
 
-        The current period is due until it has a run, but a new cron schedule waits for its first
-        time.  The time comes from `clock`: `time.time`, or the virtual time in a test.
+        A new schedule with `every` runs its current period at once, whereas a new cron schedule
+        waits for its first time.  `clock` returns the current time.  It defaults to `time.time`, or
+        to the virtual time in a test.
 
-        No period is run twice, and a run waits for the end of the previous one.  A run whose block
-        raises, or whose worker dies, is not repeated, and missed periods are not made up for; the
-        next `Run` reports both.  A dead worker holds up the next run for `ttl` seconds at most.
+        A period is never run twice, and a run starts only after the previous run has ended.  A run
+        is not repeated if its block raises or its worker dies, and missed periods are skipped.  The
+        next `Run` reports both events.  A dead worker delays the next run by at most `ttl` seconds.
 
-        A lost lease cancels the block.  That, and a `NoAnswer` in the block, is logged, and the
-        loop continues, also through outages.  The keys are `name/last` and `name/running`.
+        If the worker loses its lease, the block is cancelled.  A lost lease and a `NoAnswer` in the
+        block are logged, and the loop continues, even through an outage.  The schedule uses the
+        keys `name/last` and `name/running`.
 
         Raises:
             NoAnswer: no server responded to the first request.
@@ -240,16 +260,17 @@ class Client(BaseClient):
 
             client.run_on_schedule("jobs/nightly", write_report, cron="0 3 * * *")
 
-        The call returns at once, and needs no server.  The job waits through any outage, and
-        continues after an exception of the function, which goes to the logger `trioetcd.client`.
+        The call returns at once, even if no server is reachable, and the job waits through any
+        outage.  If the function raises an exception, it is logged to the logger `trioetcd.client`,
+        and the next run takes place as usual.
 
-        The function gets the `Run` if it requires an argument.  A plain function runs on a thread.
-        The Trio and asyncio clients also accept an async function, which runs in the event loop,
-        and is cancelled when its lease is lost or the client closes.
+        If the function has a required argument, it receives the `Run`.  A plain function runs on a
+        thread.  The Trio and asyncio clients also accept an async function, which runs in the event
+        loop, and is cancelled when its lease is lost or the client closes.
 
         Raises:
             ValueError: the times or the time zone are invalid.
-            TypeError: the function cannot be called as described.
+            TypeError: the function cannot be called as described above.
         """
         schedule = self.schedule(
             name, every, cron=cron, timezone=timezone, offset=offset, ttl=ttl, clock=clock
@@ -257,11 +278,11 @@ class Client(BaseClient):
         return self._jobs.start(schedule, async_job(function, trio.to_thread.run_sync))
 
     async def leader(self, name: Data) -> KeyValue | None:
-        """The key of the current leader, with its value; None if there is none."""
+        """Return the key and value of an election's current leader, or None if there is none."""
         return await self._locks.leader(name)
 
     def observe(self, name: Data) -> Leaders:
-        """Iterate over the leaders of an election: the current one, then each change.
+        """Iterate over the leaders of an election, starting with the current leader.
 
         async for leader in client.observe("chief"): ...
         """
@@ -270,18 +291,21 @@ class Client(BaseClient):
     def presence(
         self, name: Data, value: Value = b"", *, ttl: float = PRESENCE_TTL
     ) -> AbstractAsyncContextManager[Presence]:
-        """`async with`: keep a key in the store while the block runs.
+        """Keep a key in the store for the duration of the `async with` block.
 
             async with client.presence("services/web/1", "10.0.0.7:8080") as presence:
                 await presence.update("10.0.0.7:8081")
 
-        The key expires `ttl` seconds after the program crashes.  It is written again after an
-        outage of any length, a lost lease, a deletion or a restore from a backup; the block keeps
-        running meanwhile, and `presence.is_there` reports the state.  If another program overwrites
-        the key, it is left alone until it is deleted.  Each presence has its own lease.
+        If the program crashes, the key expires after `ttl` seconds.  While the block runs, the key
+        is written again whenever it disappears, whether through an outage, a lost lease, a deletion
+        or a restore from a backup.  None of these cancels the block, and `presence.is_there`
+        reports the current state.
+
+        If another program overwrites the key, the presence leaves it alone until it is deleted.
+        Each presence has a lease of its own.
 
         Raises:
-            NoAnswer: no server responded on entry; or the client was closed.
+            NoAnswer: no server responded when the block was entered, or the client was closed.
             EtcdError: the server rejected the first write.
         """
         from trioetcd.client.recipes.presence import open_presence
@@ -290,7 +314,7 @@ class Client(BaseClient):
         return RequiredBlock(what, lambda: open_presence(self, name, value, ttl))
 
     def barrier(self, name: Data) -> Barrier:
-        """Let programs `wait` until the one that has the barrier `held()` releases it.
+        """Return a barrier, at which programs wait for as long as another program holds it.
 
         async with client.barrier("migration").held():
             await client.put("schema", 7)
@@ -301,7 +325,7 @@ class Client(BaseClient):
         return Barrier(self, self._locks, name)
 
     def double_barrier(self, name: Data, count: int) -> DoubleBarrier:
-        """Let `count` programs start and finish together, each in a block `inside()`.
+        """Return a barrier with which `count` programs start together and finish together.
 
         async with client.double_barrier("benchmark", 1).inside():
             print("all are there")
@@ -318,17 +342,19 @@ class Client(BaseClient):
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
     ) -> Queue:
-        """A queue, first in, first out: `put`, `get`, and `take()` for the duration of a block.
+        """Return a first-in, first-out queue, which gives each item to one worker.
 
             jobs = client.queue("jobs", max_attempts=5)
             await jobs.put("resize a.png")
             async with jobs.take() as job:  # it is tried again if the block fails
                 print(job.text, job.attempt)
 
-        A failed item waits for `retry_delay` seconds while other items pass.  The delay doubles
-        with each failure, up to `max_retry_delay`.  After `max_attempts` failures the item moves
-        to the queue's `dead_letters`; without that limit it is retried for ever.  These arguments
-        are not stored, so give all workers the same ones.
+        An item whose attempt has failed waits for `retry_delay` seconds, while workers continue
+        with other items.  The delay doubles with each failure, up to `max_retry_delay`.  After
+        `max_attempts` failures, the item moves to the queue's `dead_letters`.  Without that limit,
+        it is retried forever.
+
+        The store does not record these arguments, so give all workers the same values.
         """
         from trioetcd.client.recipes.queue import Queue
         from trioetcd.client.recipes.queue_store.failures import RetryPolicy
@@ -344,10 +370,12 @@ class Client(BaseClient):
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
     ) -> PriorityQueue:
-        """A queue whose values have a priority, the lowest number first.  See `queue`.
+        """Return a queue that delivers the item with the lowest priority number first.
 
-        jobs = client.priority_queue("jobs")
-        await jobs.put("urgent", priority=1)
+            jobs = client.priority_queue("jobs")
+            await jobs.put("urgent", priority=1)
+
+        The arguments are the same as for `queue`.
         """
         from trioetcd.client.recipes.queue import PriorityQueue
         from trioetcd.client.recipes.queue_store.failures import RetryPolicy
@@ -358,7 +386,7 @@ class Client(BaseClient):
         )
 
     def cache(self, prefix: Data) -> AbstractAsyncContextManager[Cache]:
-        """`async with`: a copy of all keys with this prefix, up to date while the block runs.
+        """Keep a local copy of all keys with a prefix for the duration of the `async with` block.
 
             async with client.cache("config/") as config:
                 print(config.text("config/timeout", "30"))  # no request is sent
@@ -366,14 +394,14 @@ class Client(BaseClient):
                     print(change.key, change.text)
 
         Raises:
-            EtcdError: the copy cannot be kept up to date; the block was cancelled.
+            EtcdError: the copy can no longer be kept up to date.  The block was cancelled.
         """
         from trioetcd.client.recipes.cache import open_cache
 
         return open_cache(self, prefix)
 
     def settings(self, prefix: Data, kind: type[T]) -> AbstractAsyncContextManager[Settings[T]]:
-        """`async with`: the keys with this prefix as a dataclass or pydantic model, kept current.
+        """Load the keys with a prefix into a dataclass or pydantic model, and keep it up to date.
 
             import dataclasses
 
@@ -384,12 +412,13 @@ class Client(BaseClient):
             async with client.settings("config/", Config) as config:
                 print(config.current.timeout)
 
-        Each change of the keys replaces `current` as a whole.  While they are invalid, it keeps the
-        last valid object; `error` and a warning of the logger `trioetcd.client` say why.
+        Whenever a key changes, `current` is replaced with a new object.  While the keys are
+        invalid, `current` remains the last valid object, `error` gives the reason, and the logger
+        `trioetcd.client` gets a warning.
 
         Raises:
             InvalidSettings: the keys are invalid when the block is entered.
-            EtcdError: as for `cache`.
+            EtcdError: the settings can no longer be kept up to date.  The block was cancelled.
         """
         from trioetcd.client.recipes.settings import open_settings
 
@@ -402,15 +431,16 @@ class Client(BaseClient):
         isolation: Isolation = "serializable-snapshot",
         attempts: int = MAX_ATTEMPTS,
     ) -> T:
-        """Run a function of reads and writes as one transaction, and return what it returns.
+        """Run a function's reads and writes as one transaction, and return the function's result.
 
             async def count(stm):
                 stm.put("visits", int(await stm.text("visits", "0")) + 1)
 
             await client.stm(count)
 
-        The function runs again after a conflict, so it must have no effects other than through its
-        STM.  `isolation`: see `Isolation`.
+        STM stands for software transactional memory.  If another writer causes a conflict, the
+        function runs again, so it must not have any effects except through its `STM` argument.
+        `isolation` selects what counts as a conflict; see `Isolation`.
 
         Raises:
             Conflict: all `attempts` conflicted with other writers.
@@ -448,26 +478,29 @@ async def open_client(
     options: ChannelOptions | None = None,
     rng: random.Random | None = None,
 ) -> AsyncIterator[Client]:
-    """A client of the cluster at these URLs (`http`, `https`, `unix`, `unixs`).
+    """Open a client of the cluster at these URLs for the duration of the `async with` block.
 
-    It connects with the first call.  `tls` sets the trusted CA and the client certificate for
-    `https` URLs; a bare `HOST:PORT` means `https` with `tls` and `http` without.  `allow_plain`
-    permits `http` URLs next to `https` ones, for a cluster that is migrating to TLS.
-    `HTTPS_PROXY` and `NO_PROXY` apply as in etcdctl.
+    The URLs may use `http`, `https`, `unix` or `unixs`.  The client connects at its first call, and
+    honours `HTTPS_PROXY` and `NO_PROXY` as etcdctl does.
 
-    User and password may also be given in a URL, percent-encoded: `http://web:secret@host:2379`.
-    `password` may be a function, which is called for every log-in.  A `token`, such as a JWT,
-    replaces both.
+    `tls` sets the trusted CA and the client certificate for `https` URLs.  A bare `HOST:PORT` means
+    `https` if `tls` is given, and `http` otherwise.  With `tls`, `http` URLs are rejected unless
+    you set `allow_plain`, which is meant for a cluster that is migrating to TLS.
 
-    `timeout` limits each request with its retries, in seconds.  Then a read raises `CallTimeout`,
-    and a write `NotApplied` or `MaybeApplied`; all are a `NoAnswer`.  Waiting for a lock, a queue
-    or the events of a watch is not limited.
+    To authenticate, give `user` and `password`, or put them into a URL in percent-encoded form, as
+    in `http://web:secret@host:2379`.  `password` may also be a function, which is called for every
+    login.  Alternatively, give a `token`, such as a JWT.
 
-    An exception in the block propagates unchanged, not wrapped in an ExceptionGroup.
+    `timeout` limits each request, including its retries, in seconds.  When the time is up, a read
+    raises `CallTimeout`, and a write raises `NotApplied` or `MaybeApplied`.  All three are
+    subclasses of `NoAnswer`.  The timeout does not limit the wait for a lock, a queue item or a
+    watch event.
+
+    An exception in the block propagates unchanged, without being wrapped in an ExceptionGroup.
 
     Raises:
-        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`; or
-            `HTTPS_PROXY` is unusable, and all URLs need it.
+        BadURL: a URL is malformed, or uses `http` although `tls` is set without `allow_plain`.  It
+            is also raised if all URLs need a proxy and `HTTPS_PROXY` is unusable.
         TLSError: the certificates cannot be used.
     """
     if not is_in_trio():

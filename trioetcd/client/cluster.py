@@ -17,25 +17,29 @@ ADD_AUTO_PROMOTED = "/learnerpb.Learners/Add"
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A member as the cluster knows it."""
+    """An entry in the cluster's member list."""
 
-    id: int  # `trioetcd ctl` shows it in hexadecimal
-    name: str  # empty until it has started
-    peer_urls: tuple[str, ...]  # at which other members reach it
-    client_urls: tuple[str, ...]  # empty until it has started
-    is_learner: bool  # gets all entries, and does not vote
+    id: int  # The member's id, which `trioetcd ctl` shows in hexadecimal.
+    name: str  # The member's name.  It is empty until the member has started.
+    peer_urls: tuple[str, ...]  # The URLs at which the other members reach this member.
+    # The URLs for clients.  They are empty until the member has started.
+    client_urls: tuple[str, ...]
+    is_learner: bool  # Whether the member is a learner, which receives all data but does not vote.
 
     @property
     def is_replica(self) -> bool:
-        """Whether it is a read replica: a learner that serves clients."""
+        """Whether the member is a read replica, which is a learner that serves clients."""
         return self.is_learner and has_replica_mark(self.id)
 
 
 class Cluster(Calls):
-    """The members of the cluster.  Every method raises EtcdError, such as UnhealthyCluster."""
+    """The methods of `client.cluster`, which list and change the members of the cluster.
+
+    Every method can raise an `EtcdError`, such as `UnhealthyCluster`.
+    """
 
     async def members(self, *, linearizable: bool = True) -> list[Member]:
-        """All members; with `linearizable=False` from one member's local state."""
+        """Return all members.  With `linearizable=False`, the list may be stale."""
         request = etcdserverpb.MemberListRequest(linearizable=linearizable)
         kind = etcdserverpb.MemberListResponse
         found = await self.call(f"{_CLUSTER}/MemberList", request, kind)
@@ -44,10 +48,11 @@ class Cluster(Calls):
     async def add(
         self, *peer_urls: str, learner: bool = False, auto_promote: bool = False
     ) -> Member:
-        """Add a member, which is started afterwards.
+        """Add a member with these peer URLs.  Start the new member after this call.
 
-        With `auto_promote` the learner becomes a voter once it has caught up.  etcd, and trioetcd
-        before 0.3, refuse that with the status UNIMPLEMENTED and add no member.
+        With `learner=True`, the member does not vote until it is promoted.  With
+        `auto_promote=True` as well, it is promoted as soon as it has caught up.  Go's etcd and
+        trioetcd before 0.3 refuse `auto_promote` with the status UNIMPLEMENTED, and add no member.
         """
         _refuse_lists(peer_urls)
         if auto_promote and not learner:
@@ -64,14 +69,14 @@ class Cluster(Calls):
         await self.call(f"{_CLUSTER}/MemberRemove", request, kind, is_write=True)
 
     async def update(self, member_id: int, *peer_urls: str) -> None:
-        """Change the URLs at which other members reach this one."""
+        """Change a member's peer URLs, at which the other members reach it."""
         _refuse_lists(peer_urls)
         request = etcdserverpb.MemberUpdateRequest(ID=member_id, peerURLs=peer_urls)
         kind = etcdserverpb.MemberUpdateResponse
         await self.call(f"{_CLUSTER}/MemberUpdate", request, kind, is_write=True)
 
     async def promote(self, member_id: int) -> None:
-        """Promote a learner that has caught up to a voting member."""
+        """Promote a learner to a voting member.  The learner must have caught up."""
         request = etcdserverpb.MemberPromoteRequest(ID=member_id)
         kind = etcdserverpb.MemberPromoteResponse
         await self.call(f"{_CLUSTER}/MemberPromote", request, kind, is_write=True)

@@ -55,21 +55,24 @@ UNPROPOSED = (*MEMBER_REFUSALS, NotEnoughStartedMembers, TooManyRequests, Unheal
 
 
 class NotApplied(Refused, NoAnswer):
-    """A write that no server has seen."""
+    """No server has seen the write, so it is safe to repeat."""
 
     def __str__(self) -> str:
         return f"{self.text} (not applied)"
 
 
 class MaybeApplied(Refused, NoAnswer):
-    """A write that was sent and not answered.  It may be applied; it was not repeated."""
+    """The write was sent but not answered, so it may have been applied, or may still be.
+
+    The client has not repeated it.
+    """
 
     def __str__(self) -> str:
         return f"{self.text} (maybe applied)"
 
 
 class CallTimeout(client_errors.TimedOut):
-    """A read has exceeded the client's `timeout`; writes raise NotApplied or MaybeApplied."""
+    """A read exceeded the client's `timeout`.  Writes raise NotApplied or MaybeApplied instead."""
 
 
 class NotAcquired(Refused):
@@ -81,7 +84,7 @@ class NotAcquired(Refused):
 
 
 class WatchCompacted(Compacted):
-    """Events that the watch has yet to deliver are compacted."""
+    """Events that the watch had not delivered yet have been compacted."""
 
     def __init__(self, compact_revision: int) -> None:
         super().__init__()
@@ -96,7 +99,7 @@ class SnapshotDamaged(Refused):
 
 
 class LeaseLost(Refused):
-    """A lease is gone, or could not be kept alive.  Its block was cancelled in time."""
+    """A lease is gone or could not be kept alive, so the block that depends on it was cancelled."""
 
     def __init__(self, lease_id: int, why: str = "", key: bytes = b"") -> None:
         text = f"lease {lease_id:x} is lost"
@@ -108,7 +111,7 @@ class LeaseLost(Refused):
 
 
 class Conflict(Refused):
-    """Other programs changed what an STM had read, in each of its attempts."""
+    """Every attempt of `Client.stm` conflicted with another writer."""
 
     def __init__(self, attempts: int) -> None:
         super().__init__(Status.ABORTED, f"given up after {attempts} conflicts")
@@ -123,14 +126,14 @@ class BarrierHeld(Refused):
 
 
 class BarrierFull(Refused):
-    """The double barrier has all its programs already."""
+    """The expected number of programs has already entered the double barrier."""
 
     def __init__(self, count: int) -> None:
         super().__init__(Status.FAILED_PRECONDITION, f"too many clients: {count} are there already")
 
 
 class InvalidSettings(ValueError):
-    """The keys of `client.settings` do not make a valid object; the message names the key."""
+    """The keys of `Client.settings` do not form a valid object.  The message names the key."""
 
 
 def shown(key: bytes) -> str:
@@ -139,7 +142,7 @@ def shown(key: bytes) -> str:
 
 
 def maybe_applied(error: EtcdError) -> bool:
-    """Whether a write that failed with this error may be applied."""
+    """Return whether a write that failed with this error may nevertheless be applied."""
     return isinstance(error, MaybeApplied)
 
 

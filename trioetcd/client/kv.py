@@ -69,7 +69,7 @@ class KV:
     async def get(
         self, key: Data, *, revision: int = 0, serializable: bool = False
     ) -> KeyValue | None:
-        """Read a key, currently or at `revision`; None if it does not exist.
+        """Read a key, now or at an earlier `revision`.  Return None if it does not exist.
 
             found = await client.get("color")
             if found is not None:
@@ -89,7 +89,7 @@ class KV:
     async def text(
         self, key: Data, default: str = "", *, revision: int = 0, serializable: bool = False
     ) -> str:
-        """A key's value as UTF-8; `default` if there is none.
+        """Return a key's value decoded as UTF-8, or `default` if the key does not exist.
 
         size = int(await client.text("config/size", "10"))
         """
@@ -107,13 +107,14 @@ class KV:
         order_by: Order = "key",
         descending: bool = False,
     ) -> Listing:
-        """All keys that begin with `prefix`, in order; at most `limit` of them, if given.
+        """Read all keys that begin with `prefix`, sorted by key unless `order_by` is given.
 
             for kv in await client.get_prefix("users/"):
                 print(kv.key, kv.text)
 
-        With `keys_only` the values are empty, and etcd 3.7 also omits `lease_id`.  For very many
-        keys use `pages`.  Raises what `get` raises.
+        `limit` restricts the number of keys.  With `keys_only`, the values are empty, and etcd 3.7
+        also omits `lease_id`.  For a very large number of keys, use `pages`.  The errors are the
+        same as for `get`.
         """
         start, end = prefix_range(prefix)
         return await self.range(
@@ -128,7 +129,7 @@ class KV:
         )
 
     async def get_from(self, key: Data, *, limit: int = 0, revision: int = 0) -> Listing:
-        """This key and all after it, in order."""
+        """Read this key and all keys that sort after it, in order."""
         return await self.range(to_bytes(key) or b"\0", ALL, limit=limit, revision=revision)
 
     async def range(
@@ -147,9 +148,11 @@ class KV:
         min_create_revision: int = 0,
         max_create_revision: int = 0,
     ) -> Listing:
-        """The keys from `start` up to but excluding `end`; only `start` if `end` is empty.
+        """Read the keys from `start` up to, but not including, `end`.
 
-        Keys outside the bounds on revisions are left out, but counted; 0: no bound.
+        If `end` is empty, only the key `start` is read.  The `min_` and `max_` arguments filter the
+        keys by revision, and 0 means no bound.  The result's `count` includes the keys that were
+        filtered out.
         """
         request = RangeRequest(
             key=to_bytes(start),
@@ -178,19 +181,22 @@ class KV:
         return listing_of(answer)
 
     async def count(self, prefix: Data) -> int:
-        """The same as `count_prefix`."""
+        """Count the keys that begin with `prefix`.  This is an alias of `count_prefix`."""
         return await self.count_prefix(prefix)
 
     async def count_prefix(self, prefix: Data) -> int:
-        """How many keys begin with `prefix`."""
+        """Count the keys that begin with `prefix`."""
         start, end = prefix_range(prefix)
         request = RangeRequest(key=start, range_end=end, count_only=True)
         return (await self._range(request)).count
 
     def pages(self, prefix: Data, *, page_keys: int = PAGE_KEYS, revision: int = 0) -> Pages:
-        """All keys that begin with `prefix`, in pages, currently or at `revision`.
+        """Iterate over all keys that begin with `prefix`, in pages of `page_keys` keys.
 
             async for page in client.pages("users/"): ...
+
+        All pages show the store at the same revision, which is the current one unless you give
+        `revision`.
 
         Raises:
             Compacted: the revision was compacted during the iteration.
@@ -207,15 +213,19 @@ class KV:
         ttl: float | None = None,
         previous: bool = False,
     ) -> Put:
-        """Write a key.  Numbers are written as text.  `previous`: return the previous value.
+        """Write a key.  A number is stored as text.
 
             await client.put("sessions/7", "anna", ttl=30)
             async with client.lease(ttl=10) as lease:
                 await client.put("workers/1", "busy", lease=lease)
 
-        With `lease` the key is deleted when the lease expires.  With `ttl` it expires after that
-        many seconds, or up to 5 % later (at least 1 s, at most 60 s): keys that expire at about the
-        same time share a lease, so do not revoke or renew it.
+        With `previous=True`, the result includes the key's previous value.  With `lease`, the key
+        is deleted when that lease expires.
+
+        With `ttl`, the key expires after that many seconds, or slightly later.  The delay is at
+        most 5 % of the TTL, but that bound is never less than 1 s or more than 60 s.  The delay
+        exists because keys that expire at about the same time share a lease, so do not revoke or
+        renew that lease.
 
         Raises:
             NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
@@ -248,10 +258,12 @@ class KV:
         )
 
     async def delete(self, key: Data, *, previous: bool = False) -> Deleted:
-        """Delete a key, if it exists.  `previous`: return its last value.
+        """Delete a key.  It is not an error if the key does not exist.
 
             if not (await client.delete("color")).count:
                 print("there was none")
+
+        With `previous=True`, the result includes the key's last value.
 
         Raises:
             NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
@@ -263,7 +275,10 @@ class KV:
         return await self.delete_range(*prefix_range(prefix), previous=previous)
 
     async def delete_range(self, start: Data, end: Data, *, previous: bool = False) -> Deleted:
-        """Delete the keys in [`start`, `end`); only `start` if `end` is empty."""
+        """Delete the keys from `start` up to, but not including, `end`.
+
+        If `end` is empty, only the key `start` is deleted.
+        """
         request = etcdserverpb.DeleteRangeRequest(
             key=to_bytes(start), range_end=to_bytes(end), prev_kv=previous
         )
@@ -278,7 +293,7 @@ class KV:
         then: Sequence[Operation] = (),
         otherwise: Sequence[Operation] = (),
     ) -> Txn:
-        """Do `then` if all conditions hold, else `otherwise`, in one revision.
+        """Atomically run `then` if all conditions in `when` hold, and `otherwise` if they do not.
 
             done = await client.txn(
                 when=[op.key("stock").value == 3],
@@ -288,7 +303,8 @@ class KV:
             if not done.succeeded:
                 print("there are", done.text("stock", "none"))
 
-        Conditions and operations come from `trioetcd.op`.
+        The functions in `trioetcd.op` create the conditions and operations.  All writes of a
+        transaction get the same revision.
 
         Raises:
             NotApplied, MaybeApplied: no server responded; see `trioetcd.errors`.
@@ -308,7 +324,11 @@ class KV:
         return decision.result(answer)
 
     async def compact(self, revision: int, *, physical: bool = False) -> None:
-        """Discard the history before `revision`.  `physical`: wait until it is removed on disk."""
+        """Discard the history before `revision`, so that it can no longer be read or watched.
+
+        With `physical=True`, the call waits until the old revisions have been removed from the
+        database.
+        """
         request = etcdserverpb.CompactionRequest(revision=revision, physical=physical)
         await self._endpoints.call(
             _COMPACT, request.SerializeToString(), etcdserverpb.CompactionResponse, WRITE
@@ -316,13 +336,14 @@ class KV:
 
 
 class Pages(Streaming):
-    """Iterate over listings of one revision, from one task at a time, also after a cancellation.
+    """An iterator over the pages of `Client.pages`.  Each page is a `Listing`.
 
-    If the server has RangeStream (etcd 3.7, trioetcd), all pages but the first come in one stream,
-    which the server pauses while the program does not read.  Otherwise, and after a broken stream,
-    each page is a separate range request.
+    Use it from one task at a time.  After a cancellation, the iteration can continue where it
+    stopped.  A page's `count` is the number of keys on that page and all later pages.
 
-    The `count` of a page is the number of keys from its first one on; `total` stays the same.
+    On trioetcd and etcd 3.7, all pages after the first arrive in one stream, which the server
+    pauses while the program is not reading.  On older servers, and after a broken stream, each page
+    is a separate request.
 
     Invariant: all keys before `_next` were returned or are in `_ready`.
     """
@@ -340,7 +361,7 @@ class Pages(Streaming):
 
     @property
     def total(self) -> int:
-        """The number of keys on all pages; 0 until the first page is there."""
+        """The number of keys on all pages together.  It is 0 until the first page has arrived."""
         return self._total
 
     def __aiter__(self) -> Self:

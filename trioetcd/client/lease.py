@@ -47,18 +47,18 @@ _Renew = Callable[[int], Awaitable[int]]  # a lease's id -> its TTL
 
 
 class TimeToLive(NamedTuple):
-    """How long a lease has left."""
+    """The remaining time of a lease, as returned by `Client.time_to_live`."""
 
-    remaining: int  # seconds; -1: there is no such lease
-    granted: int  # seconds that it has after each renewal
-    keys: tuple[bytes, ...]  # only if requested
+    remaining: int  # The seconds until the lease expires, or -1 if it does not exist.
+    granted: int  # The TTL in seconds, to which each renewal resets the lease.
+    keys: tuple[bytes, ...]  # The keys that are attached to the lease, if `keys=True` was given.
 
 
 class GrantedLease(NamedTuple):
-    """A lease that was granted, and that is not kept alive."""
+    """A lease from `Client.grant_lease`.  The client does not keep it alive."""
 
-    id: int  # for `keep_alive_once` and `revoke_lease`
-    ttl: int  # seconds; the server may grant more than was requested
+    id: int  # The lease's id, for `keep_alive_once` and `revoke_lease`.
+    ttl: int  # The TTL in seconds.  The server may grant more than was requested.
 
 
 def lease_seconds(ttl: float) -> int:
@@ -69,16 +69,16 @@ def lease_seconds(ttl: float) -> int:
 
 
 class Lease:
-    """A lease that is kept alive while its block runs.  `scope` is the block's cancel scope."""
+    """A lease that the client keeps alive for the duration of a block."""
 
     def __init__(self, lease_id: int, ttl: float, granted_at: float) -> None:
-        self.id = lease_id  # for `put(…, lease_id=…)`, and `trioetcd ctl lease`
-        self.ttl = ttl  # seconds, as granted by the server
+        self.id = lease_id  # The lease's id, for `put(…, lease_id=…)` and `trioetcd ctl lease`.
+        self.ttl = ttl  # The TTL in seconds, as granted by the server.
         self.scope = trio.CancelScope()
         self.renewed_at = granted_at  # when the last keep-alive was sent that has succeeded
         self.ends_at = 0.0  # when the block is cancelled, if no keep-alive succeeds; Trio time
-        self.key = b""  # the key of the lock that it holds, if any
-        self.lost_because = ""  # why the block was cancelled; empty while the lease lives
+        self.key = b""  # The key of the lock that uses this lease, if any.
+        self.lost_because = ""  # Why the lease was lost.  It is empty while the lease is alive.
         self._lifetime = Lifetime()  # notices a fork
         self._check_at = inf  # when `run_out` should wake next
         self._stalls: list[tuple[float, float]] = []  # when it woke late, and by how many seconds
@@ -118,7 +118,7 @@ class Lease:
 
     @property
     def remaining(self) -> float:
-        """Seconds until the block is cancelled, if no keep-alive succeeds; 0 once it is lost."""
+        """The seconds until the block is cancelled unless a renewal succeeds, or 0 if lost."""
         if self.lost_because or self._lifetime.has_ended:
             return 0.0
         return max(0.0, self.ends_at - trio.current_time())
@@ -232,16 +232,18 @@ class Leases:
 
     @asynccontextmanager
     async def lease(self, ttl: float) -> AsyncIterator[Lease]:
-        """A lease of `ttl` seconds or more, for as long as the block runs; then revoked.
+        """Grant a lease, keep it alive during the `async with` block, and then revoke it.
 
             async with client.lease(ttl=10) as lease:
                 await client.put("workers/1", "busy", lease=lease)
 
-        For a key that must come back after a lost lease, use `presence`.
+        The server may grant more than `ttl` seconds.  If the lease is lost, its keys are deleted
+        and the block is cancelled.  For a key that should be written again in that case, use
+        `presence`.
 
         Raises:
-            LeaseLost: it was revoked, or could not be kept alive; the block was cancelled.
-            NoAnswer: no server responded to the grant.
+            LeaseLost: the lease was revoked, or could not be kept alive.  The block was cancelled.
+            NoAnswer: no server responded to the request for the lease.
         """
         lease = await self._granted(lease_seconds(ttl))
         stop = trio.CancelScope()
@@ -357,13 +359,16 @@ class Leases:
         is_over.set()
 
     async def grant_lease(self, ttl: float, lease_id: int = 0) -> GrantedLease:
-        """A new lease that is not kept alive: its keys are deleted after `ttl` seconds.
+        """Grant a lease that the client does not keep alive.
 
             lease = await client.grant_lease(3600)
             await client.put("sessions/7", "anna", lease=lease)
 
+        The lease's keys are deleted after `ttl` seconds, unless you renew it with
+        `keep_alive_once`.  By default, the server chooses the lease's id.
+
         Raises:
-            LeaseExists: a lease with this id exists.
+            LeaseExists: a lease with this `lease_id` already exists.
         """
         request = etcdserverpb.LeaseGrantRequest(TTL=ceil(ttl), ID=lease_id)
         granted = await self._endpoints.call(
@@ -372,14 +377,14 @@ class Leases:
         return GrantedLease(granted.ID, granted.TTL)
 
     async def revoke_lease(self, lease_id: AnyLease) -> None:
-        """Revoke a lease, and delete its keys.  Raises LeaseNotFound."""
+        """Revoke a lease, which deletes its keys.  Raises LeaseNotFound if it does not exist."""
         request = etcdserverpb.LeaseRevokeRequest(ID=lease_id_of(lease_id))
         await self._endpoints.call(
             _REVOKE, request.SerializeToString(), etcdserverpb.LeaseRevokeResponse, WRITE
         )
 
     async def keep_alive_once(self, lease_id: AnyLease) -> int:
-        """Renew a lease once; its TTL in seconds, or 0 if there is no such lease."""
+        """Renew a lease once.  Return its TTL in seconds, or 0 if the lease does not exist."""
         return (await self.keep_alive_response(lease_id_of(lease_id))).TTL
 
     async def keep_alive_response(self, lease_id: int) -> etcdserverpb.LeaseKeepAliveResponse:
@@ -401,7 +406,7 @@ class Leases:
             )
 
     async def time_to_live(self, lease_id: AnyLease, *, keys: bool = False) -> TimeToLive:
-        """How long a lease has left; with `keys` also which keys it has."""
+        """Return the remaining time of a lease.  With `keys=True`, also return its keys."""
         request = etcdserverpb.LeaseTimeToLiveRequest(ID=lease_id_of(lease_id), keys=keys)
         found = await self._endpoints.call(
             _TIME_TO_LIVE, request.SerializeToString(), etcdserverpb.LeaseTimeToLiveResponse, READ
@@ -409,7 +414,7 @@ class Leases:
         return TimeToLive(found.TTL, found.grantedTTL, tuple(found.keys))
 
     async def leases(self) -> list[int]:
-        """The ids of all leases."""
+        """Return the ids of all leases."""
         answer = await self._endpoints.call(_LEASES, b"", etcdserverpb.LeaseLeasesResponse, LOCAL)
         return [lease.ID for lease in answer.leases]
 

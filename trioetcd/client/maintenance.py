@@ -37,21 +37,21 @@ _QUOTAS = "/quotapb.Quotas"
 class MemberStatus:
     """The state of one member."""
 
-    member_id: int  # of the member that has responded
-    version: str  # the etcd release that it reports
-    leader_id: int  # 0 if the member knows no leader
-    term: int  # its Raft term
-    raft_index: int  # the last log entry that it knows to be committed
-    applied_index: int  # the last log entry that it has applied
-    revision: int  # of its store
-    db_size_bytes: int  # of its database file
-    db_in_use_bytes: int  # the part of the file that a defragmentation would keep
-    is_learner: bool  # it gets all entries, and does not vote
-    errors: tuple[str, ...]  # its alarms, and a missing leader, as texts
+    member_id: int  # The id of the member that responded.
+    version: str  # The etcd version that the member reports.
+    leader_id: int  # The leader's id, or 0 if the member knows of no leader.
+    term: int  # The member's current Raft term.
+    raft_index: int  # The index of the last log entry that the member knows to be committed.
+    applied_index: int  # The index of the last log entry that the member has applied.
+    revision: int  # The revision of the member's store.
+    db_size_bytes: int  # The size of the database file.
+    db_in_use_bytes: int  # The part of the file that would remain after a defragmentation.
+    is_learner: bool  # Whether the member is a learner, which receives all data but does not vote.
+    errors: tuple[str, ...]  # Descriptions of the active alarms, and of a missing leader.
 
     @property
     def is_leader(self) -> bool:
-        """Whether this member leads."""
+        """Whether this member is the leader."""
         return self.member_id == self.leader_id
 
 
@@ -59,28 +59,31 @@ class MemberStatus:
 class Alarm:
     """A problem that a member has reported."""
 
-    member_id: int  # of the member that has the problem
-    kind: str  # "NOSPACE" or "CORRUPT"
+    member_id: int  # The id of the member that has the problem.
+    kind: str  # Either "NOSPACE" or "CORRUPT".
 
 
 @dataclass(frozen=True, slots=True)
 class KeysHash:
-    """A hash of all keys.  It is equal on members with the same data and revisions."""
+    """A hash of all keys.  Members with the same data and revisions have the same hash."""
 
-    hash: int  # CRC-32C of the keys and their history
-    revision: int  # of the store, when it was hashed
-    compact_revision: int  # the hash covers the history since this revision
+    hash: int  # The CRC-32C of the keys and their history.
+    revision: int  # The store's revision when the hash was computed.
+    compact_revision: int  # The hash covers the history since this revision.
 
 
 @dataclass(frozen=True, slots=True)
 class Quota:
-    """The limits of a prefix, and its use.  Bytes are those of live keys and their values."""
+    """The limits of a prefix, and its current usage.
 
-    prefix: bytes  # of the keys that count
-    max_bytes: int | None  # None: no limit
-    max_keys: int | None  # None: no limit
-    used_bytes: int  # of the keys and values with the prefix
-    used_keys: int  # how many keys have the prefix
+    Only the current keys and their values count as bytes.  Old revisions do not.
+    """
+
+    prefix: bytes  # The quota applies to the keys that begin with this prefix.
+    max_bytes: int | None  # The limit on the total size, or None if there is none.
+    max_keys: int | None  # The limit on the number of keys, or None if there is none.
+    used_bytes: int  # The total size of the keys and their values.
+    used_keys: int  # The number of keys.
 
 
 def _quota(one: quotapb.Quota) -> Quota:
@@ -90,16 +93,18 @@ def _quota(one: quotapb.Quota) -> Quota:
 
 
 class Maintenance(Calls):
-    """Maintenance calls.  Every method raises EtcdError.
+    """The methods of `client.maintenance`.  Every method can raise an `EtcdError`.
 
-    `endpoint` is one of the URLs that the client was opened with; without it any member is asked.
+    Some methods concern a single member, which you select with `endpoint`.  It must be one of the
+    URLs that the client was opened with, or the method raises ValueError.  Without `endpoint`, the
+    request goes to any member.
     """
 
     def _at(self, endpoint: str | None) -> Endpoints:
         return self._endpoints if endpoint is None else self._endpoints.only(endpoint)
 
     async def status(self, endpoint: str | None = None) -> MemberStatus:
-        """The state of one member.  Raises ValueError: the client has no such endpoint."""
+        """Return the state of one member."""
         found = await call(
             self._at(endpoint),
             f"{_MAINTENANCE}/Status",
@@ -121,7 +126,7 @@ class Maintenance(Calls):
         )
 
     async def alarms(self) -> list[Alarm]:
-        """The alarms of all members.  While there is one, writes are refused."""
+        """Return the active alarms of all members.  The cluster refuses puts while it has any."""
         return await self._alarm("GET", 0, "NONE")
 
     async def disarm(self, alarm: Alarm) -> None:
@@ -146,10 +151,14 @@ class Maintenance(Calls):
     async def set_quota(
         self, prefix: Data, *, max_bytes: int | None = None, max_keys: int | None = None
     ) -> Quota:
-        """Limit the keys with a prefix; a write beyond a limit raises `QuotaExceeded`.
+        """Limit the total size and the number of the keys that begin with `prefix`.
 
-        It replaces both limits of the prefix, and None is no limit.  Only root manages quotas, and
-        Go's etcd has none.  Raises ValueError: a limit is negative.
+        A write that would exceed a limit raises `QuotaExceeded`.  The call replaces both limits of
+        the prefix, and None means no limit.  With authentication enabled, it needs the role `root`.
+        Go's etcd does not support these quotas.
+
+        Raises:
+            ValueError: a limit is negative.
         """
         request = quotapb.SetRequest(
             prefix=to_bytes(prefix), max_bytes=max_bytes, max_keys=max_keys
@@ -157,12 +166,12 @@ class Maintenance(Calls):
         return _quota(await self.call(f"{_QUOTAS}/Set", request, quotapb.Quota, is_write=True))
 
     async def quotas(self) -> list[Quota]:
-        """All quotas with their current use, ordered by prefix."""
+        """Return all quotas with their current usage, sorted by prefix."""
         found = await self.call(f"{_QUOTAS}/List", quotapb.ListRequest(), quotapb.ListResponse)
         return [_quota(one) for one in found.quotas]
 
     async def remove_quota(self, prefix: Data) -> None:
-        """Remove the quota of a prefix.  It is refused with NOT_FOUND if there is none."""
+        """Remove the quota of a prefix.  The call fails with NOT_FOUND if there is no quota."""
         request = quotapb.RemoveRequest(prefix=to_bytes(prefix))
         await self.call(f"{_QUOTAS}/Remove", request, quotapb.RemoveResponse, is_write=True)
 
@@ -176,7 +185,7 @@ class Maintenance(Calls):
         )
 
     async def hash_keys(self, revision: int = 0, endpoint: str | None = None) -> KeysHash:
-        """A hash of all keys and their history up to `revision`; 0 means the current revision."""
+        """Hash all keys and their history up to `revision`, or up to now if it is 0."""
         found = await call(
             self._at(endpoint),
             f"{_MAINTENANCE}/HashKV",
@@ -186,7 +195,7 @@ class Maintenance(Calls):
         return KeysHash(found.hash, found.hash_revision, found.compact_revision)
 
     async def move_leader(self, member_id: int, endpoint: str | None = None) -> None:
-        """Transfer the leadership to another member.  `endpoint` must be the leader's."""
+        """Transfer the leadership to another member.  `endpoint` must be the leader's URL."""
         await call(
             self._at(endpoint),
             f"{_MAINTENANCE}/MoveLeader",
@@ -198,13 +207,14 @@ class Maintenance(Calls):
 
     @asynccontextmanager
     async def snapshot(self, endpoint: str | None = None) -> AsyncIterator[SnapshotChunks]:
-        """`async with`: read the database of one member, in chunks.
+        """Read a snapshot of one member's database, in chunks.
 
-        async with client.maintenance.snapshot() as chunks:
-            async for chunk in chunks: ...
+            async with client.maintenance.snapshot() as chunks:
+                async for chunk in chunks: ...
 
         Raises:
-            SnapshotDamaged: the data is truncated or fails its checksum; raised at the end.
+            SnapshotDamaged: the data is truncated or fails its checksum.  This is detected at the
+                end of the iteration.
         """
         endpoints = self._at(endpoint)
 
@@ -233,10 +243,11 @@ class Maintenance(Calls):
         endpoint: str | None = None,
         progress: Callable[[int, int], None] | None = None,
     ) -> SavedSnapshot:
-        """Write the database of one member to a file, which etcdctl and etcdutl can restore.
+        """Save a snapshot of one member's database to a file that etcdctl and etcdutl can restore.
 
-        The file is named `PATH.part` until it is complete, verified and synced.  `progress` is
-        called with the bytes received and the total.
+        The file is named `PATH.part` until it is complete, verified and synced to disk.  During the
+        download, `progress` is called with the number of bytes received so far and the total
+        number.
 
         Raises:
             SnapshotDamaged: the data is truncated or fails its checksum.
@@ -254,22 +265,23 @@ WRITE_BYTES = (
 
 @dataclass(frozen=True, slots=True)
 class SavedSnapshot:
-    """What `Maintenance.save_snapshot` has written."""
+    """The result of `Maintenance.save_snapshot`."""
 
-    size_bytes: int  # of the file
-    version: str  # of the server; empty from those before 3.6
+    size_bytes: int  # The size of the file.
+    version: str  # The server's version.  It is empty for servers before 3.6.
 
 
 class SnapshotChunks:
-    """Iterate over the bytes, in order.  The digest is checked before the iteration ends.
+    """An iterator over the bytes of a snapshot, as returned by `Maintenance.snapshot`.
 
-    The last 32 bytes are the SHA-256 of all bytes before them, and are part of the file.
+    The last 32 bytes are the SHA-256 digest of all bytes before them, and belong in the snapshot
+    file.  The iterator verifies the digest before it ends.
     """
 
     def __init__(self, stream: ClientStreamingCall) -> None:
-        self.received_bytes = 0  # so far
-        self.total_bytes = 0  # 0 until the first chunk has come
-        self.version = ""  # of the server; empty from those before 3.6
+        self.received_bytes = 0  # The number of bytes received so far.
+        self.total_bytes = 0  # The snapshot's size.  It is 0 until the first chunk arrives.
+        self.version = ""  # The server's version.  It is empty for servers before 3.6.
         self.stream = stream
         self._next: bytes | None = None
         self._digest = hashlib.sha256()

@@ -43,37 +43,37 @@ MAX_BRANCHES = 1024  # leaves of a decision tree; their number multiplies with e
 class Put(NamedTuple):
     """The result of a put."""
 
-    revision: int  # of the store, after the put
-    previous: KeyValue | None  # only if requested
+    revision: int  # The store's revision after the put.
+    # The key before the put, if it existed and `previous=True` was given.
+    previous: KeyValue | None
 
 
 @dataclass(frozen=True, slots=True)
 class Deleted:
     """The result of a delete."""
 
-    count: int  # of the keys that were deleted
-    revision: int  # of the store, after the delete
-    previous: tuple[KeyValue, ...]  # only if requested
+    count: int  # The number of keys that were deleted.
+    revision: int  # The store's revision after the delete.
+    previous: tuple[KeyValue, ...]  # The deleted keys, if `previous=True` was given.
 
 
 class Txn(NamedTuple):
-    """What a transaction did: the results of the branch that ran, in order.
+    """The result of a transaction.  Its truth value is `succeeded`.
 
-    Its truth value is `succeeded`.
-
-    `get` and `text` look a key up in what it has read; `listings`, `puts`, `deletes` and `txns` are
-    its results of one kind each, in order.
+    `results` has the results of the branch that ran, in order.  `listings`, `puts`, `deletes` and
+    `txns` select the results of one kind.  `get` and `text` look up a key among the keys that the
+    transaction has read.
     """
 
-    succeeded: bool  # True: `then` has run; False: `otherwise`
-    revision: int  # of the store, after the transaction
-    results: tuple[Put | Deleted | Listing | Txn, ...]  # one for each operation
+    succeeded: bool  # True if `then` ran, and False if `otherwise` ran.
+    revision: int  # The store's revision after the transaction.
+    results: tuple[Put | Deleted | Listing | Txn, ...]  # One result for each operation.
 
     def __bool__(self) -> bool:
         return self.succeeded
 
     def get(self, key: Data) -> KeyValue | None:
-        """A key as the transaction has read it; None if it found none, or did not read it.
+        """Return a key that the transaction has read, or None if it was missing or not read.
 
         done = await client.txn(when=[op.key("sold").exists], otherwise=[op.get("stock")])
         stock = done.get("stock")
@@ -84,21 +84,23 @@ class Txn(NamedTuple):
         return next(chain(read, inner), None)
 
     def text(self, key: Data, default: str = "") -> str:
-        """The value as UTF-8; `default` if `get` has none."""
+        """Like `get`, but return the value decoded as UTF-8, or `default` instead of None."""
         found = self.get(key)
         return default if found is None else found.text
 
     @property
     def listings(self) -> tuple[Listing, ...]:
-        """What each `get` and each `get_prefix` has read."""
+        """The results of the `get` and `get_prefix` operations."""
         return tuple(one for one in self.results if isinstance(one, Listing))
 
     @property
     def puts(self) -> tuple[Put, ...]:
+        """The results of the `put` operations."""
         return tuple(one for one in self.results if isinstance(one, Put))
 
     @property
     def deletes(self) -> tuple[Deleted, ...]:
+        """The results of the `delete` and `delete_prefix` operations."""
         return tuple(one for one in self.results if isinstance(one, Deleted))
 
     @property
@@ -196,37 +198,42 @@ class Key:
 
 
 def key(name: Data) -> Key:
-    """A key to set conditions on: `op.key("stock").value == 3`, `op.key("sold").is_absent`."""
+    """Select a key for a condition, such as `op.key("stock").value == 3`.
+
+    You can compare the attributes `value`, `version`, `create_revision`, `mod_revision` and
+    `lease_id` with `==`, `!=`, `<` and `>`.  Values are compared as bytes.  The attributes `exists`
+    and `is_absent` are conditions by themselves.
+    """
     return Key(to_bytes(name))
 
 
 def keys(prefix: Data) -> Key:
-    """All keys with a prefix, to set conditions on that each of them must fulfil."""
+    """Like `key`, but the condition must hold for every key that begins with `prefix`."""
     return Key(*prefix_range(prefix))
 
 
 def all_of(*conditions: AnyCondition) -> Combination:
-    """A condition that holds if all of these hold; for use inside `any_of` and `not_`."""
+    """Return a condition that holds if all of these hold.  Use it inside `any_of` and `not_`."""
     return Combination("all", _conditions(conditions))
 
 
 def any_of(*conditions: AnyCondition) -> Combination:
-    """A condition that holds if at least one of these holds.
+    """Return a condition that holds if at least one of these conditions holds.
 
         free = op.any_of(op.key("owner").is_absent, op.key("owner").value == "me")
         await client.txn(when=[free], then=[op.put("owner", "me")])
 
-    The request contains the operations once for each alternative, which counts towards the server's
-    limit on the size of a request.
+    The request repeats the operations for each alternative, and every copy counts towards the
+    server's limit on the size of a request.
     """
     return Combination("any", _conditions(conditions))
 
 
 def not_(condition: AnyCondition) -> Combination:
-    """A condition that holds if this one does not.
+    """Return a condition that holds if this condition does not.
 
-    Any comparison of a missing key's value is false, also with `!=`.  So for a missing key
-    `not_(key.value == "a")` holds, and `key.value != "a"` does not.
+    Every comparison with the value of a missing key is false, even with `!=`.  For a missing key,
+    `not_(key.value == "a")` therefore holds, whereas `key.value != "a"` does not.
     """
     return Combination("not", _conditions([condition]))
 
@@ -240,9 +247,10 @@ def put(
     ttl: float | None = None,
     previous: bool = False,
 ) -> Operation:
-    """In a transaction: write a key.  Its result is a `Put`.
+    """Return an operation that writes a key.  Its result is a `Put`.
 
-    `ttl` is as for `Client.put`.  The lease is granted first, so the key never exists without it.
+    `ttl` works as in `Client.put`.  The lease is granted before the transaction is sent, so the key
+    never exists without it.
     """
     request = etcdserverpb.PutRequest(
         key=to_bytes(name),
@@ -258,24 +266,24 @@ def put(
 
 
 def get(name: Data) -> Operation:
-    """In a transaction: read a key.  Its result is a `Listing`, empty if there is none."""
+    """Return an operation that reads a key.  Its result is a `Listing` of one key or none."""
     return etcdserverpb.RequestOp(request_range=etcdserverpb.RangeRequest(key=to_bytes(name)))
 
 
 def get_prefix(prefix: Data) -> Operation:
-    """In a transaction: read all keys that begin with `prefix`.  Its result is a `Listing`."""
+    """Return an operation that reads all keys with a prefix.  Its result is a `Listing`."""
     start, end = prefix_range(prefix)
     return etcdserverpb.RequestOp(request_range=etcdserverpb.RangeRequest(key=start, range_end=end))
 
 
 def delete(name: Data, *, previous: bool = False) -> Operation:
-    """In a transaction: delete a key.  Its result is a `Deleted`."""
+    """Return an operation that deletes a key.  Its result is a `Deleted`."""
     request = etcdserverpb.DeleteRangeRequest(key=to_bytes(name), prev_kv=previous)
     return etcdserverpb.RequestOp(request_delete_range=request)
 
 
 def delete_prefix(prefix: Data, *, previous: bool = False) -> Operation:
-    """In a transaction: delete all keys that begin with `prefix`.  Its result is a `Deleted`."""
+    """Return an operation that deletes all keys with a prefix.  Its result is a `Deleted`."""
     start, end = prefix_range(prefix)
     request = etcdserverpb.DeleteRangeRequest(key=start, range_end=end, prev_kv=previous)
     return etcdserverpb.RequestOp(request_delete_range=request)
@@ -286,7 +294,7 @@ def txn(
     then: Sequence[Operation] = (),
     otherwise: Sequence[Operation] = (),
 ) -> Operation:
-    """A transaction inside another."""
+    """Return an operation that runs a nested transaction.  Its result is a `Txn`."""
     decision = decision_of(when, then, otherwise)
     return (
         etcdserverpb.RequestOp(request_txn=decision.request({})) if decision.is_flat else decision

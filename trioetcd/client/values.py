@@ -25,29 +25,29 @@ AnyLease: TypeAlias = int | HasLeaseID  # a lease or its id
 
 
 class KeyValue(NamedTuple):
-    """A key as it was at some revision."""
+    """A key with its value and metadata, as they were at some revision."""
 
-    key: bytes  # without the prefix of a namespace
-    value: bytes  # empty in a listing with `keys_only`
-    create_revision: int  # at which the key was last created
-    mod_revision: int  # of its last put
-    version: int  # 1 when the key is created, incremented by each put
-    lease_id: int  # 0: none
+    key: bytes  # The key, without the prefix of a namespace.
+    value: bytes  # The value.  It is empty in a listing with `keys_only`.
+    create_revision: int  # The revision at which the key was last created.
+    mod_revision: int  # The revision at which the key was last written.
+    version: int  # The number of puts since the key was created, starting at 1.
+    lease_id: int  # The id of the key's lease, or 0 if it has none.
 
     @property
     def text(self) -> str:
-        """The value as UTF-8."""
+        """The value, decoded as UTF-8."""
         return self.value.decode()
 
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The result of a range request: a sequence of `KeyValue`, also available as `items`."""
+    """The result of reading a range of keys.  It behaves like a sequence of `KeyValue`."""
 
-    items: tuple[KeyValue, ...]  # in the requested order
-    count: int  # of all keys in the range, with those left out by a limit
-    more: bool  # a limit has left keys out
-    revision: int  # of the store, when it was read
+    items: tuple[KeyValue, ...]  # The keys, in the requested order.
+    count: int  # The number of keys in the range, including those that a limit left out.
+    more: bool  # Whether a limit left out some keys.
+    revision: int  # The store's revision at the time of the read.
 
     def __iter__(self) -> Iterator[KeyValue]:
         return iter(self.items)

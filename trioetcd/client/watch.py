@@ -36,14 +36,15 @@ from trioetcd.wire.pb import etcdserverpb, mvccpb
 
 
 class Event(NamedTuple):
-    """The change of one key."""
+    """A change to one key, as reported by a watch."""
 
-    kind: Literal["put", "delete"]  # what has happened to the key
-    key: bytes  # the key that has changed
-    value: bytes  # empty for a delete
-    revision: int  # of the change
-    kv: KeyValue  # the key after the change; of a delete, only key and revision
-    previous: KeyValue | None  # only if requested, and if the key existed
+    kind: Literal["put", "delete"]  # Whether the key was written or deleted.
+    key: bytes  # The key that changed.
+    value: bytes  # The new value.  It is empty for a delete.
+    revision: int  # The revision of the change.
+    kv: KeyValue  # The key after the change.  For a delete, only `key` and `mod_revision` are set.
+    # The key before the change, if it existed and `previous=True` was given.
+    previous: KeyValue | None
 
     @property
     def is_delete(self) -> bool:
@@ -52,21 +53,23 @@ class Event(NamedTuple):
 
     @property
     def text(self) -> str:
-        """The value as UTF-8; empty for a delete."""
+        """The new value, decoded as UTF-8.  It is empty for a delete."""
         return self.value.decode()
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """All events of one revision; or a listing, which replaces all events before it.
+    """One item of a watch, which normally has all events of one revision.
 
-    Iterate over it for its events.
+    Iterate over a batch to get its events.  A watch with `relist=True` can also deliver a batch
+    with a `listing` of the current keys, which replaces everything that the watch has reported
+    before.  A batch with neither events nor a listing reports progress: all changes up to its
+    `revision` have been delivered.
     """
 
-    revision: int  # of the events or the listing
-    events: tuple[Event, ...] = ()  # in the order of the transaction's operations
-    listing: Listing | None = None  # only of watches that `relist`
-    # With neither: all of the store's changes up to `revision` have been delivered.
+    revision: int  # The revision of the events or of the listing.
+    events: tuple[Event, ...] = ()  # The events, in the order of the transaction's operations.
+    listing: Listing | None = None  # The current keys, if this batch is a listing.
 
     def __iter__(self) -> Iterator[Event]:
         return iter(self.events)
@@ -169,7 +172,7 @@ class Watching(Streaming, Generic[T]):
         await super().aclose()
 
     async def once(self) -> T:
-        """Wait for the first item, also through outages of any length, and close the watch."""
+        """Wait for the first batch, return it, and close the watch.  It waits through outages."""
         self._is_patient = True
         async with self:
             return await anext(self)
@@ -193,9 +196,10 @@ class Watching(Streaming, Generic[T]):
     def ask_progress(self) -> None:
         """Request a batch with the store's current revision, even if nothing has changed.
 
-        It arrives among the other batches.  Most servers drop the request while the watch is
-        catching up, so it is repeated.  Go's etcd before 3.4.31 and 3.5.13 may respond ahead of
-        events in flight (etcd #15220); those events are still delivered.
+        The batch arrives among the other batches.  Most servers ignore the request while the watch
+        is catching up, so the client repeats it until it is answered.  Go's etcd before 3.4.31 and
+        3.5.13 may send the response ahead of earlier events (etcd #15220), but those events are
+        still delivered.
         """
         self._asked += 1
         if self._stream is not None and self._is_confirmed:
@@ -335,7 +339,7 @@ class Watching(Streaming, Generic[T]):
 
 
 class Watch(Watching[Batch]):
-    """Iterate over batches in the block of `Client.watch`, from one task at a time."""
+    """An iterator over the batches of `Client.watch`.  Use it from one task at a time."""
 
     def __init__(
         self, endpoints: Endpoints, wanted: WatchRange, *, is_patient: bool = False

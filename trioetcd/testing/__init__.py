@@ -1,8 +1,9 @@
-"""Servers and simulations for tests of programs that use etcd.
+"""Servers and simulations for testing programs that use etcd.
 
-`open_cluster` and `serve` run servers inside the program.  `simulate` runs a program together with
-a simulated cluster from a seed, and `CallHistory` checks what its calls returned.  pytest finds the
-fixtures of `trioetcd.testing.fixtures` by itself.
+`open_cluster` and `serve` run servers inside the test process.  `simulate` runs a program together
+with a simulated cluster, in a way that a seed makes reproducible.  `CallHistory` checks that the
+results of concurrent calls are consistent. pytest finds the fixtures in `trioetcd.testing.fixtures`
+automatically.
 """
 
 from __future__ import annotations

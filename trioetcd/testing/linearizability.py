@@ -25,7 +25,7 @@ State = TypeVar("State", bound=Hashable)
 
 
 class NotLinearizable(Exception):
-    """No order of the calls explains their results."""
+    """There is no sequential order of the calls that would have given their results."""
 
 
 class SearchLimitExceeded(RuntimeError):
@@ -69,9 +69,10 @@ class _Call:
 
 
 class CallHistory:
-    """Calls of concurrent tasks and their results, which can be checked for linearizability.
+    """Records the calls of concurrent tasks, and checks that their results are linearizable.
 
-    Calls on independent objects, such as different keys, are checked fastest in a history each.
+    The check is fastest if you use a separate history for each independent object, such as each
+    key.
     """
 
     def __init__(self) -> None:
@@ -81,10 +82,11 @@ class CallHistory:
     async def record(
         self, request: object, async_fn: Callable[..., Awaitable[T]], *args: object
     ) -> T:
-        """Await `async_fn(*args)`, record its result for `request`, and return that result.
+        """Await `async_fn(*args)`, record its result, and return that result.
 
-        If it raises or is cancelled, its outcome counts as unknown: it may have taken effect, may
-        do so later, or never.
+        `request` describes the call for the model in `check`.  If the call raises an exception or
+        is cancelled, its outcome counts as unknown: it may have taken effect, may still do so
+        later, or may never do so.
         """
         call = _Call(request, next(self._events))
         self._calls.append(call)
@@ -93,13 +95,14 @@ class CallHistory:
         return result
 
     def check(self, model: Callable[[Any, Any], tuple[Hashable, object]], state: Hashable) -> None:
-        """Check that the calls, made one by one in some order, would have had the same results.
+        """Check that the calls, made one at a time in some order, would give the same results.
 
-        `model(state, request)` returns the state after a request and the request's result.  `state`
-        is the first one.  States must be hashable, as tuples and frozensets are.
+        `model(state, request)` must return the state after the request, and the request's result.
+        `state` is the initial state.  States must be hashable, so use tuples and frozensets instead
+        of lists and sets.
 
         Raises:
-            NotLinearizable: there is no such order; the message shows the history.
+            NotLinearizable: there is no such order.  The message shows the history.
             RuntimeError: the history is too long to be checked.
         """
 

@@ -55,13 +55,14 @@ class _Member:
 
 
 class Cluster:
-    """A cluster in the program.  Iterate over its running members, or index it by their number.
+    """A cluster that runs inside the test process, as returned by `open_cluster`.
 
-    The methods accept a member as its `Node` or by its name: `member0`, `member1` and so on.
+    Iterate over it to get the running members, or index it with a member's number.  The methods
+    accept either a member's `Node` or its name: `member0`, `member1` and so on.
     """
 
     def __init__(self, nursery: trio.Nursery, network: MemoryNetwork, names: list[str]) -> None:
-        self.names = names  # of all members, also stopped ones
+        self.names = names  # The names of all members, including stopped members.
         self._nursery = nursery
         self._network = network
         self._members: dict[str, _Member] = {}
@@ -88,10 +89,10 @@ class Cluster:
 
     @property
     def leader(self) -> Node:
-        """The leader that all running members follow; in a partition, those of the majority.
+        """The leader that all running members follow.  In a partition, it is the majority's leader.
 
         Raises:
-            LookupError: there is none.
+            LookupError: there is no such leader at the moment.
         """
         for node in self:
             side = self._side_of(self._member(node))
@@ -105,7 +106,7 @@ class Cluster:
         """Wait until there is a `leader`, and return it.
 
         Raises:
-            trio.TooSlowError: there is none after 30 s.
+            trio.TooSlowError: there is still no leader after 30 s.
         """
         with trio.fail_after(LEADER_SECONDS):
             while True:
@@ -123,12 +124,13 @@ class Cluster:
         await _until(lambda: all(member.scope is None for member in members))
 
     async def start(self, *nodes: Node | str) -> None:
-        """Start stopped members with their data and ports; without arguments, all of them.
+        """Restart stopped members with their data and ports.  Without arguments, restart all.
 
-        It waits until they serve, except for members that cannot reach a majority.
+        The call waits until the members serve clients.  It does not wait for a member that cannot
+        reach a majority.
 
         Raises:
-            trio.TooSlowError: they do not serve after 30 s.
+            trio.TooSlowError: the members do not serve clients after 30 s.
         """
         for member in [self._member(one) for one in nodes or self.names]:
             if member.scope is None:
@@ -137,7 +139,7 @@ class Cluster:
         await _until(lambda: not any(map(self._is_rejoining, self._members.values())))
 
     def partition(self, node: Node | str, *others: Node | str) -> None:
-        """Cut these members off from the other members, until `heal`.  Clients still reach all."""
+        """Partition these members from the others until `heal`.  Clients can still reach all."""
         members = [self._member(one) for one in (node, *others)]
         side = 1 + max(member.side for member in self._members.values())
         for member in members:
@@ -153,7 +155,7 @@ class Cluster:
 
     @asynccontextmanager
     async def client(self) -> AsyncIterator[Client]:
-        """`async with`: a client of all members, without any socket."""
+        """Open a client that reaches all members without a socket.  Use `async with`."""
         urls = [_client_url(name) for name in self.names]
         async with open_client(*urls, network=self._network.host("client")) as client:
             yield client
@@ -279,14 +281,17 @@ def _client_url(name: str) -> str:
 async def open_cluster(
     size: int = 3, *, settings: NodeSettings | None = None, listen: tuple[str, ...] = ()
 ) -> AsyncIterator[Cluster]:
-    """A cluster of `size` members, in memory; it has a leader when the block begins.
+    """Run a cluster of `size` members in this process for the duration of the `async with` block.
 
-    Each member has these settings, except for its name and URLs, and also listens at the URLs in
-    `listen` (port 0: any free one).  With a data directory, each member uses a subdirectory.  An
-    exception in the block propagates unchanged.
+    The cluster has a leader when the block begins.  Every member gets the same `settings`, except
+    for its name and URLs.  The members keep their data in memory, unless the settings have a data
+    directory, in which each member then uses a subdirectory.  Each member also listens at the URLs
+    in `listen`, where port 0 selects any free port.
+
+    An exception in the block propagates unchanged.
 
     Raises:
-        StartError: a port is in use, or the storage cannot be used.
+        StartError: a port is in use, or the data directory is unusable.
     """
     if isinstance(listen, str):
         raise TypeError(f"URLs to listen at are a tuple: ({listen!r},)")

@@ -37,17 +37,19 @@ T = TypeVar("T")
 
 
 class Server:
-    """A node or cluster on another thread, with a blocking `client`.
+    """One or more members that run on another thread, as returned by `serve`.
 
-    It has the methods of `Cluster` that cause faults; here they block.
+    A server has a blocking `client`, and blocking versions of the `Cluster` methods that inject
+    faults.
     """
 
     def __init__(
         self, portal: Portal, urls: list[str], client: Client, cluster: Cluster | None = None
     ) -> None:
-        self.urls = urls  # of all members, in order; they stay the same after a restart
-        self.names = [] if cluster is None else cluster.names  # of all members
-        # A client of all members.
+        # The client URLs of all members, in order.  They stay the same after a restart.
+        self.urls = urls
+        self.names = [] if cluster is None else cluster.names  # The names of all members.
+        # A blocking client of all members.
         self.client: blocking.Client = BlockingClient(lambda: portal, view=lambda: client)
         self._portal = portal
         self._client = client
@@ -59,12 +61,19 @@ class Server:
         return self.urls[0]
 
     def run(self, function: Callable[[Client], Awaitable[T]]) -> T:
-        """Await `function(client)` on that thread, with a Trio client.  Raises what it raises."""
+        """Run the async `function(client)` with a Trio client on the server's thread.
+
+        The function's result or exception is passed on.
+        """
         return self._portal.run(partial(function, self._client))
 
     @property
     def leader(self) -> Node:
-        """The leader, to pass to `stop` or `partition`.  Raises LookupError if there is none."""
+        """The leader, which you can pass to `stop` or `partition`.
+
+        Raises:
+            LookupError: there is no leader at the moment.
+        """
         return self._call(lambda cluster: cluster.leader)
 
     def wait_leader(self) -> Node:
@@ -76,14 +85,15 @@ class Server:
         self._await(lambda cluster: cluster.stop(node, *others))
 
     def start(self, *nodes: Node | str) -> None:
-        """Start stopped members with their data and ports; without arguments, all of them.
+        """Restart stopped members with their data and ports.  Without arguments, restart all.
 
-        It waits until they serve, except for members that cannot reach a majority.
+        The call waits until the members serve clients.  It does not wait for a member that cannot
+        reach a majority.
         """
         self._await(lambda cluster: cluster.start(*nodes))
 
     def partition(self, node: Node | str, *others: Node | str) -> None:
-        """Cut these members off from the other members, until `heal`.  Clients still reach all."""
+        """Partition these members from the others until `heal`.  Clients can still reach all."""
         self._call(lambda cluster: cluster.partition(node, *others))
 
     def heal(self) -> None:
@@ -93,7 +103,7 @@ class Server:
     def reset(self) -> None:
         """Prepare for the next test: undo all faults, and delete all keys, leases, users and roles.
 
-        The revision keeps growing.  Authentication must be off.
+        The revision is not reset.  Authentication must be disabled before this call.
         """
         self.heal()
         self.start()
@@ -135,18 +145,19 @@ def serve(
     settings: NodeSettings | None = None,
     listen: str | Sequence[str] = ANY_PORT,
 ) -> Iterator[Server]:
-    """`with`: run this many members on another thread, in memory unless the settings say otherwise.
+    """Run a cluster on another thread for the duration of the `with` block.
 
-    `listen` is a URL or a list of them (port 0: any free one).  With as many URLs as members, each
-    member gets one; otherwise each listens at all of them.
+    The members keep their data in memory, unless the settings have a data directory.  `listen` is a
+    URL or a list of URLs, where port 0 selects any free port.  If there are as many URLs as
+    members, each member gets one.  Otherwise each member listens at all of them.
 
-    A test may remove members, so the block continues when a member stops; the logger
-    `trioetcd.node` reports it.  Applications use `open_node` of `trioetcd.blocking` or
-    `trioetcd.aio` instead.
+    Because a test may remove members, the block continues when a member stops, and only the logger
+    `trioetcd.node` reports it.  Applications should therefore use `trioetcd.blocking.open_node` or
+    `trioetcd.aio.open_node` instead.
 
     Raises:
-        StartError: a port is in use, or the storage cannot be used.
-        ExceptionGroup: on exit, if a member has crashed.
+        StartError: a port is in use, or the data directory is unusable.
+        ExceptionGroup: a member has crashed.  This is raised at the end of the block.
     """
     urls = [listen] if isinstance(listen, str) else list(listen)
     if not urls:

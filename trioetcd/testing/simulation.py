@@ -38,15 +38,17 @@ Hosts = str | Collection[str]
 
 
 class SimulatedCluster:
-    """The cluster of a simulation, and the faults that its program can cause.
+    """The cluster of a simulation, with methods that inject faults.
 
-    Times are simulated seconds.  Hosts are the members, `member0` and so on, and the clients by
-    the names they were opened with.  `Hosts` is one name or several.
+    All times are simulated seconds.  Every member and every client is a host with a name.  The
+    members are called `member0`, `member1` and so on, and a client has the name with which it was
+    opened.  An argument of type `Hosts` is one name or several names.
     """
 
     def __init__(self, members: int, rng: random.Random, trace: Trace, nursery: trio.Nursery):
-        self.names: list[str] = [f"member{number}" for number in range(members)]  # of the members
-        self.rng: random.Random = rng  # seeded, for choices of the program
+        # The names of the members.
+        self.names: list[str] = [f"member{number}" for number in range(members)]
+        self.rng: random.Random = rng  # A seeded generator for the program's own random choices.
         self._trace = trace
         self._nursery = nursery
         self._network = SimulatedNetwork(self._new_rng())
@@ -64,7 +66,7 @@ class SimulatedCluster:
 
     @asynccontextmanager
     async def client(self, name: str = "client") -> AsyncIterator[Client]:
-        """`async with`: a client of all members, on the host `name`."""
+        """Open a client of all members on the host `name`.  Use `async with`."""
         self._clients[name] = None
         urls = [f"http://{member.address}" for member in self._members.values()]
         host = self._network.host(name)
@@ -72,10 +74,10 @@ class SimulatedCluster:
             yield client
 
     async def wait_leader(self) -> str:
-        """Wait until a majority follows one leader, and return its name.
+        """Wait until a majority follows one leader, and return the leader's name.
 
         Raises:
-            trio.TooSlowError: there is none after a minute.
+            trio.TooSlowError: there is still no leader after a minute.
         """
         with trio.fail_after(LEADER_SECONDS):
             while True:
@@ -86,17 +88,17 @@ class SimulatedCluster:
     # -- Faults of members
 
     def kill(self, *names: str) -> None:
-        """Kill members as SIGKILL does: connections are reset, and what was written stays."""
+        """Kill members as SIGKILL does.  Their connections are reset, and their files survive."""
         for member in self._stopping(names):
             member.kill()
 
     def lose_power(self, *names: str) -> None:
-        """Cut members' power: connections fall silent, and what was not synced may be lost."""
+        """Simulate a power failure.  Connections go silent, and unsynced writes may be lost."""
         for member in self._stopping(names):
             member.lose_power()
 
     def start(self, *names: str) -> None:
-        """Start members that are down, with the disks they had; without names, all of them."""
+        """Restart members that are down, with their old disks.  Without names, restart all."""
         _check_names(names, self.names)
         for name in names or self.names:
             member = self._members[name]
@@ -118,12 +120,14 @@ class SimulatedCluster:
     # -- Faults of the network
 
     def cut(self, hosts: Hosts, others: Hosts = (), *, one_way: bool = False) -> None:
-        """Let nothing pass between these hosts and the others; without `others`, all other hosts.
+        """Block all traffic between `hosts` and `others`, which defaults to all other hosts.
 
-        So `cut("member0")` isolates a member, `cut(["member0", "client"])` leaves it a client, and
-        `cut("client", "member0")` separates these two.  Connections stay open, and what is sent
-        arrives after `heal`.  With `one_way` only what the first hosts send is held back.  Clients
-        that are opened later are not affected.
+        For example, `cut("member0")` isolates one member, `cut(["member0", "client"])` isolates
+        that member together with a client, and `cut("client", "member0")` separates only these two
+        hosts.  With `one_way=True`, only the traffic from `hosts` is blocked.
+
+        Connections stay open, and the blocked data arrives after `heal`.  Clients that are opened
+        later are not affected.
         """
         here, there = self._sides(hosts, others)
         self._trace.note("network", f"cuts {here} from {there}")
@@ -138,9 +142,10 @@ class SimulatedCluster:
         loss: float = 0.0,
         bytes_per_second: float = float("inf"),
     ) -> None:
-        """Make the network slow between these hosts and the others, which are chosen as in `cut`.
+        """Slow down the network between `hosts` and `others`, which are selected as in `cut`.
 
-        `delay` is in seconds and one way.  `loss` is the share of packets that are sent again.
+        `delay` is the one-way latency in seconds.  `loss` is the fraction of packets that are lost
+        and have to be retransmitted.
         """
         here, there = self._sides(hosts, others)
         self._trace.note("network", f"slows {here} from {there}: {delay} s, {loss} lost")
@@ -151,7 +156,7 @@ class SimulatedCluster:
                 self._network.change(other, one, route)
 
     def heal(self) -> None:
-        """Make the whole network fast and free of cuts again."""
+        """Undo all calls of `cut` and `slow`."""
         self._trace.note("network", "heals")
         self._network.calm()
 
@@ -164,10 +169,11 @@ class SimulatedCluster:
     # -- Random faults
 
     async def disturb(self, pause: float = 2.0) -> None:
-        """Cause faults of all kinds until cancelled, one at a time, chosen by the seed.
+        """Inject random faults of all kinds, one at a time, until the call is cancelled.
 
-        Each lasts `pause` seconds on average, and so does the time between two.  At the end all
-        members are started and the network is healed.
+        The simulation's seed determines the faults.  On average, each fault lasts `pause` seconds,
+        and the next follows after the same time.  When the call is cancelled, it restarts all
+        members and heals the network.
         """
         faults = (self.kill, self.lose_power, self.cut, self._cut_from_peers, self.slow)
         try:
@@ -223,22 +229,23 @@ def simulate(
     backend: Literal["trio", "asyncio"] = "trio",
     trace: Callable[[str], None] | None = None,
 ) -> T:
-    """Run `async_fn(cluster, *args)` together with a new cluster, and return what it returns.
+    """Run `async_fn(cluster, *args)` with a new simulated cluster, and return its result.
 
-    It replaces `trio.run`: the clock is virtual, so a minute of waiting takes no time, and the
-    same seed gives the same run.  The functions of the module `random` are seeded, too.  `trace`
-    is called with a line for all that happens, as in `trace=print`.
+    Call this function instead of `trio.run`.  The clock is virtual, so a minute of waiting takes no
+    real time, and the same seed always gives the same run.  The `random` module is seeded, too.
+    `trace` is called with one line for each event in the simulation, so `trace=print` shows what
+    happens.
 
-    With `backend="asyncio"` it replaces `asyncio.run`: the program uses asyncio, and
-    `cluster.client()` is a client of `trioetcd.aio`.
+    With `backend="asyncio"`, call it instead of `asyncio.run`.  The program then uses asyncio, and
+    `cluster.client()` opens a `trioetcd.aio` client.
 
-    Not simulated are real time, threads, sockets, `os.urandom`, and the order of sets of strings,
-    which `PYTHONHASHSEED` sets.
+    The simulation does not control the real time, threads, sockets, `os.urandom`, or the order of
+    sets of strings, which depends on `PYTHONHASHSEED`.
 
-    An exception of `async_fn` propagates unchanged, with a note that names the seed.
+    An exception from `async_fn` propagates unchanged, with a note that gives the seed.
 
     Raises:
-        TypeError: `async_fn` is not async.
+        TypeError: `async_fn` is not an async function.
     """
     if is_in_trio():
         raise RuntimeError("simulate() replaces trio.run(): call it where no event loop runs")

@@ -65,7 +65,7 @@ class Peer:
 
 
 class BadURL(ValueError):
-    """The URL cannot be used for listening or advertising."""
+    """A URL is malformed, or cannot be used for connecting, listening or advertising."""
 
 
 class Address(NamedTuple):

@@ -8,7 +8,7 @@ BAD_CERTIFICATE, UNKNOWN_CA = 42, 48  # alerts, RFC 8446 §6
 
 
 class TLSError(Exception):
-    """The TLS settings or their files cannot be used; `str` is one line for the operator."""
+    """The TLS settings or their files cannot be used.  The message explains why in one line."""
 
 
 class TLSFailure(Exception):

@@ -76,18 +76,21 @@ class JobRunner:
 
 
 class ScheduledJob:
-    """The result of `client.run_on_schedule`.  The job also runs if the program drops it."""
+    """A job from `Client.run_on_schedule`.  It keeps running even if you discard this object."""
 
     def __init__(self, runner: JobRunner) -> None:
         self._runner = runner
 
     @property
     def is_running(self) -> bool:
-        """False after `stop`, after the client has closed, and in a forked child."""
+        """Whether the job is active in this process.
+
+        It is false after `stop`, after the client has closed, and in a forked child.
+        """
         return not self._runner.is_stopped and not self._runner.lifetime.has_ended
 
     def stop(self) -> None:
-        """Begin no further run in this process, and return at once.  A run under way continues."""
+        """Start no further runs in this process.  A run in progress continues in the background."""
         self._runner.stop()
 
 

@@ -24,7 +24,7 @@ DEFAULT_TTL = 30  # seconds after which the key of a crashed program expires
 
 
 class Barrier:
-    """A barrier: programs that `wait` continue when it is released."""
+    """A barrier at which programs `wait` for as long as another program holds it."""
 
     def __init__(self, client: BaseClient, locks: Locks, name: Data) -> None:
         self._client = client
@@ -32,12 +32,12 @@ class Barrier:
         self._key = to_bytes(name)
 
     async def hold(self, *, lease: AnyLease | None = None, lease_id: int = 0) -> int:
-        """Make others wait, until `release`, or until the lease expires if one is given.
+        """Hold the barrier until `release` is called, or until the given lease expires.
 
         Returns the revision at which the barrier was created.
 
         Raises:
-            BarrierHeld: another program holds it.
+            BarrierHeld: another program holds the barrier.
         """
         done = await self._client.txn(
             when=[key(self._key).is_absent],
@@ -48,7 +48,7 @@ class Barrier:
         return done.revision
 
     async def release(self) -> None:
-        """Let all waiting programs continue."""
+        """Release the barrier, so that all waiting programs continue."""
         await self._client.delete(self._key)
 
     async def wait(self) -> None:
@@ -59,10 +59,14 @@ class Barrier:
             ).once()
 
     def held(self, *, ttl: float = DEFAULT_TTL) -> AbstractAsyncContextManager[Lease]:
-        """`async with`: hold the barrier in the block.  It is released however the block ends.
+        """Hold the barrier for the duration of the `async with` block.
+
+        The barrier is released however the block ends.  If the program crashes, it is released
+        after `ttl` seconds.
 
         Raises:
-            LeaseLost: the barrier is lost; the block was cancelled.
+            BarrierHeld: another program holds the barrier.
+            LeaseLost: the barrier was lost.  The block was cancelled.
         """
         return RequiredBlock(f"the barrier {shown(self._key)!r}", lambda: self._held(ttl))
 
@@ -90,12 +94,15 @@ class DoubleBarrier:
     def inside(
         self, *, ttl: float = DEFAULT_TTL, wait: float = inf
     ) -> AbstractAsyncContextManager[Lease]:
-        """`async with`: enter when all programs have arrived, and exit when all have finished.
+        """Enter the `async with` block together with the other programs, and leave it together.
+
+        The block begins when all `count` programs have arrived.  At its end, each program waits
+        until all have finished.
 
         Raises:
-            BarrierFull: `count` programs are there already.
-            NotAcquired: not all programs came within `wait` seconds.
-            LeaseLost: the lease is lost; the block was cancelled.
+            BarrierFull: `count` programs have already entered.
+            NotAcquired: not all programs arrived within `wait` seconds.
+            LeaseLost: this program's lease was lost.  The block was cancelled.
         """
         return RequiredBlock(f"the barrier {shown(self._name)!r}", lambda: self._inside(ttl, wait))
 

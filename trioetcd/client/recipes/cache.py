@@ -40,11 +40,11 @@ ReadChanged = Callable[[int], Awaitable[Listing]]
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """The net change of a key since the reader's last item for that key."""
+    """A change to a key in a cache.  Changes that the reader has not fetched yet are merged."""
 
-    key: bytes  # the key that has changed
-    before: KeyValue | None  # None if the key did not exist
-    after: KeyValue | None  # None if the key was deleted
+    key: bytes  # The key that changed.
+    before: KeyValue | None  # The key before the change, or None if it did not exist.
+    after: KeyValue | None  # The key after the change, or None if it was deleted.
 
     @property
     def is_delete(self) -> bool:
@@ -53,27 +53,29 @@ class Change:
 
     @property
     def text(self) -> str:
-        """The new value as UTF-8; empty for a delete."""
+        """The new value, decoded as UTF-8.  It is empty for a delete."""
         return "" if self.after is None else self.after.text
 
 
 class Cache:
-    """A local copy of all keys with a prefix, in key order.
+    """A local copy of all keys with a prefix, as returned by `Client.cache`.
 
-    `cache[key]`, `key in cache` and `len(cache)` work as for a dict, but it is not a Mapping:
-    iteration yields each `KeyValue`, as for a `Listing`.  `keys()` and `items()` give the keys.
+    `cache[key]`, `key in cache` and `len(cache)` work as they do for a dict.  Unlike a dict,
+    however, a cache yields a `KeyValue` for each key when you iterate over it, in key order.  Use
+    `keys()` to get only the keys.
 
-    After its block it keeps its last contents.  Reading it raises a RuntimeError once its client is
-    closed, and in a forked child, where only the blocking client's cache opens itself again.  If it
-    cannot be kept up to date, reading raises the error that has ended its block.
+    After its block has ended, the cache keeps its last contents.  If the block ended because the
+    cache could not be kept up to date, reading it raises that error instead.  Reading raises
+    RuntimeError once the client is closed.  It also does so in a forked child, except that the
+    blocking client's cache reopens itself there.
 
     Invariant: it equals the store at `revision`, as far as the prefix goes.
     """
 
     def __init__(self, prefix: bytes, look: ReadChanged) -> None:
-        self.prefix = prefix  # of all its keys
+        self.prefix = prefix  # The prefix of all keys in the cache.
         self._read_changed = look
-        self.revision = 0  # of the store, which the copy equals
+        self.revision = 0  # The revision of the store that the cache reflects.
         self._items: dict[bytes, KeyValue] = {}
         self._readers: weakref.WeakSet[_Reader] = weakref.WeakSet()
         self._moved = trio.lowlevel.ParkingLot()  # tasks that wait for a revision
@@ -86,10 +88,10 @@ class Cache:
 
     @property
     def staleness(self) -> float:
-        """Seconds for which it has been out of touch with the cluster; 0 while changes arrive.
+        """The seconds since the cache lost contact with the cluster, or 0 while it has contact.
 
-        A closed connection is noticed at once, a member without a leader within four election
-        timeouts, and a server that has fallen silent within 11 s.
+        The cache notices a closed connection at once, a member without a leader within four
+        election timeouts, and a server that has stopped responding within 11 s.
         """
         self._check()
         return self._staleness()
@@ -125,11 +127,11 @@ class Cache:
     @overload
     def get(self, key: Data, default: T) -> KeyValue | T: ...
     def get(self, key: Data, default: object = None) -> object:
-        """A key as it is in the copy; `default` if there is none.  Sends no request."""
+        """Return a key's `KeyValue`, or `default` if it does not exist.  No request is sent."""
         return self._contents.get(self._key(key), default)
 
     def text(self, key: Data, default: str = "") -> str:
-        """A value as UTF-8; `default` if there is none."""
+        """Return a key's value decoded as UTF-8, or `default` if the key does not exist."""
         found = self.get(key)
         return default if found is None else found.text
 
@@ -148,15 +150,15 @@ class Cache:
         return iter(self.values())
 
     def keys(self) -> list[bytes]:
-        """All keys, in order."""
+        """Return all keys, in order."""
         return sorted(self._contents)
 
     def values(self) -> list[KeyValue]:
-        """The values of all keys, in the order of the keys."""
+        """Return the `KeyValue` of every key, in key order."""
         return [self._items[key] for key in self.keys()]
 
     def items(self) -> list[tuple[bytes, KeyValue]]:
-        """All pairs of key and `KeyValue`, in order.
+        """Return all pairs of a key and its `KeyValue`, in key order.
 
         async with client.cache("config/") as config:
             settings = {key.decode(): kv.text for key, kv in config.items()}
@@ -166,10 +168,12 @@ class Cache:
     # -- Changes
 
     async def wait_revision(self, revision: int) -> None:
-        """Wait until the copy has this revision, or a later one.  After a write, pass the write's.
+        """Wait until the cache has reached this revision.
+
+        To read your own write from the cache, pass the revision that the write returned.
 
         Raises:
-            trio.ClosedResourceError: the block of the cache has ended.
+            trio.ClosedResourceError: the cache's block has ended.
         """
         self._lifetime.require_own_process()
         pause = FIRST_POLL
@@ -206,9 +210,10 @@ class Cache:
         look.cancel()
 
     def changes(self) -> AsyncIterator[Change]:
-        """Iterate over changes from now on, until the block ends; from one task at a time.
+        """Iterate over the changes from now on, until the cache's block ends.
 
-        A slow reader gets only the last change of each key.
+        Use the iterator from one task at a time.  If a key changes several times before you fetch
+        the next item, you get a single `Change` with the latest value.
         """
         reader = _Reader(self._lifetime)
         self._readers.add(reader)

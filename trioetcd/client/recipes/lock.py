@@ -42,22 +42,23 @@ enclosing_holders = ContextVar[tuple[object, ...]]("enclosing_holders", default=
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """A lock that is held, or a leadership.
+    """A lock or leadership that this program holds.
 
-    `token` is a fencing token, which increases from holder to holder.  Send it with writes to the
-    guarded resource, so that a delayed write with an older token can be rejected.
+    `token` is a fencing token: a number that increases from holder to holder.  Send it with each
+    write to the resource that the lock protects, so that the resource can reject a delayed write
+    from an earlier holder.
     """
 
-    key: bytes  # exists while the lock is held: `NAME/LEASE`
-    token: int  # the revision at which the key was created
-    lease: Lease  # of `key`; other keys may use it, and are deleted with the lock
+    key: bytes  # The key `NAME/LEASE`, which exists for as long as the lock is held.
+    token: int  # The fencing token, which is the revision at which `key` was created.
+    lease: Lease  # The lock's lease.  Keys that you attach to it are deleted with the lock.
     _kv: KV = field(repr=False)
 
     async def proclaim(self, value: Value) -> None:
-        """Change the value that others see.
+        """Change the value that `Client.leader` and `Client.observe` report to other programs.
 
         Raises:
-            ElectionNotLeader: the leadership is lost.
+            ElectionNotLeader: the leadership has been lost.
         """
         done = await self._kv.txn(
             when=[txn.key(self.key).create_revision == self.token],
@@ -232,9 +233,10 @@ class Locks:
 
 
 class Leaders(trio.abc.AsyncResource):
-    """Iterate over the leaders of an election, with `async with` or without.
+    """An iterator over the leaders of an election, as returned by `Client.observe`.
 
-    An item comes for each change of the leader or its value; of quick changes only the last.
+    It yields a `KeyValue` whenever the leader or its value changes.  If several changes happen in
+    quick succession, it may report only the last.  You can use it with or without `async with`.
     """
 
     def __init__(self, endpoints: Endpoints, locks: Locks, name: Data) -> None:
@@ -284,7 +286,7 @@ TERM_ENDING_ERRORS = (LeaseLost, NoAnswer, ElectionNotLeader, LeaseNotFound)
 
 
 class Terms:
-    """An endless iterator of terms: each item is a block that begins when this program leads."""
+    """The endless iterator of `Client.terms`.  Entering an item waits until this program leads."""
 
     def __init__(
         self, endpoints: Endpoints, locks: Locks, name: Data, value: Value, ttl: float

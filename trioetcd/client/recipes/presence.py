@@ -32,13 +32,13 @@ TRANSIENT_ERRORS = (LeaseLost, LeaseNotFound, NoAnswer)
 
 
 class Presence:
-    """A key that a program keeps in the store, under a lease, or several in succession."""
+    """A key that `Client.presence` keeps in the store, and writes again whenever it disappears."""
 
     def __init__(self, client: BaseClient, name: Data, value: Value, ttl: float) -> None:
-        self.key = to_bytes(name)  # the key that is kept
-        self.value = value_bytes(value)  # the intended value
-        self.ttl = ttl  # seconds after a crash until the key expires
-        self.error: EtcdError | None = None  # why the key cannot be written; None if it can
+        self.key = to_bytes(name)  # The key that is kept in the store.
+        self.value = value_bytes(value)  # The value that the key should have.
+        self.ttl = ttl  # The seconds after which the key expires if the program crashes.
+        self.error: EtcdError | None = None  # Why the key cannot be written, or None if it can.
         self._client = client
         self._seen: KeyValue | None = None  # the key as it was last read
         self._revision = 0  # the store's revision at that time
@@ -51,27 +51,27 @@ class Presence:
 
     @property
     def is_there(self) -> bool:
-        """Whether the key has its value, as far as is known."""
+        """Whether the key is in the store with the right value, as far as the client knows."""
         if self._is_closed or self._client._endpoints.lifetime.has_ended:
             return False
         seen = self._seen
         return seen is not None and (seen.lease_id, seen.value) == (self._lease_id, self.value)
 
     async def update(self, value: Value) -> None:
-        """Change the value, and wait until the key has it.
+        """Change the value, and wait until it has been written.
 
-        It waits through outages, and while another program owns the key.  A timeout stops the
-        waiting; the new value is still written.
+        The call keeps waiting through outages, and while another program owns the key.  If you
+        cancel the call, for example with a timeout, the new value is still written later.
 
         Raises:
-            trio.ClosedResourceError: the block has ended.
+            trio.ClosedResourceError: the presence's block has ended.
         """
         self.value = value_bytes(value)
         self._wakeup.cancel()
         await self.wait_there()
 
     async def wait_there(self) -> None:
-        """Wait until the key has its value.  Raises what `update` raises."""
+        """Wait until `is_there` is true.  The errors are the same as for `update`."""
         self._client._endpoints.lifetime.require_own_process()
         await trio.lowlevel.checkpoint()
         while not self.is_there:

@@ -58,17 +58,17 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """A value that was taken out of a queue, for as long as the block runs."""
+    """A queue item that this worker has claimed with `Queue.take`."""
 
-    value: bytes  # as it was put in
-    token: int  # a fencing token, which increases with every claim
-    key: bytes  # of the value in the queue
-    lease: Lease  # of the claim
-    attempt: int = 1  # counted from 1, including the attempts of workers that have crashed
+    value: bytes  # The value that was put into the queue.
+    token: int  # A fencing token, which increases with every claim.
+    key: bytes  # The key under which the item is stored.
+    lease: Lease  # The lease that keeps the claim alive.
+    attempt: int = 1  # The number of this attempt, from 1.  Attempts of crashed workers count, too.
 
     @property
     def text(self) -> str:
-        """The value as UTF-8."""
+        """The value, decoded as UTF-8."""
         return self.value.decode()
 
 
@@ -92,30 +92,35 @@ class _Queue(ABC):
         self._failures = Failures(client, self._keys, policy or RetryPolicy())
 
     async def length(self) -> int:
-        """The number of values, including those that are claimed or wait for a retry."""
+        """Return the number of items, including those that are claimed or waiting for a retry."""
         return await self._client.count_prefix(self._keys.items)
 
     async def get(self, *, wait: float = inf) -> bytes:
-        """Wait for the next value that no worker has claimed, and remove it.
+        """Wait for the next unclaimed item, remove it, and return its value.
+
+        The item is gone even if the program crashes before it has done the work.  Use `take` if the
+        item should be retried in that case.
 
         Raises:
-            NotAcquired: there was none within `wait` seconds.
-            MaybeApplied: a value may be gone, and no other program has it.
+            NotAcquired: no item became available within `wait` seconds.
+            MaybeApplied: no server responded.  An item may have been removed, and is then lost.
         """
         return await self._first_free(self._search.claims, self._remove, until(wait))
 
     def take(
         self, *, ttl: float = DEFAULT_TTL, wait: float = inf
     ) -> AbstractAsyncContextManager[Job]:
-        """`async with`: wait for the next unclaimed value, and claim it while the block runs.
+        """Wait for the next unclaimed item, and claim it during the `async with` block.
 
-        The value is removed when the block exits normally.  If the block raises or is cancelled,
-        or its lease is lost, the attempt has failed: a worker gets the value again after a delay,
-        unless it has had its `max_attempts`.  The block's exception propagates.
+        The item is removed when the block exits normally.  The attempt fails if the block raises an
+        exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
+        again after a delay, unless the item has reached `max_attempts`.  The block's exception
+        propagates.
 
         Raises:
-            NotAcquired: there was none within `wait` seconds.
-            LeaseLost: the value is lost to another worker; the block was cancelled.
+            NotAcquired: no item became available within `wait` seconds.
+            LeaseLost: the claim was lost, so another worker may get the item.  The block was
+                cancelled.
         """
         what = f"`take()` of the queue {shown(self._keys.name)!r}"
         return RequiredBlock(what, partial(self._take, ttl, wait))
@@ -123,22 +128,23 @@ class _Queue(ABC):
     async def dead_letters(
         self, *, limit: int = 0, after: DeadLetter | str | None = None
     ) -> list[DeadLetter]:
-        """The items that have had their `max_attempts`, in the order of their last attempts.
+        """Return the items that have failed `max_attempts` times, ordered by their last attempt.
 
-        To read a long list in pages, give a `limit`, and the last letter of a page as `after`.
+        To read a long list in pages, give a `limit`, and pass the last letter of each page as
+        `after` for the next.
         """
         start = self._keys.dead if after is None else self._dead_key(after) + b"\0"
         found = await self._client.range(start, prefix_end(self._keys.dead), limit=limit)
         return [dead_letter_of(kv) for kv in found]
 
     async def dead_count(self) -> int:
-        """The number of dead letters."""
+        """Return the number of dead letters."""
         return await self._client.count_prefix(self._keys.dead)
 
     async def requeue(self, letter: DeadLetter | str) -> bool:
-        """Move a dead letter, or the one with this id, to the end of the queue.
+        """Move a dead letter back to the end of the queue.  You can also pass the letter's id.
 
-        Its attempts are counted from 1 again.  Returns False if there is no such letter, so the
+        Its attempts are counted from 1 again.  Returns False if the letter does not exist, so the
         call is safe to repeat.
         """
         while (kv := await self._client.get(self._dead_key(letter))) is not None:
@@ -149,7 +155,7 @@ class _Queue(ABC):
         return False
 
     async def discard(self, letter: DeadLetter | str) -> bool:
-        """Delete a dead letter, or the one with this id.  Returns False if there is none."""
+        """Delete a dead letter, given the letter or its id.  Return False if it does not exist."""
         return (await self._client.delete(self._dead_key(letter))).count > 0
 
     def _dead_key(self, letter: DeadLetter | str) -> bytes:
@@ -316,12 +322,16 @@ class _Queue(ABC):
 
 
 class Queue(_Queue):
-    """First in, first out."""
+    """A first-in, first-out queue, as returned by `Client.queue`."""
 
     _has_priorities = False
 
     async def put(self, value: Value) -> None:
-        """Add a value at the end.  Raises MaybeApplied: it may be in the queue."""
+        """Add an item at the end of the queue.
+
+        Raises:
+            MaybeApplied: no server responded, and the item may or may not have been added.
+        """
         while not await self._append(value, 0):
             pass  # another program has chosen the same key
 
@@ -335,14 +345,15 @@ class Queue(_Queue):
 
 
 class PriorityQueue(_Queue):
-    """The lowest number first; among equals first in, first out."""
+    """A queue that delivers the lowest priority number first, and equal priorities in order."""
 
     _has_priorities = True
 
     async def put(self, value: Value, priority: int = 0) -> None:
-        """Add a value; priorities go from 0, the first, to 65,535.
+        """Add an item.  Priorities range from 0, which is delivered first, to 65,535.
 
-        Raises MaybeApplied: it may be in the queue.
+        Raises:
+            MaybeApplied: no server responded, and the item may or may not have been added.
         """
         if not 0 <= priority <= LOWEST or priority != int(priority):
             raise ValueError(f"a priority is a whole number from 0 to {LOWEST}, not {priority}")

@@ -40,14 +40,16 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """The run of a scheduled job for one period, for as long as the block runs."""
+    """One run of a scheduled job, which this worker has claimed."""
 
-    due: float  # the beginning of its period, in seconds since 1970 (UTC)
-    missed: int  # periods since the previous run that no worker has run
-    previous_finished: bool  # False: the previous run raised, or its worker died or was cut off
-    token: int  # a fencing token, which increases from run to run
-    key: bytes  # exists while the run is this worker's, with `token` as its `create_revision`
-    lease: Lease  # of `key`
+    due: float  # The beginning of the run's period, in seconds since 1970 (UTC).
+    missed: int  # The number of periods that were skipped since the previous run.
+    # False if the previous run raised an exception, or if its worker died or lost its lease.
+    previous_finished: bool
+    token: int  # A fencing token, which increases from run to run.
+    # A key that exists while this worker has the run.  Its `create_revision` is `token`.
+    key: bytes
+    lease: Lease  # The lease to which `key` is attached.
 
 
 class _Record(NamedTuple):
@@ -73,7 +75,7 @@ class _Record(NamedTuple):
 
 
 class Schedule:
-    """An endless iterator of blocks: each begins when this worker has claimed a due run."""
+    """The endless iterator of `Client.schedule`.  Entering an item waits for this worker's run."""
 
     def __init__(
         self,

@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class Settings(Generic[T]):
-    """The keys with a prefix as one object, which is replaced whenever they change.
+    """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
     Invariant: `current` is what the keys were at one revision, or its parent's after a fork.
     """
@@ -42,26 +42,29 @@ class Settings(Generic[T]):
 
     @property
     def current(self) -> T:
-        """The last valid settings.  Read it once for fields that belong together.
+        """The latest valid settings.
 
-        It sends no request, and raises what a `Cache` raises.
+        Read this property only once if you need several fields that belong together.  It sends no
+        request, and raises the same errors as reading a `Cache`.
         """
         self._cache._check()
         return self._current
 
     @property
     def error(self) -> InvalidSettings | None:
-        """Why the keys in the store are not used; None if `current` has them."""
+        """Why the keys in the store are invalid, or None if `current` reflects them."""
         self._cache._check()
         return self._error
 
     @property
     def staleness(self) -> float:
-        """Seconds for which changes could not arrive; see `Cache.staleness`."""
+        """The seconds since contact with the cluster was lost.  See `Cache.staleness`."""
         return self._cache.staleness
 
     async def wait_revision(self, revision: int) -> None:
-        """Wait until `current` or `error` reflect this revision.  After a write, pass the write's.
+        """Wait until `current` or `error` reflects this revision.
+
+        To see your own write in the settings, pass the revision that the write returned.
 
         Raises:
             trio.ClosedResourceError: the block has ended.
@@ -69,7 +72,10 @@ class Settings(Generic[T]):
         await self._cache.wait_revision(revision)
 
     def changes(self) -> AsyncIterator[T]:
-        """Iterate over new valid settings until the block ends; a slow reader gets the latest."""
+        """Iterate over each new valid settings object, until the block ends.
+
+        A slow reader skips intermediate objects, and gets only the latest.
+        """
         return _Reader(self)
 
     def _parse(self) -> T:

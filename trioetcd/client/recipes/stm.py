@@ -38,12 +38,15 @@ from trioetcd.client.values import (
 )
 
 Isolation = Literal["serializable-snapshot", "serializable", "repeatable-reads", "read-committed"]
-"""What else may have happened between the reads and the writes:
+"""The isolation level of `Client.stm` decides when its function has to run again.
 
-serializable-snapshot  nothing to what was read, nor to what is written since the first read
-serializable           nothing to what was read; all reads are of one revision
-repeatable-reads       nothing to what was read; each key is read when it is asked for
-read-committed         anything
+serializable-snapshot  All reads see the revision of the first read.  The function runs again if a
+                       key that it reads or writes has changed since that revision.
+serializable           All reads see the revision of the first read.  The function runs again if a
+                       key that it has read has changed.
+repeatable-reads       Each key is read at the revision that is current when it is first requested.
+                       The function runs again if a key that it has read has changed.
+read-committed         Nothing is checked, so the function never runs again.
 """
 MAX_ATTEMPTS = 1000
 FIRST_PAUSE, MAX_PAUSE = 0.001, 0.2  # seconds at most, before the next attempt
@@ -52,9 +55,10 @@ T = TypeVar("T")
 
 
 class STM:
-    """One attempt of a transaction; the argument of the function passed to `Client.stm`.
+    """One attempt of a transaction, which `Client.stm` passes to your function.
 
-    `get` and `text` read from the server.  `put` and `delete` are buffered until the commit.
+    `get` and `text` read from the server.  `put` and `delete` are buffered, and are committed
+    together when the function returns.
     """
 
     def __init__(
@@ -71,7 +75,10 @@ class STM:
         self._has_ended = False
 
     async def get(self, key: Data) -> bytes | None:
-        """A key's value as this attempt has written or first read it; None if there is none."""
+        """Return a key's value, or None if the key does not exist.
+
+        If this attempt has already read or written the key, that value is returned again.
+        """
         name = to_bytes(key)
         if name in self._values:
             return self._values[name]
@@ -79,7 +86,7 @@ class STM:
         return None if found is None else found.value
 
     async def text(self, key: Data, default: str = "") -> str:
-        """The value as UTF-8; `default` if there is none."""
+        """Like `get`, but return the value decoded as UTF-8, or `default` instead of None."""
         value = await self.get(key)
         return default if value is None else value.decode()
 
@@ -92,14 +99,14 @@ class STM:
         lease_id: int = 0,
         ttl: float | None = None,
     ) -> None:
-        """Write a key at the end of the attempt.  `ttl` is as for `Client.put`."""
+        """Write a key when the transaction commits.  `ttl` works as in `Client.put`."""
         self._require_open()
         name = to_bytes(key)
         self._written[name] = put(name, value, lease=lease, lease_id=lease_id, ttl=ttl)
         self._values[name] = value_bytes(value)
 
     def delete(self, key: Data) -> None:
-        """Delete a key at the end of the attempt."""
+        """Delete a key when the transaction commits."""
         self._require_open()
         name = to_bytes(key)
         self._written[name] = delete(name)

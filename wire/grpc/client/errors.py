@@ -37,7 +37,7 @@ class Unreachable(Unavailable):
 
 
 class Unseen(Unavailable):
-    """The server has not processed the call and will not, so it may be repeated at once."""
+    """The server has not processed the call and never will, so it can be repeated at once."""
 
     def __init__(self, text: str) -> None:
         super().__init__(text, maybe_sent=False)
@@ -62,11 +62,11 @@ class NotGRPC(Refused):
 
 
 class UnansweredNotGRPC(NotGRPC, Unanswered):
-    """A response that is not gRPC and leaves the result open, such as status 502."""
+    """The response is not gRPC, such as HTTP status 502, and the call's outcome is unknown."""
 
 
 class ChannelClosed(Refused, NoAnswer):
-    """The program has closed the channel before the call was answered."""
+    """The program closed the client before the call was answered."""
 
     def __init__(self, *, maybe_sent: bool) -> None:
         super().__init__(Status.CANCELLED, "grpc: the client connection is closing")

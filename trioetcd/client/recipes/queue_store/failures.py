@@ -31,15 +31,15 @@ CANCELLED = "the job was cancelled"
 class DeadLetter:
     """An item that was removed from its queue because all of its `max_attempts` failed."""
 
-    id: str  # for `requeue` and `discard`
-    value: bytes  # as it was put in
-    attempts: int  # that have failed
-    error: str  # why the last attempt failed, such as "ValueError: no such image"
-    priority: int  # 0 unless the queue is a priority queue
+    id: str  # The letter's id, for `requeue` and `discard`.
+    value: bytes  # The value that was put into the queue.
+    attempts: int  # The number of failed attempts.
+    error: str  # Why the last attempt failed, such as "ValueError: no such image".
+    priority: int  # The item's priority.  It is 0 unless the queue is a priority queue.
 
     @property
     def text(self) -> str:
-        """The value as UTF-8."""
+        """The value, decoded as UTF-8."""
         return self.value.decode()
 
 
