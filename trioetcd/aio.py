@@ -135,7 +135,7 @@ async def open_node(
         ExceptionGroup: an essential part of the member has failed.  The message names the part.
     """
     if is_in_trio():
-        raise RuntimeError("this node is asyncio's; for Trio there is trioetcd.open_node")
+        raise RuntimeError("this node needs asyncio: in Trio, use trioetcd.open_node")
     async with Block(open_threaded_node(settings, listen, tls), is_client=True) as member:
         yield Node(member)
 
@@ -415,7 +415,7 @@ def run(
         RuntimeError: the caller runs in Trio, or the client was opened in another thread.
     """
     if is_in_trio():
-        raise RuntimeError("this client is asyncio's; for Trio there is trioetcd.open_client")
+        raise RuntimeError("this client needs asyncio: in Trio, use trioetcd.open_client")
     if not is_first:
         _require_own_thread()
     return in_trio(function, on_loss)

@@ -43,7 +43,7 @@ def open_node(
         StartError: a port is taken, the storage cannot be used, or the cluster not be joined.
     """
     if is_in_trio():
-        raise RuntimeError("this node blocks; for Trio there is trioetcd.open_node")
+        raise RuntimeError("this node would block Trio: use trioetcd.open_node")
     member = ThreadedNode()
     try:
         member.thread.run(partial(member.start, settings, listen, tls))

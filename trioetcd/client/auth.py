@@ -147,7 +147,7 @@ class Auth(Calls):
         A second grant for the same keys replaces the first.
         """
         if access not in get_args(Access):
-            raise ValueError(f"access is one of {', '.join(get_args(Access))}, not {access!r}")
+            raise ValueError(f"access must be one of {', '.join(get_args(Access))}, not {access!r}")
         first, last = range_of(key, prefix, end)
         permission = authpb.Permission(
             permType=_Type.Value(access.upper()), key=first, range_end=last

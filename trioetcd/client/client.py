@@ -504,7 +504,7 @@ async def open_client(
         TLSError: the certificates cannot be used.
     """
     if not is_in_trio():
-        raise RuntimeError("this client is Trio's; for asyncio there is trioetcd.aio")
+        raise RuntimeError("this client needs Trio: in an asyncio program, use trioetcd.aio")
     rng = rng or random.Random()
     addresses, login = addresses_and_user(
         urls, User(user, password), has_tls=tls is not None, allow_plain=allow_plain

@@ -177,12 +177,12 @@ BadURL.__module__ = TLSError.__module__ = InvalidSettings.__module__ = "trioetcd
 _OF_CONNECTIONS = {
     "connect: connection refused": "Nothing listens there: is a server running at this address?",
     "connect: no such file or directory": "There is no such socket: is a server running there?",
-    "no such host": "No host of this name is known here.",
-    "signed by unknown authority": "Say whom to trust: tls=TLSSettings(trusted_ca_file=…).",
+    "no such host": "The DNS lookup found no host with this name.",
+    "signed by unknown authority": "Pass the server's CA: tls=TLSSettings(trusted_ca_file=…).",
     "tls: certificate required": "The server asks for a certificate: "
     "tls=TLSSettings(client_cert_file=…, client_key_file=…).",
-    "handshake failed: EOF": "Does the server speak no TLS?  Its URL is http://… then.",
-    "error reading from server: EOF": "Does the server want TLS?  Its URL is https://… then.",
+    "handshake failed: EOF": "The server may not use TLS.  If so, its URL is http://…",
+    "error reading from server: EOF": "The server may require TLS.  If so, its URL is https://…",
 }
 
 
@@ -198,7 +198,7 @@ def advise(error: EtcdError, user: str) -> None:
 
 def _advice(error: EtcdError, user: str) -> str:
     if isinstance(error, UserEmpty):
-        return "The server asks who you are: pass `user=` and `password=` to open_client."
+        return "Authentication is enabled: pass `user=` and `password=` to open_client."
     if isinstance(error, PermissionDenied) and user:
         return f"No role of the user {user!r} permits this: see `client.auth.grant`."
     if isinstance(error, PermissionDenied):  # etcd 3.5's answer to a watch without a user

@@ -167,7 +167,7 @@ class KV:
             max_create_revision=max_create_revision,
         )
         if order_by not in ORDERS:
-            raise ValueError(f"order_by is {', '.join(ORDERS)}, not {order_by!r}")
+            raise ValueError(f"order_by must be one of {', '.join(ORDERS)}, not {order_by!r}")
         if descending or order_by != "key":
             request.sort_order = request.SortOrder.Value("DESCEND" if descending else "ASCEND")
             request.sort_target = request.SortTarget.Value(order_by.upper())
@@ -351,7 +351,7 @@ class Pages(Streaming):
     def __init__(self, endpoints: Endpoints, prefix: Data, page_keys: int, revision: int) -> None:
         super().__init__(endpoints)
         if page_keys < 1:
-            raise ValueError(f"a page has one key or more, not {page_keys}")
+            raise ValueError(f"`page_keys` must be 1 or more, not {page_keys}")
         self._next, self._end = prefix_range(prefix)
         self._page_keys = page_keys
         self._revision = revision  # 0: set by the first page

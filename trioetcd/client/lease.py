@@ -64,7 +64,7 @@ class GrantedLease(NamedTuple):
 def lease_seconds(ttl: float) -> int:
     """The TTL of a lease that is kept alive, rounded up as servers need it.  Raises ValueError."""
     if not isinstance(ttl, int | float) or not 1 <= ttl < inf:
-        raise ValueError(f"a TTL is a number of seconds, 1 or more, not {ttl!r}")
+        raise ValueError(f"a TTL must be a number of seconds, 1 or more, not {ttl!r}")
     return ceil(ttl)
 
 

@@ -116,8 +116,8 @@ class Condition(NamedTuple):
 
     def __bool__(self) -> bool:
         raise TypeError(
-            "list conditions one by one, or use op.any_of and op.not_: `and`, `or`, `not` and "
-            "a < b < c lose some"
+            "only the server can evaluate a condition, so `and`, `or`, `not` and a < b < c do not "
+            "work: list conditions one by one, or use op.any_of and op.not_"
         )
 
 
@@ -430,7 +430,7 @@ def _conditions(given: Iterable[AnyCondition]) -> tuple[AnyCondition, ...]:
     conditions = tuple(given)
     for one in conditions:
         if not isinstance(one, Condition | Combination):
-            raise TypeError(f"a condition is made as key(…).value == …, not {one!r}")
+            raise TypeError(f"expected a condition such as op.key(…).value == …, not {one!r}")
     return conditions
 
 
@@ -440,7 +440,7 @@ def _operations(given: Iterable[Operation]) -> list[Operation]:
     operations = list(given)
     for one in operations:
         if not isinstance(one, etcdserverpb.RequestOp | Decision | ExpiringPut):
-            raise TypeError(f"an operation is made by trioetcd.client.put, …, not {one!r}")
+            raise TypeError(f"expected an operation such as op.put(…), not {one!r}")
     return operations
 
 

@@ -71,7 +71,7 @@ def to_bytes(data: Data) -> bytes:
         return data
     if isinstance(data, str):
         return data.encode()
-    raise TypeError(f"keys and values are bytes or text, not {type(data).__name__}")
+    raise TypeError(f"keys and values must be bytes or text, not {type(data).__name__}")
 
 
 def value_bytes(value: Value) -> bytes:
@@ -111,7 +111,7 @@ def chosen_lease(lease: AnyLease | None, lease_id: int) -> int:
 def key_ttl(ttl: float) -> float:
     """Validate the `ttl` of a put.  Raises ValueError."""
     if isinstance(ttl, bool) or not isinstance(ttl, int | float) or not 0 < ttl < inf:
-        raise ValueError(f"a TTL is a number of seconds above 0, not {ttl!r}")
+        raise ValueError(f"a TTL must be a number of seconds above 0, not {ttl!r}")
     return ttl
 
 

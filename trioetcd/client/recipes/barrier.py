@@ -83,7 +83,7 @@ class DoubleBarrier:
 
     def __init__(self, client: BaseClient, locks: Locks, name: Data, count: int) -> None:
         if count < 1:
-            raise ValueError(f"a barrier is for one or more, not {count}")
+            raise ValueError(f"a barrier's `count` must be one or more, not {count}")
         self._client = client
         self._locks = locks
         self._name = to_bytes(name)

@@ -25,6 +25,6 @@ def duration_seconds(argument: str, value: float | timedelta, minimum: float = -
     if not is_number or not isfinite(seconds) or seconds < minimum:
         bound = "" if minimum == -inf else f", {minimum:g} or more"
         raise ValueError(
-            f"`{argument}` is a timedelta or a number of seconds{bound}, not {value!r}"
+            f"`{argument}` must be a timedelta or a number of seconds{bound}, not {value!r}"
         )
     return seconds

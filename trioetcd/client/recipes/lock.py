@@ -71,7 +71,7 @@ class Hold:
 def until(wait: float) -> float:
     """The time after so many seconds, in Trio's clock.  Raises ValueError."""
     if not isinstance(wait, int | float) or not wait >= 0:
-        raise ValueError(f"wait is a number of seconds, 0 or more, not {wait!r}")
+        raise ValueError(f"`wait` must be a number of seconds, 0 or more, not {wait!r}")
     if wait is True:
         log.warning("`wait=True` waits for one second: leave it out to wait without a limit")
     return trio.current_time() + wait
@@ -173,7 +173,7 @@ class Locks:
             with trio.CancelScope(deadline=deadline):
                 await Watch(self._endpoints, wanted).once()
                 continue
-            raise NotAcquired(prefix[:-1], f"{shown(before.key)} comes before us")
+            raise NotAcquired(prefix[:-1], f"{shown(before.key)} is ahead in the queue")
 
     def _warn_of(self, before: _Predecessor, prefix: bytes) -> None:
         """Warn once if the older key is not a lock's, since nothing may ever delete it."""

@@ -219,7 +219,7 @@ async def run_stm(
 ) -> T:
     """See `Client.stm`."""
     if isolation not in get_args(Isolation):
-        raise ValueError(f"isolation is {' or '.join(get_args(Isolation))}, not {isolation}")
+        raise ValueError(f"isolation must be {' or '.join(get_args(Isolation))}, not {isolation}")
     known: dict[bytes, Listing] = {}
     async with AsyncExitStack() as stack:
         for attempt in range(attempts):

@@ -207,7 +207,7 @@ class NodeSettings:
         if self.founders and (self.initial_cluster or self.joins):
             raise ValueError("`founders` replaces `initial_cluster` and `joins`: give only one")
         if self.replica and (self.replace or self.name in self.founders):
-            raise ValueError("a `replica` does not vote: it can neither found nor `replace`")
+            raise ValueError("a `replica` does not vote: it cannot be a founder, or use `replace`")
         if self.replica and not (self.join or self.founders):
             raise ValueError("a `replica` needs `join` or `founders`, to find its cluster")
 

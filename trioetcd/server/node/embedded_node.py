@@ -274,7 +274,7 @@ async def open_node_client(
         client._endpoints.close()
 
     if not is_in_trio():
-        raise RuntimeError("this client is Trio's; for asyncio there is trioetcd.aio")
+        raise RuntimeError("this client needs Trio: in an asyncio program, use trioetcd.aio")
     user_agent = with_process(OPTIONS).user_agent
     connection = LocalConnection(node.services.registry, _limits(node), user_agent, node.log)
     channel = LocalChannel(parse_url(INSIDE), connection)

@@ -61,7 +61,7 @@ class RetryPolicy:
         max_retry_delay: float | timedelta = 300.0,
     ) -> None:
         if max_attempts is not None and (type(max_attempts) is not int or max_attempts < 1):
-            raise ValueError(f"`max_attempts` is None, or 1 or more, not {max_attempts!r}")
+            raise ValueError(f"`max_attempts` must be None, or 1 or more, not {max_attempts!r}")
         self._max_attempts = max_attempts
         self._first = duration_seconds("retry_delay", retry_delay, 0)
         self._longest = duration_seconds("max_retry_delay", max_retry_delay, 0)
