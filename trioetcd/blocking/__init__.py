@@ -1,4 +1,4 @@
-"""The client for code that blocks: scripts, Flask, Django, notebooks and threads.
+"""The client for code without `async`, such as scripts, Flask, Django, notebooks and threads.
 
     import trioetcd
 
@@ -7,20 +7,23 @@
         with client.lock("work") as lock:
             print(client.text("greeting"), lock.is_lost)
 
-The client has the methods of `trioetcd.Client`, and any number of threads may share it.  It also
-works without `with`, as a global variable of a web application: a process that is forked later gets
-connections of its own, and leases are revoked when the program exits.  Queues, barriers, caches and
-settings also work in such a child; locks, leases and watches stay with the parent.
-
-Code that blocks cannot be cancelled.  When a lock or lease is lost, the next call that is
-made in the block raises the block's error, such as `LeaseLost`, and so does a call that is under
-way.  Code that makes no calls can look at `lock.is_lost`.  `timeout` limits the time of calls.
-
-Only this client has `lock.acquire()` and `release()` (see `Lock`), `client.watch_callback` (see
-`CallbackWatch`), and `watch.close()`, with which any thread stops the loop over a watch.  Under
+The client has the same methods as `trioetcd.Client`, and any number of threads may share it.  Under
 gevent, greenlets take the place of threads.
 
-`open_node` embeds a member in the program, so that it needs no separate server.
+The client also works without `with`, for example as a global variable of a web application.  Its
+leases are then revoked when the program exits.  A process that is forked later gets connections of
+its own.  Queues, barriers, caches and settings keep working in such a child, whereas locks, leases
+and watches stay with the parent.
+
+Blocking code cannot be cancelled.  When a lock or lease is lost, the current call and the next call
+in its block raise an error such as `LeaseLost` instead.  Code that makes no calls should check
+`lock.is_lost`.  To limit the time of calls, use `timeout`.
+
+This client has a few methods that the others lack: `lock.acquire()` and `lock.release()` (see
+`Lock`), `client.watch_callback` (see `CallbackWatch`), and `watch.close()`, with which any thread
+can stop a loop over a watch.
+
+`open_node` embeds a member in the program, so that the program needs no separate server.
 """
 
 from __future__ import annotations

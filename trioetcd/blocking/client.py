@@ -593,14 +593,15 @@ Client: Any = proxy_class(trio_client.Client, Opened, _client_method)
 
 
 def open_client(*urls: str, allow_plain: bool = False, **options: Any) -> Any:
-    """A client of the cluster at these URLs.  Accepts the arguments of `trioetcd.open_client`.
+    """Return a blocking client of the cluster at these URLs.
 
-    Any thread may use it, inside `with` or without it.  It connects with the first call; a process
-    that is forked later gets connections of its own.
+    The arguments are the same as for `trioetcd.open_client`.  Any thread may use the client, with
+    or without a `with` block.  It connects at its first call, and a process that is forked later
+    gets connections of its own.
 
     Raises:
-        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`; or
-            `HTTPS_PROXY` is unusable, and all URLs need it.
+        BadURL: a URL is malformed, or uses `http` although `tls` is set without `allow_plain`.  It
+            is also raised if all URLs need a proxy and `HTTPS_PROXY` is unusable.
     """
     user = User(options.get("user", ""), options.get("password", ""))
     has_tls = options.get("tls") is not None

@@ -40,12 +40,14 @@ class _Acquired(NamedTuple):
 
 
 class Lock:
-    """The result of `client.lock` and `client.leadership`: use `with`, or `acquire` and `release`.
+    """The result of `client.lock` and `client.leadership`.  Use `with`, or `acquire` and `release`.
 
-    It can be acquired again after a release, and threads may share it.  Between `acquire` and
-    `release` the caller behaves as in a `with` block: if the lock is lost, its calls raise
-    `LeaseLost`.  The lock then also has the attributes of that block's `Hold`; at other times they
-    raise RuntimeError.
+    The lock can be acquired again after a release, and threads may share it.  Between `acquire` and
+    `release`, everything works as in a `with` block: if the lock is lost, the holder's calls raise
+    `LeaseLost`.
+
+    While the lock is acquired, it has the attributes of a `Hold`, such as `token`.  At other times,
+    reading them raises RuntimeError.
     """
 
     def __init__(self, block: Callable[[float], AbstractContextManager[Hold]], wait: float) -> None:
@@ -57,12 +59,12 @@ class Lock:
     def acquire(self, timeout: float | None = None, *, blocking: bool = True) -> bool:
         """Wait for the lock, and return whether it was acquired.
 
-        `timeout` is in seconds, and replaces the `wait` of `client.lock`; 0 or `blocking=False`
-        tries once.
+        `timeout` limits the wait in seconds, and overrides the `wait` argument of `client.lock`.
+        With `timeout=0` or `blocking=False`, the method tries only once.
 
         Raises:
             NoAnswer: no server responded.
-            RuntimeError: the caller holds the lock already, and would wait for itself.
+            RuntimeError: the caller already holds the lock, and would wait for itself.
         """
         if timeout is None or timeout is True or timeout == -1:  # the last two as in `threading`
             timeout = self._wait
@@ -82,7 +84,7 @@ class Lock:
         self.__exit__(None, None, None)
 
     def is_acquired(self) -> bool:
-        """Whether this object holds the lock: acquired, and neither released nor lost."""
+        """Return whether the lock has been acquired, and has not been released or lost since."""
         return any(not one.hold.is_lost for one in tuple(self._acquired))
 
     @property
@@ -102,16 +104,16 @@ class Lock:
 
     @property
     def lease(self) -> Lease:
-        """The lease of `key`."""
+        """The lease to which `key` is attached."""
         return self.hold.lease
 
     @property
     def is_lost(self) -> bool:
-        """Whether the lease has expired or may expire soon: stop the work that depends on it."""
+        """Whether the lock is lost or about to be.  If so, stop the work that depends on it."""
         return self.hold.is_lost
 
     def proclaim(self, value: Value) -> None:
-        """Change the value that others see.  Raises what `Hold.proclaim` raises."""
+        """Change the value that other programs see for this leader.  See `Hold.proclaim`."""
         self.hold.proclaim(value)
 
     def __enter__(self) -> Hold:
@@ -158,16 +160,17 @@ def _calling_frame() -> FrameType:
 class CallbackWatch:
     """The result of `client.watch_callback(callback, key, …)`: a watch on a thread of its own.
 
-    `watch_callback` accepts the arguments of `Client.watch`, and returns once the server has
-    confirmed the watch.  The thread calls `callback(batch)` for each `Batch`, in order, until
-    `close` or the end of a `with` block.  The callback may use the client.
+    `watch_callback` accepts the same arguments as `Client.watch`, and returns once the server has
+    confirmed the watch.  The thread then calls `callback(batch)` for each `Batch`, in order, until
+    you call `close` or leave the watch's `with` block.  The callback may use the client.
 
-    An exception of the callback is passed to `on_error`, and the watch continues.  An error of the
-    watch itself, such as `WatchCompacted`, is passed to `on_error` and closes the watch.  Without
-    `on_error` both are logged to the logger `trioetcd.client`.
+    If the callback raises an exception, the exception is passed to `on_error`, and the watch
+    continues.  An error of the watch itself, such as `WatchCompacted`, is also passed to
+    `on_error`, but closes the watch.  Without `on_error`, both kinds are logged to the logger
+    `trioetcd.client`.
 
-    A forked child does not get the callbacks, which would then run twice: there the watch is closed
-    with a RuntimeError, which is reported in the same way.
+    In a forked child the watch is closed, because the callbacks would otherwise run in both
+    processes.  The child reports this as a RuntimeError, in the same way as other errors.
     """
 
     def __init__(
@@ -176,7 +179,7 @@ class CallbackWatch:
         callback: Callable[[Batch], object],
         on_error: Callable[[Exception], object] | None,
     ) -> None:
-        self.error: Exception | None = None  # the error that closed the watch, if any
+        self.error: Exception | None = None  # The error that closed the watch, if any.
         self._watch = watch
         self._callback = callback
         self._on_error = on_error
@@ -184,7 +187,7 @@ class CallbackWatch:
         _start_thread("trioetcd-watch", self._run)
 
     def close(self) -> None:
-        """Stop the watch.  Any thread may call it; a callback that is running is not awaited."""
+        """Stop the watch, from any thread.  This does not wait for a running callback."""
         _running.discard(self)
         self._watch.close()
 

@@ -42,11 +42,12 @@ class Auth:
     def add_user(self, name: str, password: str | None = None) -> None:
         """Add a user.  A user without a password needs a client certificate with its name."""
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
-        """All responses of a streaming method, as a list.  Raises EtcdError."""
+        """Call a streaming gRPC method by its path, and return all its responses as a list."""
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
+        """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
 
-        A write is repeated only if no server can have seen it.  Raises EtcdError.
+        `kind` is the protobuf class of the response.  Set `is_write` if the method changes
+        something, so that the request is repeated only if no server can have seen it.
         """
     def change_password(self, name: str, password: str) -> None:
         """Change a user's password, which invalidates the user's tokens."""
@@ -191,7 +192,7 @@ class Client:
     Every call can raise an `EtcdError`.  A write that is cancelled may still be applied.
     """
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
-        """All responses of a streaming method, as a list.  Raises EtcdError."""
+        """Call a streaming gRPC method by its path, and return all its responses as a list."""
     @property
     def auth(self) -> Auth:
         """The methods that manage users, roles and permissions."""
@@ -209,9 +210,10 @@ class Client:
         arrive it has its parent's, and a growing `staleness`.
         """
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
+        """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
 
-        A write is repeated only if no server can have seen it.  Raises EtcdError.
+        `kind` is the protobuf class of the response.  Set `is_write` if the method changes
+        something, so that the request is repeated only if no server can have seen it.
         """
     @property
     def cluster(self) -> Cluster:
@@ -684,11 +686,12 @@ class Cluster:
         trioetcd before 0.3 refuse `auto_promote` with the status UNIMPLEMENTED, and add no member.
         """
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
-        """All responses of a streaming method, as a list.  Raises EtcdError."""
+        """Call a streaming gRPC method by its path, and return all its responses as a list."""
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
+        """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
 
-        A write is repeated only if no server can have seen it.  Raises EtcdError.
+        `kind` is the protobuf class of the response.  Set `is_write` if the method changes
+        something, so that the request is repeated only if no server can have seen it.
         """
     def members(self, *, linearizable: bool = True) -> list[Member]:
         """Return all members.  With `linearizable=False`, the list may be stale."""
@@ -802,11 +805,12 @@ class Maintenance:
     def alarms(self) -> list[Alarm]:
         """Return the active alarms of all members.  The cluster refuses puts while it has any."""
     def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
-        """All responses of a streaming method, as a list.  Raises EtcdError."""
+        """Call a streaming gRPC method by its path, and return all its responses as a list."""
     def call(self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False) -> A:
-        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
+        """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
 
-        A write is repeated only if no server can have seen it.  Raises EtcdError.
+        `kind` is the protobuf class of the response.  Set `is_write` if the method changes
+        something, so that the request is repeated only if no server can have seen it.
         """
     def defragment(self, endpoint: str | None = None) -> None:
         """Defragment one member's database, which returns free space to the file system."""
@@ -1199,12 +1203,13 @@ def open_client(
     options: ChannelOptions | None = None,
     rng: random.Random | None = None,
 ) -> Client:
-    """A client of the cluster at these URLs.  Accepts the arguments of `trioetcd.open_client`.
+    """Return a blocking client of the cluster at these URLs.
 
-    Any thread may use it, inside `with` or without it.  It connects with the first call; a process
-    that is forked later gets connections of its own.
+    The arguments are the same as for `trioetcd.open_client`.  Any thread may use the client, with
+    or without a `with` block.  It connects at its first call, and a process that is forked later
+    gets connections of its own.
 
     Raises:
-        BadURL: a URL is malformed, or is `http` although `tls` is set without `allow_plain`; or
-            `HTTPS_PROXY` is unusable, and all URLs need it.
+        BadURL: a URL is malformed, or uses `http` although `tls` is set without `allow_plain`.  It
+            is also raised if all URLs need a proxy and `HTTPS_PROXY` is unusable.
     """

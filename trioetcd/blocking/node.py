@@ -36,11 +36,13 @@ def open_node(
         with trioetcd.blocking.open_node() as node, node.client() as client:
             client.put("greeting", "hello")
 
-    The arguments are those of `trioetcd.open_node`.  Ctrl-C and `trioetcd.blocking.timeout`
-    interrupt the wait.  Without `with`, the member runs until `close` or the program's exit.
+    The arguments are the same as for `trioetcd.open_node`.  Ctrl-C and `trioetcd.blocking.timeout`
+    interrupt the wait.  Without `with`, the member runs until you call `close` or the program
+    exits.
 
     Raises:
-        StartError: a port is taken, the storage cannot be used, or the cluster not be joined.
+        StartError: a port is in use, the data directory is unusable, or the member cannot join its
+            cluster.
     """
     if is_in_trio():
         raise RuntimeError("this node would block Trio: use trioetcd.open_node")
@@ -54,23 +56,26 @@ def open_node(
 
 
 class Node:
-    """A member that runs on a thread of its own.  Any thread may use it.
+    """A member that runs on a thread of its own.  You can use it from any thread.
 
-    When the member stops by itself, for example because it was removed from its cluster, the logger
-    `trioetcd.node` reports an error.  The calls of its clients then raise `NodeStopped`, and so do
-    `wait` and the end of the `with` block.
+    If the member stops by itself, for example because it was removed from its cluster, it logs an
+    error to the logger `trioetcd.node`.  The calls of its clients then raise `NodeStopped`, and so
+    do `wait` and the end of the `with` block.
     """
 
     def __init__(self, member: ThreadedNode) -> None:
-        self.member_id: int = member.node.member_id  # as in `client.cluster.members()`
-        self.cluster_id: int = member.node.cluster_id  # the same on all members
-        self.client_urls: tuple[str, ...] = member.node.client_urls  # at which it listens
+        # The member's id, as in `client.cluster.members()`.
+        self.member_id: int = member.node.member_id
+        # The cluster's id, which is the same on all members.
+        self.cluster_id: int = member.node.cluster_id
+        # The URLs at which the member listens for clients.
+        self.client_urls: tuple[str, ...] = member.node.client_urls
         self._member = member
         self._client_loops = WeakSet[Loop[Any]]()
         atexit.register(self._stop_at_exit)
 
     def client(self, *, user: str = "", password: str = "") -> Client:
-        """A blocking client of this member, with or without `with`.  It needs no port."""
+        """Return a blocking client that calls this member without a port.  `with` is optional."""
 
         def begin() -> Portal:
             loop = Loop(self._member.client(user, password))
@@ -82,15 +87,18 @@ class Node:
         return client
 
     def leave(self) -> None:
-        """Take this member out of its cluster for good.  See `trioetcd.Node.leave`."""
+        """Remove this member from its cluster permanently.  See `trioetcd.Node.leave`."""
         self._member.thread.run(self._member.leave)
 
     def wait(self) -> None:
-        """Block while the member runs.  It returns after `close` or `leave` in another thread.
+        """Block for as long as the member runs.
+
+        The call returns normally after another thread has called `close` or `leave`.
 
         Raises:
-            NodeStopped: the member was removed, or has another history.
-            ExceptionGroup: a part failed that the member cannot go on without.
+            NodeStopped: the member was removed from its cluster, or its data does not belong to the
+                same cluster as its peers' data.
+            ExceptionGroup: an essential part of the member has failed.
         """
         thread = self._member.thread
         try:
@@ -101,9 +109,10 @@ class Node:
         self._raise_failure()
 
     def close(self) -> None:
-        """Close the member's clients and stop it; a leader hands over first.
+        """Close the member's clients, and stop the member.
 
-        If the member has stopped by itself, this raises the same errors as `wait`.
+        If the member is the leader, it first transfers the leadership.  If it has already stopped
+        by itself, this method raises the same errors as `wait`.
         """
         self._stop()
         self._raise_failure()

@@ -126,10 +126,10 @@ class _Timeout(Limit):
 
 @contextmanager
 def timeout(seconds: float) -> Iterator[None]:
-    """`with`: limit the time of all calls that are made in the block, of any client.
+    """Limit the total time of the calls that any blocking client makes in the `with` block.
 
-    The call under way when the time is up, and each later one, raises TimeoutError.  A write that
-    is cut short may have been applied.
+    When the time is up, the current call and all later calls in the block raise TimeoutError.  A
+    write that is interrupted in this way may still be applied.
 
     Raises:
         ValueError: `seconds` is not a number.

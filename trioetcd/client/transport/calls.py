@@ -37,14 +37,15 @@ class Calls:
     async def call(
         self, path: str, request: Message, kind: Kind[A], *, is_write: bool = False
     ) -> A:
-        """Call a method by path, such as "/etcdserverpb.KV/Range", with a response of class `kind`.
+        """Call any gRPC method by its path, such as "/etcdserverpb.KV/Range".
 
-        A write is repeated only if no server can have seen it.  Raises EtcdError.
+        `kind` is the protobuf class of the response.  Set `is_write` if the method changes
+        something, so that the request is repeated only if no server can have seen it.
         """
         return await call(self._endpoints, path, request, kind, is_write=is_write)
 
     async def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
-        """All responses of a streaming method, as a list.  Raises EtcdError."""
+        """Call a streaming gRPC method by its path, and return all its responses as a list."""
 
         async def ask(stream: ClientStreamingCall) -> list[A]:
             # The stream has ended; reading it raises the reason.

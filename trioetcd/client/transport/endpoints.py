@@ -62,12 +62,18 @@ LOCAL, READ, WRITE = CallKind
 
 
 class Retry(NamedTuple):
-    """How often a call tries all endpoints again; times in seconds."""
+    """How the client retries a call.  Pass it to `open_client` as `retry`.
 
-    rounds: int = 6  # attempts at each endpoint
-    first_pause: float = 0.05  # after the first round; doubled after each further one
-    most: float = 1.0  # the longest pause
-    seconds: float = 10.0  # after the first failure; if servers hang, one attempt may take as long
+    In each round, the client tries every endpoint once.  All times are in seconds.
+    """
+
+    rounds: int = 6  # The maximum number of rounds.
+    # The pause after the first round.  It doubles after each further round.
+    first_pause: float = 0.05
+    most: float = 1.0  # The longest pause between two rounds.
+    # How long the client keeps retrying after the first failure.  If servers hang, a single attempt
+    # can also take this long.
+    seconds: float = 10.0
 
     def pause(self, round_: int, rng: random.Random) -> float:
         """The pause after a round over all endpoints, counted from 0."""
