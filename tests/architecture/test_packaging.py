@@ -22,7 +22,7 @@ PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 NEEDS = [need for need in PROJECT["dependencies"] if ";" not in need]
 LIMITS = [Requirement(need) for need in PROJECT["dependencies"] if ";" in need]
 EXTRAS = PROJECT["optional-dependencies"]
-DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["tracing"], *EXTRAS["s3"]]
+DEV_NEEDS = [*EXTRAS["dev"], *EXTRAS["docs"], *EXTRAS["tracing"], *EXTRAS["s3"]]
 
 
 def test_dependencies_are_few_and_pinned():
