@@ -27,7 +27,10 @@ GROUPS = {  # the pages of a group are short, and share a process
     "reference": pages_in("docs/reference/python"),
 }
 OWN_NETWORK = ("unshare", "--net", *(["--map-root-user"] if os.getuid() else []))
-NOT_RUN = [("docs/tutorial.md", "package index")]  # blocks that need another machine
+NOT_RUN = [  # blocks that need another machine
+    ("README.md", "package index"),
+    ("docs/tutorial.md", "package index"),
+]
 
 
 @cache
