@@ -1,0 +1,28 @@
+# The manual as a searchable site. `mkdocs serve` shows it, and `mkdocs build` writes it to build/site.
+# The navigation comes from the headings and links of docs/README.md; see scripts/manual_site.py.
+site_name: trioetcd
+site_description: etcd v3 in Python, a distributed key-value store
+site_dir: build/site
+strict: true
+use_directory_urls: false
+
+theme:
+  name: readthedocs
+  navigation_depth: 2
+
+plugins:
+  - search
+
+hooks:
+  - scripts/manual_site.py
+
+markdown_extensions:
+  - sane_lists
+  - toc:
+      permalink: true
+
+# With `strict`, each of these warnings fails the build.
+validation:
+  absolute_links: warn
+  anchors: warn
+  unrecognized_links: warn
