@@ -53,5 +53,5 @@ def test_only_broken_links_fail_the_build(tmp_path: Path):
 
     assert done.returncode == 1
     assert [link for link in broken + working if f"link '{link}'" in done.stderr] == broken
-    assert f"Aborted with {len(broken)} warnings" in done.stderr
+    assert done.stderr.count("WARNING") == len(broken)
     assert (tmp_path / "site" / "examples" / "a.py").exists()
