@@ -10,6 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.architecture.source import ROOT
+from tests.free_port import free_port
+from tests.interop.etcd_process import READY
+from tests.interop.processes import clean_environment
+from tests.prerequisites import require_program
 from trioetcd.cli.main import main
 
 SCRIPT = Path(sys.executable).with_name("trioetcd").resolve()
@@ -69,3 +73,28 @@ def test_only_etcd_logs_json_on_a_terminal(name: str, words: list[str], capsys, 
     monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
     assert main([*words, "--data-dir=/dev/null"], name) == 1
     assert capsys.readouterr().err.startswith('{"level":') == (name == "etcd")
+
+
+@pytest.mark.realtime
+@pytest.mark.parametrize("encoding", [{}, {"LC_ALL": "C", "PYTHONUTF8": "0"}])
+def test_stop_scripts_find_a_member_that_was_started_as_etcd(encoding, tmp_path):
+    pidof, pgrep = require_program("pidof"), require_program("pgrep")
+    assert main(["util", "link", str(tmp_path)]) == 0
+    clients, peers = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+    flags = [f"--listen-client-urls={clients}", f"--advertise-client-urls={clients}"]
+    flags += [f"--listen-peer-urls={peers}", "--data-dir", str(tmp_path / "data")]
+    with subprocess.Popen(
+        [tmp_path / "etcd", *flags], stderr=subprocess.PIPE, env=clean_environment(**encoding)
+    ) as member:
+        try:
+            assert any(READY.encode() in line for line in member.stderr)
+            for search in (
+                [pidof, "etcd"],
+                [pgrep, "-x", "etcd"],
+                [pgrep, "-f", "^etcd"],
+                [pgrep, "-f", f"^etcd {' '.join(flags)}"],
+            ):
+                found = subprocess.run(search, capture_output=True, text=True).stdout
+                assert str(member.pid) in found.split(), search
+        finally:
+            member.kill()

@@ -10,7 +10,7 @@ import gc
 import os
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib import import_module
 
 from trioetcd.cli import ETCD_NAMES
@@ -50,6 +50,8 @@ def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
         ensure_utf8()
         open_closed_streams()
         arguments, name = sys.argv[1:], os.path.basename(sys.argv[0])
+        if name.partition("-")[0] == "etcd":
+            _show_as([name, *arguments])
     try:
         return _run(arguments, name)
     except OutputLost as lost:
@@ -59,6 +61,14 @@ def main(arguments: Sequence[str] | None = None, name: str = "trioetcd") -> int:
     except MemoryError:
         sys.stderr.write("Error: out of memory\n")
     return FAILED
+
+
+def _show_as(command: Sequence[str]) -> None:
+    """Let stop scripts find the process by etcd's name; otherwise it is listed as `python`."""
+    from trioetcd.wire.support.portability import set_process_title
+
+    with suppress(OSError):  # the member also works without /proc
+        set_process_title(command)
 
 
 def _run(arguments: Sequence[str], name: str) -> int:

@@ -16,7 +16,7 @@ import socket
 import struct
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from functools import lru_cache
 from typing import BinaryIO, Protocol
@@ -40,12 +40,34 @@ Handler = Callable[[int, object], None]  # of a signal
 # Timeout of a wait for a lock, in seconds: on Windows Ctrl-C does not interrupt one.
 INTERRUPTIBLE_WAIT = 0.1 if sys.platform == "win32" else None
 _CLOCK_BOOTTIME = 7  # of Linux; PyPy lacks the name
+_ARGUMENT_ADDRESSES = slice(45, 47)  # fields 48 and 49 of /proc/PID/stat, counted after the name
 
 
 def after_fork(function: Callable[[], object]) -> None:
     """Call `function` in every child that this process forks."""
     if sys.platform != "win32":
         os.register_at_fork(after_in_child=function)
+
+
+def set_process_title(words: Sequence[str]) -> None:
+    """Set the name and the command line that `ps`, `pgrep` and `pidof` see; only on Linux.
+
+    The kernel reads the command line from the process's memory, of which Python uses only a copy.
+    The title must fit into that space, and is cut off otherwise.  See proc_pid_stat(5).
+    """
+    if sys.platform != "linux":
+        return
+    with open("/proc/self/comm", "wb") as name:
+        name.write(os.fsencode(words[0]))
+    with open("/proc/self/stat", "rb") as status:
+        addresses = status.read().rpartition(b")")[2].split()[_ARGUMENT_ADDRESSES]
+    start, end = map(int, addresses or (0, 0))
+    if not 0 < start < end:  # as in some sandboxes
+        raise OSError(errno.ENOTSUP, "the address of the command line is unknown")
+    title = b"\0".join(map(os.fsencode, words))[: end - start - 1]
+    with open("/proc/self/mem", "wb") as memory:
+        memory.seek(start)
+        memory.write(title.ljust(end - start, b"\0"))
 
 
 def descriptor_limit() -> int | None:
