@@ -87,7 +87,7 @@ def _bucket(rest: str) -> Location:
     if "@" in rest or "?" in rest:
         raise BackupError(
             "an s3 URL takes no credentials or options: set AWS_ACCESS_KEY_ID, "
-            "AWS_SECRET_ACCESS_KEY, AWS_DEFAULT_REGION and AWS_ENDPOINT_URL, or AWS_PROFILE"
+            "AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL, or AWS_PROFILE"
         )
     bucket, _, prefix = rest.partition("/")
     if not re.fullmatch(r"[\w.-]{1,255}", bucket, re.ASCII):

@@ -6,6 +6,7 @@ Amazon S3, Cloudflare R2, Google Cloud Storage and MinIO all accept.
 
 from __future__ import annotations
 
+import os
 import re
 from base64 import b64encode
 from collections.abc import Callable, Iterator
@@ -25,6 +26,7 @@ from trioetcd.actors.backup.destination import (
     Stored,
     Upload,
 )
+from trioetcd.wire.support.extras import install_command
 
 CONNECT_SECONDS, READ_SECONDS = 3, 10
 # Seconds between the attempts of a request.  A member soon starts over by itself, whereas a
@@ -66,7 +68,7 @@ class Bucket:
         Raises BackupError if the extra is not installed.
         """
         if find_spec("botocore") is None:
-            raise BackupError("an s3 URL needs the extra s3: pip install 'trioetcd[s3]'")
+            raise BackupError(f"an s3 URL needs the extra s3; run: {install_command('s3')}")
         self.url = f"s3://{bucket}/{prefix}".rstrip("/")
         self._bucket = bucket
         self._prefix = f"{prefix}/" if prefix else ""
@@ -229,7 +231,9 @@ def _new_client() -> Any:
     )
     session = Session()
     session.register_component("data_loader", _loader())
-    return session.create_client("s3", config=config)
+    # botocore reads only AWS_DEFAULT_REGION; the AWS command line and other SDKs prefer this one.
+    region = os.environ.get("AWS_REGION") or None
+    return session.create_client("s3", region_name=region, config=config)
 
 
 @cache

@@ -180,6 +180,25 @@ def test_renewed_credentials_are_used_without_a_failure(store, source, monkeypat
     assert list(bucket.files("a")) == ["first", "second"]
 
 
+@pytest.mark.parametrize(
+    ("variables", "region"),
+    [
+        ({"AWS_REGION": "eu-west-1"}, "eu-west-1"),
+        ({"AWS_DEFAULT_REGION": "eu-north-1"}, "eu-north-1"),
+        ({"AWS_REGION": "eu-west-1", "AWS_DEFAULT_REGION": "eu-north-1"}, "eu-west-1"),
+        ({"AWS_REGION": "", "AWS_DEFAULT_REGION": "eu-north-1"}, "eu-north-1"),
+    ],
+)
+def test_requests_are_signed_for_the_configured_region(store, variables, region, monkeypatch):
+    monkeypatch.delenv("AWS_DEFAULT_REGION")
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    signatures = []
+    store.fault = lambda request: signatures.append(request.headers["Authorization"])
+    of_member(store).folders()
+    assert f"/{region}/s3/" in signatures[0]
+
+
 def test_a_wrong_bucket_is_named(store):
     with pytest.raises(DestinationError, match=r"^s3://other/x: NoSuchBucket"):
         open_archive("s3://other/x", None).chains()
@@ -202,5 +221,5 @@ def test_an_unreachable_endpoint_is_named_at_once_without_its_password(store, mo
 
 def test_the_missing_extra_is_named(monkeypatch):
     monkeypatch.setattr(s3, "find_spec", lambda name: None)
-    with pytest.raises(BackupError, match=r"pip install 'trioetcd\[s3\]'"):
+    with pytest.raises(BackupError, match=r"pip install .*'boto3>="):
         open_archive("s3://bucket", None)

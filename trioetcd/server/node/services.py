@@ -43,6 +43,7 @@ from trioetcd.server.peer.server import PeerService, RPCHandler
 from trioetcd.server.peer.voter_formats import report_formats
 from trioetcd.server.storage.snapshots import BackendTarget
 from trioetcd.wire.grpc.server.service import Registry
+from trioetcd.wire.support.extras import install_command
 
 if TYPE_CHECKING:
     from trioetcd.server.api.observe.tracing import Tracing
@@ -295,7 +296,7 @@ def _make_tracing(parts: Components, settings: TracingSettings) -> Tracing | Non
     try:
         from trioetcd.server.api.observe.tracing import Tracing
     except ImportError as error:
-        message = "distributed tracing is off: install trioetcd[tracing]"
-        parts.log_to.warning(message, error=str(error))
+        message = "distributed tracing is off, because the extra tracing is not installed"
+        parts.log_to.warning(message, error=str(error), hint=install_command("tracing"))
         return None
     return Tracing(parts.proposals.times, parts.unix_seconds, **asdict(settings))

@@ -89,7 +89,7 @@ async def test_without_the_extra_a_member_serves_and_names_the_remedy(monkeypatc
     log = LinesLog()
     async with open_node(NodeSettings(tracing=TracingSettings()), log=log) as node:
         assert (await Caller(node).put(b"a")).header.revision == 2
-    assert "trioetcd[tracing]" in str(log.lines)
+    assert "opentelemetry-sdk>=" in str(log.lines)
 
 
 def test_opentelemetry_is_not_imported_when_tracing_is_off():

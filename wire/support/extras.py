@@ -1,0 +1,31 @@
+"""The command that installs an optional extra into the running environment.
+
+trioetcd is not on PyPI, and the clone, git URL or wheel that it came from may be gone or may have
+changed.  So the command names the extra's own requirements, and leaves trioetcd as it is.
+"""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from importlib.util import find_spec
+from shutil import which
+
+REQUIREMENTS = {  # as in pyproject.toml; a source tree has no metadata to read them from
+    "tracing": [
+        "opentelemetry-api>=1.46,<2",
+        "opentelemetry-exporter-otlp-proto-grpc>=1.46,<2",
+        "opentelemetry-sdk>=1.46,<2",
+    ],
+    "s3": ["boto3>=1.36,<2"],
+}
+
+
+def install_command(extra: str) -> str:
+    """A shell command that installs one of REQUIREMENTS."""
+    python, packages = shlex.quote(sys.executable), shlex.join(REQUIREMENTS[extra])
+    if find_spec("pip"):
+        return f"{python} -m pip install {packages}"
+    if which("uv"):  # its environments have no pip
+        return f"uv pip install --python {python} {packages}"
+    return f"{python} -m ensurepip && {python} -m pip install {packages}"
