@@ -97,6 +97,25 @@ async def test_what_cannot_be_undone_is_refused(words, status, text):
         assert len(await contents(client)) == 2
 
 
+@pytest.mark.parametrize("is_terminal", [True, False])
+async def test_only_a_terminal_gets_a_summary_of_a_large_change(is_terminal):
+    async with opened(is_terminal=is_terminal) as (terminal, client):
+        keys = [
+            f"p/{folder}/{n:03}" for folder, size in (("a", 70), ("b", 90)) for n in range(size)
+        ]
+        revision = await fill(client, dict.fromkeys([*keys, "p/c"], "1"))
+        await client.delete_prefix("p/")
+        done = await terminal.run("undo", "p/", "--to", revision, "--yes")
+        assert len(await contents(client)) == 161
+        assert done.out.endswith(": 161 created\n")
+        assert done.out.count("+ p/") == (50 if is_terminal else 161)
+        summary = (
+            "... and 111 more keys.  The whole change, by prefix:\n"
+            '  "p/b/": 90 to create\n  "p/a/": 70 to create\n  "p/": 1 to create\n'
+        )
+        assert (summary in done.out) == is_terminal
+
+
 async def test_many_keys_and_large_values_fit_small_limits(monkeypatch):
     monkeypatch.setattr(plan, "SPOOL_BYTES", 1000)
     async with opened(max_txn_ops=10, max_request_bytes=100_000) as (terminal, client):

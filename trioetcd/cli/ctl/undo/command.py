@@ -15,7 +15,8 @@ from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.output.answer import own_answer
 from trioetcd.cli.ctl.revisions import members_agree, own_histories, parse_moment, revision_at
 from trioetcd.cli.ctl.session import Session
-from trioetcd.cli.ctl.undo.plan import FAILURES, Action, Change, Past, Plan, Result, Selection
+from trioetcd.cli.ctl.undo.listing import Listing, numbers
+from trioetcd.cli.ctl.undo.plan import FAILURES, Change, Past, Plan, Result, Selection
 from trioetcd.cli.errors import CommandFailed, Exit, Misused
 from trioetcd.cli.formatting import one_line
 from trioetcd.cli.moments import Ago
@@ -25,10 +26,12 @@ from trioetcd.client.values import key_value
 from trioetcd.wire.go import go_quote
 from trioetcd.wire.pb import etcdserverpb
 
+TERMINAL_FAILURES = 50  # keys whose failed write is shown on a terminal
 LONG = """
 Keys get their old values back, and keys that were created since are deleted.  The prefix app also
 matches app-new: use app/, or --exact for a single key.  A key is reported and left as it is if it
 changes after it was shown, if its lease has ended, or, without --leased, if its lease is live.
+A terminal shows the first keys and a summary of a large change; a file or pipe gets every key.
 """
 
 
@@ -47,16 +50,16 @@ async def undo(invocation: Invocation) -> None:
     is_dry = parsed.is_on("dry-run")
     asks = not (is_dry or parsed.is_on("yes"))
 
+    listing = _listing(session, asks=asks)
+
     def show(change: Change, now: KeyValue | None, old: KeyValue | None) -> None:
-        text = difference_text(now, old) if change.result is Result.PLANNED else _failure(change)
-        if session.style.format == "simple":
-            session.console.print(text)
-        elif asks:
-            session.console.complain(text.removesuffix("\n"))
+        is_planned = change.result is Result.PLANNED
+        listing.add(lambda: difference_text(now, old) if is_planned else _failure(change))
 
     revision, past = await _find(invocation, selection)
     with closing(Plan(session, selection, revision)) as plan:
         await plan.compare(show, past=past)
+        listing.summarize(plan)
         _advise(session, plan)
         if is_dry or not plan.count(Result.PLANNED):
             _report(session, plan, [])
@@ -70,6 +73,19 @@ async def undo(invocation: Invocation) -> None:
                 f"{failed} of {due} keys were not put back; to see them as they are now and try "
                 f"again, repeat this with --to {plan.revision}"
             )
+
+
+def _listing(session: Session, *, asks: bool) -> Listing:
+    """With JSON output, the keys are listed only before a question, and on standard error."""
+    console = session.console
+    if session.style.format == "simple":
+        return Listing(console.print, is_terminal=console.is_terminal)
+
+    def write(text: str) -> None:
+        if asks:
+            console.complain(text.removesuffix("\n"))
+
+    return Listing(write, is_terminal=console.stderr.isatty())
 
 
 async def _find(invocation: Invocation, selection: Selection) -> tuple[int, Past | None]:
@@ -128,8 +144,8 @@ def _ask(session: Session, plan: Plan) -> None:
     key = plan.selection.key
     keys = f"Keys that begin with {go_quote(key)}" if key else "Keys in the whole store"
     what = f"The key {go_quote(key)}" if plan.selection.is_exact else keys
-    numbers = _numbers(plan.count(Result.PLANNED), "to {}")
-    session.console.complain(f"{what}: {numbers}.  Go back to revision {plan.revision}? [y/N]")
+    planned = numbers(plan.count(Result.PLANNED), "to {}")
+    session.console.complain(f"{what}: {planned}.  Go back to revision {plan.revision}? [y/N]")
     answer = session.console.line().strip().lower()
     if answer not in ("y", "yes"):
         why = (
@@ -154,18 +170,18 @@ async def _write(session: Session, plan: Plan) -> None:
 def _report(session: Session, plan: Plan, failed: list[Change]) -> None:
     """Print the keys that failed while they were written, and the numbers."""
     parts = [
-        _numbers(plan.count(Result.DONE), "{}d"),
-        _numbers(plan.count(Result.PLANNED), "to {}"),
+        numbers(plan.count(Result.DONE), "{}d"),
+        numbers(plan.count(Result.PLANNED), "to {}"),
     ]
     if left_out := sum(bool(change.why) for change in plan.changes):
         parts.append(f"{left_out} left out")
     summary = ", ".join(filter(None, parts)) or "nothing differs"
-    text = "".join(map(_failure, failed)) + f"back to revision {plan.revision}: {summary}\n"
+    shown = failed[:TERMINAL_FAILURES] if session.console.is_terminal else failed
+    text = "".join(map(_failure, shown))
+    if len(shown) < len(failed):
+        text += f"... and {len(failed) - len(shown)} more keys were left out\n"
+    text += f"back to revision {plan.revision}: {summary}\n"
     session.show(own_answer(text, lambda: _json(plan)))
-
-
-def _numbers(count: Counter[Action], form: str) -> str:
-    return ", ".join(f"{count[one]} {form.format(one)}" for one in Action if count[one])
 
 
 def _failure(change: Change) -> str:
