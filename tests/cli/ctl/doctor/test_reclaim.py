@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.cli.ctl.terminal import Terminal
+from tests.cli.ctl.terminal import Terminal, open_terminal
 from tests.client.conftest import SERVERS
 from tests.interop.etcd_process import etcd_process
 from trioetcd import Client, NodeSettings, open_client, open_node
@@ -208,3 +208,21 @@ async def test_prefixes_are_cut_at_separators(keys: tuple[str, ...], largest: by
         assert [one.text for one in found] == [largest]
         assert found[0].keys == 2
         assert found[0].size > 200
+
+
+async def test_a_terminal_is_told_each_step_before_it_begins(monkeypatch, tmp_path):
+    call_at, announced = Session.call_at, {}
+
+    async def record(self, endpoint, path, *rest):
+        announced[path.rpartition("/")[2]] = self.console.stderr.getvalue().decode()
+        return await call_at(self, endpoint, path, *rest)
+
+    monkeypatch.setattr(Session, "call_at", record)
+    settings = {"data_dir": tmp_path / "data", "quota_bytes": QUOTA, "fsync": False}
+    async with open_terminal(is_terminal=True, **settings) as here, here.client() as client:
+        await fill(client, "a")
+        done = await here.run("reclaim")
+    assert done.status == 0, done
+    assert done.err.startswith("checking the members")
+    assert announced["Compact"].splitlines()[-1].startswith("compacting ")
+    assert announced["Defragment"].splitlines()[-1].startswith("defragmenting ")

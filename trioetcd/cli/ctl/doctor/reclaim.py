@@ -64,6 +64,11 @@ class Report:
         if self.session.style.format == "simple":
             self.session.console.print(f"{one_line(line)}\n")
 
+    def announce(self, step: str) -> None:
+        """Tell a terminal which step begins, since a step can take minutes."""
+        if self.session.console.stderr.isatty():
+            self.session.console.complain(f"{one_line(step)} ...")
+
     def show(self) -> None:
         """Print the result.  Raises CommandFailed if it has no form in the output format."""
         if self.session.style.format == "simple":
@@ -86,6 +91,7 @@ async def reclaim(invocation: Invocation) -> None:
         text = f"{session.style.format} not supported as output format"
         raise CommandFailed(text, Exit.BAD_FEATURE)
     report = Report(session)
+    report.announce("checking the members and their databases")
     facts = await _ask_all(session)
     for one in facts.members:
         if one.error:
@@ -109,6 +115,7 @@ async def reclaim(invocation: Invocation) -> None:
         report.sizes[name_of(one)] = (was, size_of(one), quota_of(one))
     full = [one for one in after if _is_full(one, sizes, facts)]
     if full:
+        report.announce("the database is still full; looking for the largest prefixes")
         report.show()
         raise CommandFailed(await _what_fills(session, full))
     short = [one for one in facts.members if _is_disk_full(one)]
@@ -167,6 +174,7 @@ async def _compact(session: Session, voters: Sequence[MemberFacts], report: Repo
         if revision < 1:
             continue
         request = etcdserverpb.CompactionRequest(revision=revision, physical=True)
+        report.announce(f"compacting the history at {name_of(one)}")
         with suppress(Compacted):
             await session.call_at(
                 one.endpoint,
@@ -190,6 +198,7 @@ async def _defragment(session: Session, one: MemberFacts, report: Report) -> Non
     # After a compaction, an earlier release may still report the old size in use.
     if not (report.compacted or _gains_room(one)):
         return
+    report.announce(f"defragmenting {name_of(one)} ({format_mib(size_of(one))})")
     try:
         await session.call_at(
             one.endpoint,
