@@ -1,4 +1,4 @@
-"""Parses numbers and ids in arguments; errors have the text of Go's parser.
+"""Parses numbers, ids and member names in arguments; errors have the text of Go's parser.
 
 Source: Go's strconv (ParseInt, ParseUint, NumError).
 """
@@ -6,8 +6,15 @@ Source: Go's strconv (ParseInt, ParseUint, NumError).
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from trioetcd.cli.errors import Misused
+from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.pb import etcdserverpb
+
+if TYPE_CHECKING:
+    from trioetcd.cli.ctl.session import Session
 
 _SIGNED = {10: re.compile(r"[+-]?[0-9]+"), 16: re.compile(r"[+-]?[0-9a-fA-F]+")}
 _MAX_DIGITS = 1000  # Python refuses to convert many more
@@ -54,12 +61,49 @@ def lease_id(text: str) -> int:
         raise Misused(f"bad lease ID arg ({error}), expecting ID in Hex") from error
 
 
-def member_id(text: str) -> int:
-    """Raises CommandFailed."""
+BY_NAME = "The member is given by its ID or its name.  If both match, the ID is used."
+
+
+async def find_member(session: Session, text: str) -> int:
+    """The id of the member.  An unknown id is returned as it is, so that the server rejects it.
+
+    Raises:
+        BadNumber: the text is neither an id nor a member's name.
+        CommandFailed: several members have the name, or no server responds.
+        EtcdError: the text is not an id, and the server refuses to list its members.
+    """
     try:
-        return parse_unsigned_hex(text)
-    except BadNumber as error:
-        raise Misused(f"bad member ID arg ({error}), expecting ID in Hex") from error
+        number = parse_unsigned_hex(text)
+    except BadNumber:
+        members = await _members(session)
+        if (named := _id_of_name(text, members)) is not None:
+            return named
+        if session.console.stderr.isatty():  # scripts get only etcdctl's error
+            names = ", ".join(sorted({member.name for member in members if member.name}))
+            session.console.complain(f'no member is named "{text}"; the members are {names}')
+        raise
+    try:
+        members = await _members(session)
+    except EtcdError:  # the command's own call gets the error that etcdctl would show
+        return number
+    if any(number == member.ID for member in members):
+        return number
+    return _id_of_name(text, members) or number
+
+
+async def _members(session: Session) -> Sequence[etcdserverpb.Member]:
+    """The member list, read without a quorum; a member that has none gives its own error later."""
+    request, kind = etcdserverpb.MemberListRequest(), etcdserverpb.MemberListResponse
+    return (await session.call("/etcdserverpb.Cluster/MemberList", request, kind)).members
+
+
+def _id_of_name(name: str, members: Sequence[etcdserverpb.Member]) -> int | None:
+    """Raises Misused if the name is ambiguous.  A member that has never started has no name."""
+    found = [member.ID for member in members if name and member.name == name]
+    if len(found) > 1:
+        ids = ", ".join(f"{number:x}" for number in found)
+        raise Misused(f'several members are named "{name}"; give one of their IDs: {ids}')
+    return found[0] if found else None
 
 
 MAX_LIMIT = (1 << 63) - 1  # of a quota

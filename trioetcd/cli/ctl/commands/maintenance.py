@@ -12,7 +12,7 @@ from typing import Any
 
 import trio
 
-from trioetcd.cli.ctl.arguments import BadNumber, parse_limits, parse_unsigned_hex
+from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member, parse_limits
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.commands.keys import encoded
 from trioetcd.cli.ctl.endpoints import chosen_endpoints, reason_of, status_of
@@ -189,13 +189,12 @@ def _defragment_directory(directory: str) -> None:
 
 
 async def move_leader(invocation: Invocation) -> None:
+    session = invocation.session
+    member = invocation.only_argument("move-leader command needs 1 argument")
     try:
-        target = parse_unsigned_hex(
-            invocation.only_argument("move-leader command needs 1 argument")
-        )
+        target = await find_member(session, member)
     except BadNumber as error:
         raise Misused(str(error)) from error
-    session = invocation.session
     for endpoint in session.endpoints:
         status = await status_of(session, endpoint)
         if status.leader == status.header.member_id:
@@ -293,7 +292,8 @@ COMMANDS = [
         ("move-leader",),
         "Transfers leadership to another etcd cluster member.",
         move_leader,
-        "<transferee-member-id>",
+        "<transferee-member-id or name>",
+        BY_NAME,
     ),
     Command(("downgrade",), "Downgrade related commands"),
     Command(("downgrade", "cancel"), "Cancel the ongoing downgrade action to cluster", cancel),

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.urls import BadURL, check_urls
-from trioetcd.cli.ctl.arguments import member_id
+from trioetcd.cli.ctl.arguments import BY_NAME, BadNumber, find_member
 from trioetcd.cli.ctl.command import Command, Invocation
 from trioetcd.cli.ctl.doctor.mixed_cluster import remark
 from trioetcd.cli.ctl.output.answer import Answer, Style
@@ -191,28 +191,37 @@ def _environment(answer: etcdserverpb.MemberAddResponse, name: str) -> str:
 
 
 async def remove(invocation: Invocation) -> None:
-    number = member_id(invocation.only_argument(_NO_ID))
+    number = await _member_id(invocation)
     request = etcdserverpb.MemberRemoveRequest(ID=number)
     kind = etcdserverpb.MemberRemoveResponse
     await _change(invocation, "MemberRemove", request, kind, f"Member {number:16x} removed from")
 
 
 async def update(invocation: Invocation) -> None:
-    number = member_id(invocation.only_argument(_NO_ID))
+    invocation.only_argument(_NO_ID)
     urls = invocation.parsed.text("peer-urls")
     if not urls:
         raise Misused("member peer urls not provided")
     _check(urls.split(","))
+    number = await _member_id(invocation)
     request = etcdserverpb.MemberUpdateRequest(ID=number, peerURLs=urls.split(","))
     kind = etcdserverpb.MemberUpdateResponse
     await _change(invocation, "MemberUpdate", request, kind, f"Member {number:16x} updated in")
 
 
 async def promote(invocation: Invocation) -> None:
-    number = member_id(invocation.only_argument(_NO_ID))
+    number = await _member_id(invocation)
     request = etcdserverpb.MemberPromoteRequest(ID=number)
     kind = etcdserverpb.MemberPromoteResponse
     await _change(invocation, "MemberPromote", request, kind, f"Member {number:16x} promoted in")
+
+
+async def _member_id(invocation: Invocation) -> int:
+    """The id of the member that the only argument means.  Raises CommandFailed."""
+    try:
+        return await find_member(invocation.session, invocation.only_argument(_NO_ID))
+    except BadNumber as error:
+        raise Misused(f"bad member ID arg ({error}), expecting ID in Hex") from error
 
 
 async def _change(
@@ -250,16 +259,22 @@ COMMANDS = [
         ("member", "promote"),
         "Promotes a non-voting member in the cluster",
         promote,
-        "<memberID>",
-        "Promotes a non-voting learner member to a voting one in the cluster.",
+        "<memberID or name>",
+        f"Promotes a non-voting learner member to a voting one in the cluster.\n{BY_NAME}",
     ),
-    Command(("member", "remove"), "Removes a member from the cluster", remove, "<memberID>"),
+    Command(
+        ("member", "remove"),
+        "Removes a member from the cluster",
+        remove,
+        "<memberID or name>",
+        BY_NAME,
+    ),
     Command(
         ("member", "update"),
         "Updates a member in the cluster",
         update,
-        "<memberID> [options]",
-        "",
+        "<memberID or name> [options]",
+        BY_NAME,
         {"peer-urls": Flag("", "comma separated peer URLs for the updated member.")},
     ),
 ]
