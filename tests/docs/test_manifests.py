@@ -1,11 +1,10 @@
-"""The Kubernetes manifests: their commands run as processes, and their probes respond.
+"""The manifests and the Compose file: their commands run as processes, and their probes respond.
 
 Every host and port of a pod becomes a free port of this machine, and every mount a directory.
 """
 
 from __future__ import annotations
 
-import json
 import re
 import shlex
 import shutil
@@ -66,9 +65,27 @@ class Kubelet:
             text = text.replace(f"={mount['mountPath']}", f"={self.home / pod / mount['name']}")
         assert text.count("=/") == text.count(f"={self.home}"), "a path is on no volume"
         command = [self.bin / container["command"][0], *text.split("\n")]
-        process = subprocess.Popen(
-            command, stderr=subprocess.PIPE, text=True, env=clean_environment()
-        )
+        return self._run(command, clean_environment())
+
+    def compose_up(self, name: str, service: dict) -> subprocess.Popen[str]:
+        """Run a service of a Compose file with its variables."""
+
+        def local(found: re.Match[str]) -> str:
+            owner = name if found[1] == "0.0.0.0" else found[1]
+            return f"127.0.0.1:{self.ports[owner, int(found[2])]}"
+
+        [mount] = [volume.partition(":")[2] for volume in service["volumes"]]
+        variables = {
+            key: re.sub(r"(?<=//)([\w.-]+):(\d+)", local, text).replace(
+                mount, f"{self.home}/{name}"
+            )
+            for key, text in service["environment"].items()
+        }
+        assert variables["ETCD_DATA_DIR"].startswith(str(self.home)), "the data is on no volume"
+        return self._run([self.bin / "etcd"], clean_environment(**variables))
+
+    def _run(self, command: list, environment: dict[str, str]) -> subprocess.Popen[str]:
+        process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True, env=environment)
         self._stack.enter_context(process)
         self._stack.callback(process.kill)
         return process
@@ -165,9 +182,13 @@ def test_replicas_of_the_statefulset_join_heal_and_are_removed(kubelet):
     wait_for(kubelet.start(container, "etcd-3", hosts), "delete its data directory")
 
 
-@pytest.mark.parametrize("arguments", ["--version", "etcd --version"])
-def test_the_image_accepts_flags_and_commands(arguments: str, kubelet):
-    [line] = re.findall(r"^ENTRYPOINT (.*)", (DEPLOY / "Containerfile").read_text(), re.MULTILINE)
-    environment = clean_environment(PATH=f"{kubelet.bin}:/usr/bin:/bin")
-    out = subprocess.check_output([*json.loads(line), *arguments.split()], env=environment)
-    assert out.startswith(b"etcd Version: 3.6")
+def test_the_compose_file_forms_a_cluster_that_passes_its_health_checks(kubelet):
+    services = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]
+    processes = [kubelet.compose_up(name, service) for name, service in services.items()]
+    for process in processes:
+        wait_for(process, READY)
+    for name, service in services.items():
+        assert service["healthcheck"]["test"][:2] == ["CMD", "etcdctl"]
+        kubelet.etcdctl(name, *service["healthcheck"]["test"][2:])
+        assert (DEPLOY / service["build"]["context"] / service["build"]["dockerfile"]).is_file()
+    assert kubelet.etcdctl("etcd1", "endpoint", "--cluster", "health").count("is healthy") == 3

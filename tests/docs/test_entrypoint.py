@@ -1,0 +1,140 @@
+"""The image's entry point, run as a program: its defaults, and the user that the member gets."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.architecture.source import ROOT
+from tests.free_port import free_port
+from tests.interop.etcd_process import READY
+from tests.interop.processes import clean_environment
+from tests.prerequisites import missing, require_program
+from trioetcd.cli.main import main
+
+pytestmark = pytest.mark.realtime
+
+ENTRYPOINT = [sys.executable, str(ROOT / "deploy" / "entrypoint.py")]
+USER = 10001
+# Stands in for the member, and reports how it was started.
+REPORTER = '#!/bin/sh\necho "uid=$(id -u)"; echo "flags=$*"; env | grep ^ETCD_; exit 0\n'
+
+
+@pytest.fixture
+def home() -> Iterator[Path]:
+    """A directory of root that other users can enter, unlike `tmp_path`."""
+    if os.geteuid() != 0:
+        missing("root")
+    with tempfile.TemporaryDirectory() as name:
+        Path(name).chmod(0o755)
+        Path(name, "etcd").write_text(REPORTER)
+        Path(name, "etcd").chmod(0o755)
+        yield Path(name)
+
+
+def start(home: Path, *arguments: str, wrapper=(), **variables: str) -> dict[str, str]:
+    environment = clean_environment(PATH=f"{home}:/usr/bin:/bin", **variables)
+    command = [*wrapper, *ENTRYPOINT, *arguments]
+    done = subprocess.run(command, cwd=home, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return {"log": done.stderr, **dict(line.split("=", 1) for line in done.stdout.splitlines())}
+
+
+def test_defaults_apply_only_to_what_is_not_configured(home):
+    assert start(home) == {
+        "log": "",
+        "uid": str(USER),
+        "flags": "",
+        "ETCD_DATA_DIR": f"{home}/data",
+        "ETCD_LISTEN_CLIENT_URLS": "http://0.0.0.0:2379",
+        "ETCD_ADVERTISE_CLIENT_URLS": "http://localhost:2379",
+    }
+    own = {"ETCD_DATA_DIR": "own", "ETCD_ADVERTISE_CLIENT_URLS": "http://a:2379"}
+    assert start(home, **own) == {"log": "", "uid": str(USER), "flags": "", **own}
+
+
+@pytest.mark.parametrize("command", [[], ["etcd"], ["./etcd"]])
+def test_flags_go_to_the_member_unchanged(home, command):
+    assert start(home, *command, "--name=a") == {"log": "", "uid": str(USER), "flags": "--name=a"}
+    assert (home / "a.etcd").stat().st_uid == USER
+
+
+def test_other_commands_run_as_they_are(home):
+    assert start(home, "sh", "-c", "echo uid=$(id -u)") == {"log": "", "uid": "0"}
+    assert start(home, "--version")["flags"] == "--version"
+    assert [path.name for path in home.iterdir()] == ["etcd"]
+
+
+def test_a_directory_of_an_ordinary_user_keeps_its_owner(home):
+    (home / "data/member").mkdir(parents=True)
+    (home / "data/member/link").symlink_to(home / "etcd")
+    os.chown(home / "data", 1234, 1234)
+    assert start(home)["uid"] == "1234"
+    assert ((home / "data/member").stat().st_uid, (home / "etcd").stat().st_uid) == (1234, 0)
+
+
+@pytest.mark.parametrize(
+    ("flag", "reason"),
+    [
+        ("--trusted-ca-file=secret", "may not read secret"),
+        ("--auth-token=jwt,priv-key=secret,sign-method=HS256", "may not read secret"),
+        ("--config-file=secret", "may not read secret"),
+        ("--log-outputs=member.log", "may not write to"),
+        ("--backup-to=./archive", "may not write to"),
+        ("--listen-peer-urls=http://127.0.0.1:380", "it listens at"),
+        ("--wal-dir=wal", "files that are not the member's"),
+        ("--data-dir=.", "files that are not the member's"),
+    ],
+)
+def test_the_member_stays_root_if_it_needs_something_of_root(home, flag, reason):
+    (home / "secret").write_text("name: a\n")
+    (home / "secret").chmod(0o600)
+    started = start(home, flag)
+    assert (started["uid"], reason in started["log"]) == ("0", True), started
+    assert {path.stat().st_uid for path in (home, *home.iterdir())} == {0}
+
+
+@pytest.mark.parametrize("capability", ["all", "chown", "setuid"])
+def test_the_member_stays_root_in_a_container_without_capabilities(home, capability):
+    wrapper = [require_program("setpriv"), f"--bounding-set=-{capability}", "--inh-caps=-all"]
+    started = start(home, wrapper=wrapper)
+    assert (started["uid"], "runs as root" in started["log"]) == ("0", True)
+
+
+def test_a_member_serves_as_an_ordinary_user_from_volumes_that_root_has_used(home):
+    assert main(["util", "link", str(home), "--force"]) == 0
+    try:
+        subprocess.run([home / "etcd", "--version"], user=USER, check=True, capture_output=True)
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip("other users cannot read this installation")
+    clients = f"http://127.0.0.1:{free_port()}"
+    environment = clean_environment(
+        PATH=str(home),
+        ETCD_DATA_DIR=str(home / "volume"),
+        ETCD_WAL_DIR=str(home / "log/wal"),
+        ETCD_LISTEN_CLIENT_URLS=clients,
+        ETCD_ADVERTISE_CLIENT_URLS=clients,
+        ETCD_LISTEN_PEER_URLS=f"http://127.0.0.1:{free_port()}",
+    )
+
+    def user_of(command: list) -> int:
+        with subprocess.Popen(command, env=environment, stderr=subprocess.PIPE) as member:
+            try:
+                assert any(READY.encode() in line for line in member.stderr)
+                status = Path(f"/proc/{member.pid}/status").read_text()
+                return int(status.partition("Uid:")[2].split()[0])
+            finally:
+                member.terminate()
+
+    assert [user_of([home / "etcd"]), user_of(ENTRYPOINT)] == [0, USER]
+    for name in ("volume", "log"):
+        shutil.rmtree(home / name)
+        (home / name).mkdir()
+    assert user_of(ENTRYPOINT) == USER
