@@ -1,5 +1,5 @@
 # The static pod of a control plane node: /etc/kubernetes/manifests/etcd.yaml.
-# Replace control-1 and 10.0.0.1 by the node's name and address, and the image by yours.
+# Replace control-1 and 10.0.0.1 with the node's name and address, and the image with yours.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -17,7 +17,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: etcd
-      image: registry.example.com/trioetcd:0.5.0
+      image: trioetcd:0.5.0
       command:
         - etcd
         - --name=control-1

@@ -1,5 +1,5 @@
 # Three members without TLS, which clients in the namespace reach at http://etcd-client:2379.
-# Replace the image by yours.  Raising `replicas` adds members; see docs/operate/etcd-names.md to lower it.
+# Replace the image with yours.  Before you lower `replicas`, see docs/operate/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -37,7 +37,7 @@ metadata:
 spec:
   serviceName: etcd
   replicas: 3
-  podManagementPolicy: Parallel # no founder is ready before all three have run
+  podManagementPolicy: Parallel # the initial members are not ready until all three have started
   selector:
     matchLabels: {app: etcd}
   template:
@@ -61,7 +61,7 @@ spec:
                   matchLabels: {app: etcd}
       containers:
         - name: etcd
-          image: registry.example.com/trioetcd:0.5.0
+          image: trioetcd:0.5.0
           env:
             - name: POD
               valueFrom:
