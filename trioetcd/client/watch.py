@@ -23,13 +23,13 @@ from typing import Generic, Literal, NamedTuple, Self, TypeVar
 
 import trio
 
-from trioetcd.client.errors import WatchCompacted
+from trioetcd.client.errors import CallTimeout, WatchCompacted
 from trioetcd.client.kv import KV
 from trioetcd.client.transport.calls import Streaming, is_resumable, retry_forever
 from trioetcd.client.transport.credentials import STALE
 from trioetcd.client.transport.endpoints import HAS_LEADER, Endpoints
 from trioetcd.client.transport.namespace import with_prefix
-from trioetcd.client.values import KeyValue, Listing, key_value
+from trioetcd.client.values import ALL, KeyValue, Listing, key_value
 from trioetcd.wire.errors import BY_TEXT, EtcdError, PermissionDenied, Refused, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall, SliceFormat
 from trioetcd.wire.pb import etcdserverpb, mvccpb
@@ -86,6 +86,7 @@ class WatchRange(NamedTuple):
     relist: bool = False
     puts: bool = True
     deletes: bool = True
+    fails_on_restore: bool = False  # of `WatchResponses`: raise if the revision has gone back
 
     def request(self, start_revision: int) -> bytes:
         create = etcdserverpb.WatchCreateRequest(
@@ -124,6 +125,7 @@ BUSY_SECONDS = 60.0  # the same for a server that sends messages: it may have th
 ASK_AGAIN_SECONDS = 0.25  # between progress requests without an answer; doubled each time
 MAX_ASK_AGAIN_SECONDS = 5.0  # limit of that time
 NEEDS_TOKEN = (*STALE, PermissionDenied)  # servers also answer PermissionDenied to an expired token
+RESTORED = "the store's revision has gone back, as after a restore: read the keys and watch again"
 T = TypeVar("T")
 _WATCH = "/etcdserverpb.Watch/Watch"
 _ALL_WATCHES = -1  # the watch id in answers to progress requests
@@ -149,6 +151,7 @@ class Watching(Streaming, Generic[T]):
         self._store_revision = 0  # at the confirmation
         self._ready: deque[T] = deque()  # items of the last message, which bounds their size
         self._closed = False
+        self._connect_error: EtcdError | None = None  # the latest; it explains a timeout
         self._asked = 0  # progress requests without an answer
         self._waiting = trio.CancelScope()  # of `_message`, cancelled to ask for progress again
 
@@ -162,8 +165,10 @@ class Watching(Streaming, Generic[T]):
         try:
             with nullcontext() if self._is_patient else self._endpoints.time_limit():
                 await self._connect()
-        except BaseException:
+        except BaseException as error:
             self._drop()
+            if isinstance(error, CallTimeout):
+                raise error from self._connect_error
             raise
         return self
 
@@ -294,7 +299,7 @@ class Watching(Streaming, Generic[T]):
                     raise
                 renewed = True
             except EtcdError as error:
-                asked = self._stream
+                asked, self._connect_error = self._stream, error
                 self._drop()
                 if self._endpoints.passes_over(error, asked):
                     continue
@@ -332,6 +337,20 @@ class Watching(Streaming, Generic[T]):
         if self._asked:  # requested on an earlier stream, or before the first
             self._asked = 1
             self._send_for_progress(stream)
+
+    async def _is_store_before(self, revision: int) -> bool:
+        """Whether the store has not reached `revision`; for a watch that was just confirmed.
+
+        The confirming member may only be behind the others, so a linearizable read decides.
+        """
+        if self._store_revision >= revision:
+            return False
+        try:
+            read = partial(KV(self._endpoints).range, self._wanted.key or ALL, b"", keys_only=True)
+            return (await retry_forever(self._endpoints, read)).revision < revision
+        except BaseException:
+            self._drop()  # so that the next call checks again
+            raise
 
     def _drop(self) -> None:
         self._is_confirmed = False
@@ -394,18 +413,10 @@ class Watch(Watching[Batch]):
     async def _was_restored(self) -> bool:
         """Whether the store was restored from a backup, so that `next_revision` is in its future.
 
-        A watch would be silent until that revision.  A member that is behind the others looks the
-        same, so a linearizable read decides.  Another history that has passed that revision cannot
-        be told from the old one; see `CacheWatch`.
+        A watch would be silent until that revision.  Another history that has passed that revision
+        cannot be told from the old one; see `CacheWatch`.
         """
-        if not self._wanted.relist or self._store_revision + 1 >= self.next_revision:
-            return False
-        try:
-            read = partial(KV(self._endpoints).range, self._wanted.key, b"", keys_only=True)
-            return (await retry_forever(self._endpoints, read)).revision + 1 < self.next_revision
-        except BaseException:
-            self._drop()  # so that the next call checks again
-            raise
+        return self._wanted.relist and await self._is_store_before(self.next_revision - 1)
 
     def _items_of(self, answer: etcdserverpb.WatchResponse) -> Iterable[Batch]:
         return by_revision(answer.events) if answer.events else (Batch(answer.header.revision),)
@@ -430,8 +441,17 @@ class WatchResponses(Watching["etcdserverpb.WatchResponse"]):
     def __init__(self, endpoints: Endpoints, wanted: WatchRange) -> None:
         super().__init__(endpoints, wanted)
         self.farewell: etcdserverpb.WatchResponse | None = None  # the server's cancel response
+        self._seen_revision = 0  # the highest in any header; `next_revision` may be in the future
+
+    async def _connect(self) -> None:
+        await super()._connect()
+        if self._wanted.fails_on_restore and await self._is_store_before(self._seen_revision):
+            self._drop()
+            raise Refused(Status.UNAVAILABLE, RESTORED)
+        self._seen_revision = max(self._seen_revision, self._store_revision)
 
     def _handle(self, answer: etcdserverpb.WatchResponse) -> None:
+        self._seen_revision = max(self._seen_revision, answer.header.revision)
         is_periodic = answer.watch_id != _ALL_WATCHES and not answer.events
         if is_periodic and self._wanted.progress and answer.header.revision < self.next_revision:
             self._ready.append(answer)  # an idle store repeats its revision, as a sign of life
