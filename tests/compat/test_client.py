@@ -101,7 +101,9 @@ def test_errors_are_those_of_grpcio_only_in_programs_that_import_it(client, monk
     monkeypatch.delitem(sys.modules, "grpc", raising=False)
     with pytest.raises(exceptions.RpcError) as raised:
         client.revoke_lease(1)
-    assert raised.value.code().name == "NOT_FOUND"
+    code = raised.value.code()
+    assert (code.name, f"{code}") == ("NOT_FOUND", "StatusCode.NOT_FOUND")
+    assert code.value == (5, "not found")
     assert "grpc" not in sys.modules
 
     grpc = SimpleNamespace(
@@ -130,6 +132,7 @@ def test_message_limits_take_effect(server, client):
         (lambda client: client.kvstub, "trioetcd.blocking"),
         (lambda client: setattr(client, "kvstub", None), "trioetcd.blocking"),
         (lambda client: client.channel, "trioetcd.blocking"),
+        (lambda client: client.channel.close(), r"client\.close\(\)"),
         (lambda client: client.endpoint_in_use.use(), "trioetcd.blocking"),
         (lambda client: client.metadata, "user and password"),
         (lambda _: etcdrpc.AuthStub(None), "trioetcd.blocking"),
@@ -140,6 +143,12 @@ def test_message_limits_take_effect(server, client):
 def test_what_needs_grpcio_names_an_alternative(client, use, alternative):
     with pytest.raises(exceptions.NotSupportedError, match=alternative):
         use(client)
+
+
+def test_a_host_may_name_the_dns_resolver_of_grpcio(server):
+    with etcd3.client("dns:///127.0.0.1", port_of(server.url)) as client:
+        assert client.get("a") == (None, None)
+        assert client._url == f"dns:///127.0.0.1:{port_of(server.url)}"
 
 
 def test_a_client_can_be_inspected(client):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from queue import Queue
+
 import pytest
 
 from tests.compat.conftest import PATIENCE, port_of
@@ -88,3 +90,28 @@ def test_calls_and_watches_continue_while_each_member_stops_in_turn():
                 client.put("a", name)
                 assert next(events).value == name.encode()
                 cluster.start(name)
+
+
+@pytest.mark.realtime
+def test_a_watch_fails_if_the_store_has_gone_back_in_time():
+    with serve() as before, serve() as after:  # as when a server restarts with an empty disk
+        after.stop(*after.names)
+        with client_of(map(port_of, (before.url, after.url)), failover=True) as client:
+            client.put("a", "1")
+            responses = Queue()
+            client.add_watch_callback("a", responses.put)
+            before.stop(*before.names)
+            after.start(*after.names)
+            assert "UNAVAILABLE: the store's revision" in str(responses.get(timeout=PATIENCE))
+
+
+@pytest.mark.realtime
+def test_a_watch_from_a_future_revision_resumes(server):
+    with client_of([port_of(server.url)]) as client:
+        events, _ = client.watch("a", start_revision=4)
+        server.stop(*server.names)
+        server.start(*server.names)
+        client.watch_once("b", PATIENCE, start_revision=server.client.put("b", "").revision)
+        for value in "34":
+            client.put("a", value)
+        assert next(events).value == b"4"

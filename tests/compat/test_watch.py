@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from queue import Queue
 
 import pytest
 
 from tests.compat.conftest import PATIENCE, port_of
+from tests.free_port import free_port
 from trioetcd import NodeSettings
 from trioetcd.compat import etcd3
 from trioetcd.compat.etcd3 import etcdrpc, exceptions
@@ -46,12 +48,13 @@ def test_cancel_discards_buffered_events(client):
     assert list(events) == []
 
 
-def test_a_callback_may_fail_and_may_wait_for_another_watch(client, caplog):
+@pytest.mark.parametrize("failure", [KeyError, SystemExit])
+def test_a_callback_may_fail_and_may_wait_for_another_watch(client, caplog, failure):
     seen = Queue()
 
     def callback(response):
         seen.put(client.watch_once("a", PATIENCE, start_revision=response.header.revision).value)
-        raise KeyError
+        raise failure
 
     watch_id = client.add_watch_callback("a", callback)
     for value in (b"1", b"2"):
@@ -74,6 +77,54 @@ def test_callbacks_run_one_at_a_time(client):
     assert [steps.get(timeout=PATIENCE) for _ in range(10)] == ["begin", "end"] * 5
     for watch_id in watch_ids:
         client.cancel_watch(watch_id)
+
+
+def test_callbacks_share_a_thread_that_ends_with_the_last_watch(client):
+    threads = Queue()
+    for _ in range(2):  # the second round needs a new thread
+        watch_ids = [
+            client.add_watch_callback("a", lambda _: threads.put(threading.current_thread()))
+            for _ in range(3)
+        ]
+        client.put("a", "1")
+        [thread] = {threads.get(timeout=PATIENCE) for _ in watch_ids}
+        for watch_id in watch_ids:
+            client.cancel_watch(watch_id)
+        thread.join(PATIENCE)
+        assert not thread.is_alive()
+
+
+def test_changes_that_wait_for_a_slow_callback_keep_their_order(client, monkeypatch):
+    arrived, seen, may_continue = Queue(), Queue(), threading.Event()
+
+    class ReportingQueue(Queue):
+        def put(self, item):
+            super().put(item)
+            arrived.put(item)
+
+    def callback(response):
+        may_continue.wait(PATIENCE)
+        seen.put(response.events[0].key)
+
+    monkeypatch.setattr(etcd3.watch, "Queue", ReportingQueue)
+    client.watcher = client.get_watcher()
+    keys = [b"a", b"a", b"a", b"b", b"b", b"a", b"b"]
+    for key in set(keys):
+        client.add_watch_callback(key, callback)
+    for key in keys:
+        client.put(key, "")
+        arrived.get(timeout=PATIENCE)
+    may_continue.set()
+    assert [seen.get(timeout=PATIENCE) for _ in keys] == keys
+
+
+@pytest.mark.realtime
+def test_a_watch_that_reaches_no_server_is_not_reported_as_timed_out():
+    with (
+        etcd3.client("127.0.0.1", free_port(), timeout=1) as client,
+        pytest.raises(exceptions.ConnectionFailedError),
+    ):
+        client.watch("a")
 
 
 def test_a_compacted_revision_is_raised(client):

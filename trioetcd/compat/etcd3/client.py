@@ -112,7 +112,7 @@ class MultiEndpointEtcd3Client:
     login and `members` raise RpcError whatever the status is.
     """
 
-    channel = unsupported.attribute("channel")
+    channel = unsupported.attribute("channel", unsupported.INSTEAD_OF_CHANNEL)
     kvstub = unsupported.attribute("kvstub")
     leasestub = unsupported.attribute("leasestub")
     clusterstub = unsupported.attribute("clusterstub")
@@ -549,6 +549,7 @@ class Etcd3Client(MultiEndpointEtcd3Client):
         creds = None if ca_cert is None else self.get_secure_creds(ca_cert, cert_key, cert_cert)
         self.uses_secure_channel = creds is not None
         endpoint = Endpoint(host, port, self.uses_secure_channel, creds, opts=grpc_options)
+        self._url = endpoint.netloc  # private in python-etcd3 0.12, but programs log it
         super().__init__([endpoint], timeout, user, password)
 
 

@@ -43,7 +43,7 @@ class Endpoint:
     For `time_retry` seconds after a failure, the endpoint is tried only after all others.
     """
 
-    channel = unsupported.attribute("channel")
+    channel = unsupported.attribute("channel", unsupported.INSTEAD_OF_CHANNEL)
     use = unsupported.function("channel")
 
     def __init__(
@@ -85,7 +85,7 @@ class Endpoint:
         if self.netloc.startswith("unix:"):  # the socket's name ends with the port, as in etcd
             path = self.netloc.removeprefix("unix:").removeprefix("//")
             return f"{'unixs' if self.secure else 'unix'}://{path}"
-        return f"{self.protocol}://{self.netloc}"
+        return f"{self.protocol}://{self.netloc.removeprefix('dns:///')}"  # grpcio's default
 
     def fail(self) -> None:
         """Mark the endpoint as failed, so that a client with `failover` prefers the others."""
@@ -209,7 +209,7 @@ class Connections:
         try:
             yield
         except EtcdError as error:
-            status = Status.UNAVAILABLE if _was_unreachable(error) else error.status
+            status = Status.UNAVAILABLE if was_unreachable(error) else error.status
             raise rpc_error(status, error.text) from error
         except RuntimeError:
             if self._is_closed:
@@ -238,7 +238,7 @@ def _may_try_elsewhere(error: EtcdError) -> bool:
     return error.status is Status.UNAVAILABLE and not isinstance(error, MaybeApplied)
 
 
-def _was_unreachable(error: BaseException | None) -> bool:
+def was_unreachable(error: BaseException | None) -> bool:
     """Whether connecting has failed, even if `timeout` has then cut the retries short."""
     while error is not None and not isinstance(error, Unreachable):
         error = error.__cause__

@@ -3,10 +3,16 @@
 from __future__ import annotations
 
 import sys
+from enum import Enum
 from functools import cache
 from typing import Any
 
 from trioetcd.wire.errors import Status
+
+# Like `grpc.StatusCode`, whose members print as `StatusCode.NAME` and have pairs as values.
+StatusCode = Enum(  # type: ignore[misc]
+    "StatusCode", {one.name: (one.value, one.name.lower().replace("_", " ")) for one in Status}
+)
 
 
 class Etcd3Exception(Exception):
@@ -74,7 +80,7 @@ class RpcError(Exception):
 
     def code(self) -> Any:
         """The status: a `grpc.StatusCode` if grpcio is imported, else an enum of the same names."""
-        return getattr(sys.modules.get("grpc"), "StatusCode", Status)[self._status.name]
+        return getattr(sys.modules.get("grpc"), "StatusCode", StatusCode)[self._status.name]
 
     def details(self) -> str:
         """The server's message."""

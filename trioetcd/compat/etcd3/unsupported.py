@@ -11,6 +11,7 @@ INSTEAD_OF_STUBS = (
     "use the client's methods, or trioetcd.blocking.open_client(), whose client has `auth`, "
     "`cluster`, `maintenance`, and `call(path, request, response_class)` for any other RPC"
 )
+INSTEAD_OF_CHANNEL = f"to disconnect, call client.close(); otherwise {INSTEAD_OF_STUBS}"
 
 
 def function(name: str, alternative: str = INSTEAD_OF_STUBS) -> Callable[..., NoReturn]:

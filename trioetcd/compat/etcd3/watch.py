@@ -1,22 +1,22 @@
-"""Watches: a thread for each reads a watch of the blocking client, and calls its callback."""
+"""Watches: a thread for each reads a watch of the blocking client; one more runs the callbacks."""
 
 from __future__ import annotations
 
 import logging
-import queue
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import nullcontext
 from contextvars import Context
 from dataclasses import dataclass
+from functools import partial
 from itertools import count
+from queue import Empty, Queue, SimpleQueue
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from weakref import WeakSet
 
 from trioetcd.client.errors import CallTimeout, WatchCompacted
 from trioetcd.client.values import Data
 from trioetcd.client.watch import WatchRange
-from trioetcd.compat.etcd3.endpoints import Connections
+from trioetcd.compat.etcd3.endpoints import Connections, was_unreachable
 from trioetcd.compat.etcd3.events import Event, new_event
 from trioetcd.compat.etcd3.exceptions import (
     RevisionCompactedError,
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from trioetcd.compat.etcd3.client import MultiEndpointEtcd3Client
 
 STAYS_IN_PARENT = "a watch stays with the parent process: start it after the fork"
+MAX_WAITING = 1000  # responses that wait for their callbacks; then the watches stop reading
 Callback: TypeAlias = Callable[[Any], object]  # gets a WatchResponse, or the error that ends it
 log = logging.getLogger("etcd3.watch")  # python-etcd3's logger, which programs configure
 
@@ -64,7 +65,7 @@ class ResponseQueue:
     """The callback behind an iterator.  As in python-etcd3, it buffers without a limit."""
 
     def __init__(self) -> None:
-        self._items: queue.SimpleQueue[WatchResponse | Exception | None] = queue.SimpleQueue()
+        self._items: SimpleQueue[WatchResponse | Exception | None] = SimpleQueue()
         self._has_ended = False
 
     def __call__(self, item: WatchResponse | Exception) -> None:
@@ -78,7 +79,7 @@ class ResponseQueue:
         """Wait for a response.  Raises WatchTimedOut, or the watch's error."""
         try:
             item = self._items.get(timeout=timeout)
-        except queue.Empty:
+        except Empty:
             raise WatchTimedOut from None
         assert item is not None
         return _unwrapped(item)
@@ -100,14 +101,49 @@ class _Subscription(NamedTuple):
     callback: Callback
 
 
+class _CallbackThread:
+    """Runs functions in the order of their arrival.  It exists while any watch is attached."""
+
+    def __init__(self) -> None:
+        self._waiting: Queue[Callable[[], None] | None] = Queue(MAX_WAITING)
+        self._attached = 0
+        self._lock = threading.Lock()
+
+    def attach(self) -> None:
+        with self._lock:
+            if not self._attached:
+                _start_thread("trioetcd-callbacks", self._run)
+            self._attached += 1
+
+    def submit(self, function: Callable[[], None]) -> None:
+        self._waiting.put(function)
+
+    def detach(self) -> None:
+        self._waiting.put(None)
+
+    def _run(self) -> None:
+        while True:
+            while (function := self._waiting.get()) is not None:
+                function()
+            with self._lock:
+                self._attached -= 1
+                if not self._attached:
+                    return
+
+
+def _start_thread(name: str, function: Callable[[], None]) -> None:
+    """An empty context keeps the thread out of the caller's `trioetcd.blocking.timeout`."""
+    threading.Thread(target=Context().run, args=(function,), name=name, daemon=True).start()
+
+
 class Watcher:
-    """The watches of one client.  Their callbacks run one at a time, as in python-etcd3."""
+    """The watches of one client.  Their callbacks run on one thread, as in python-etcd3."""
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
         self._ids = count()
         self._active: dict[int, _Subscription] = {}
-        self._callback_lock = threading.Lock()
+        self._callbacks = _CallbackThread()
         _watchers.add(self)
 
     def add_callback(
@@ -137,14 +173,12 @@ class Watcher:
             progress=bool(progress_notify),
             puts=pb.WatchCreateRequest.NOPUT not in excluded,
             deletes=pb.WatchCreateRequest.NODELETE not in excluded,
+            fails_on_restore=True,  # programs expect an error, and would otherwise miss events
         )
         stream = self._start(wanted)
         watch_id = next(self._ids)
         self._active[watch_id] = _Subscription(stream, callback)
-        # An empty context keeps the thread out of the caller's `trioetcd.blocking.timeout`.
-        arguments = self._read, watch_id, stream, callback
-        name = "trioetcd-watch"
-        threading.Thread(target=Context().run, args=arguments, name=name, daemon=True).start()
+        _start_thread("trioetcd-watch", partial(self._read, watch_id, stream, callback))
         return watch_id
 
     def cancel(self, watch_id: int) -> None:
@@ -163,42 +197,56 @@ class Watcher:
             try:
                 stream.start()
             except CallTimeout as error:
+                if was_unreachable(error):
+                    raise
                 raise WatchTimedOut from error
             except WatchCompacted as error:
                 raise RevisionCompactedError(error.compact_revision) from error
         return stream
 
     def _read(self, watch_id: int, stream: WatchResponses, callback: Callback) -> None:
-        """The thread of a watch.  Unless the watch is cancelled, its last item is an error."""
+        """The thread of a watch."""
+        # Iterators bypass the callback thread, so that a callback can wait for one, or for a lock.
+        if isinstance(callback, ResponseQueue):
+            for item in self._items(stream):
+                self._deliver(watch_id, callback, item)
+            return
+        self._callbacks.attach()
+        try:
+            for item in self._items(stream):
+                self._callbacks.submit(partial(self._deliver, watch_id, callback, item))
+        finally:
+            self._callbacks.detach()
+
+    def _items(self, stream: WatchResponses) -> Iterator[WatchResponse | Exception]:
+        """The responses of a watch, and then the error that has ended it."""
         ending: Exception = rpc_error(Status.CANCELLED, "Channel closed!")
         try:
             with self._connections.rpc_errors():
                 try:
                     for message in stream:
-                        events = [new_event(event) for event in message.events]
-                        self._deliver(watch_id, callback, WatchResponse(message.header, events))
+                        yield WatchResponse(message.header, list(map(new_event, message.events)))
                 except WatchCompacted as error:
                     ending = RevisionCompactedError(error.compact_revision)
                 except RuntimeError:  # the client is closed
                     pass
         except Exception as error:
             ending = error
-        self._deliver(watch_id, callback, ending)
-        self.cancel(watch_id)
+        yield ending
 
     def _deliver(self, watch_id: int, callback: Callback, item: WatchResponse | Exception) -> None:
-        # Queues need no lock, so a callback can wait for an iterator or for `Lock.acquire`.
-        with nullcontext() if isinstance(callback, ResponseQueue) else self._callback_lock:
-            try:
-                if watch_id in self._active:
-                    callback(item)
-            except Exception:
-                log.exception("a watch's callback failed")
+        try:
+            if watch_id in self._active:
+                callback(item)
+        except BaseException:  # even `sys.exit` must not end the thread, which others need
+            log.exception("a watch's callback failed")
+        if isinstance(item, Exception):
+            self.cancel(watch_id)
 
     def _stay_in_parent(self) -> None:
         """In a forked child the threads are gone: report that, or iterators would wait for ever."""
         inherited, self._active = self._active, {}
-        self._callback_lock = threading.Lock()
+        self._callbacks = _CallbackThread()
         for _, callback in inherited.values():
             if isinstance(callback, ResponseQueue):
                 callback(RuntimeError(STAYS_IN_PARENT))
