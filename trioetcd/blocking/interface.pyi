@@ -640,7 +640,8 @@ class Client:
 
         If events that the watch has not delivered yet are compacted, it raises `WatchCompacted`.
         With `relist=True`, it delivers a listing of the current keys instead, and continues from
-        there.  Unless you give `start_revision`, the first batch is then a listing, too.
+        there.  A watch with `relist=True` also begins with such a listing, unless you give
+        `start_revision`.
 
         With `previous=True`, each event includes the key's previous value.  With `progress=True`,
         the watch periodically delivers a batch without events that reports the store's revision;

@@ -440,7 +440,7 @@ def _operations(given: Iterable[Operation]) -> list[Operation]:
     operations = list(given)
     for one in operations:
         if not isinstance(one, etcdserverpb.RequestOp | Decision | ExpiringPut):
-            raise TypeError(f"expected an operation such as op.put(…), not {one!r}")
+            raise TypeError(f"an operation is made by trioetcd.client.put, …, not {one!r}")
     return operations
 
 

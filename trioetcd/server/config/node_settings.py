@@ -106,7 +106,7 @@ class NodeSettings:
     joinable: bool = False
 
     # The client URLs of a running cluster to join.  They take precedence over the initial members.
-    # A member that has data does not join again.
+    # A voter that has data ignores them.
     join: tuple[str, ...] = ()
     # When joining, replace the member that has the same name, provided that it is down.
     replace: bool = False
@@ -170,9 +170,9 @@ class NodeSettings:
     bcrypt_cost: int = DEFAULT_COST  # The cost factor of password hashes.
     # Use the common name in a client's certificate as its user name.
     client_cert_auth: bool = False
-    # Log entries and range reads that take longer than this to apply are reported in the log.
+    # The member logs each write or range read that takes longer than this to execute.
     slow_apply: float = APPLY_SECONDS
-    # Requests that take longer than this are reported in the log.
+    # The member logs each request that takes longer than this in total.
     slow_request: float = REQUEST_SECONDS
     gates: Mapping[str, bool] = field(default_factory=lambda: all_gates({}))  # shown in metrics
     audit_log: _OptionalPath = _OptionalPath()  # A file in which the member records each call.
