@@ -32,7 +32,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has a damaged database, and has got no copy yet"
+          summary: "{{ $labels.instance }} has a damaged database, and has not received a copy from a peer yet"
           remedy: "its log says why no member sends one; keep its data directory"
 
       # No increase(): a repair at startup is over before the first scrape.
@@ -48,14 +48,14 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has lost log entries, and no leader has healed it yet"
+          summary: "{{ $labels.instance }} has lost log entries, and has not recovered them from a leader yet"
           remedy: "start all other members; its /health says for which it waits"
 
       - alert: EtcdTwoHistories
         expr: max(trioetcd_foreign_member{job="etcd"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "members were founded or restored apart, and refuse each other"
+          summary: "members were bootstrapped or restored separately, and reject each other"
           remedy: "keep the data of all members; trioetcd ctl doctor shows their origins"
 
       - alert: EtcdNoSpaceAlarm
@@ -71,7 +71,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "no majority of the members has disk space, and writes are refused"
+          summary: "too few members have disk space to form a quorum, and writes are refused"
           remedy: "free space on the disks or enlarge them; the alarm then ends by itself"
 
       - alert: EtcdMemberDiskFull
@@ -211,7 +211,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} keeps failing to reach the backup's destination or to tidy it"
+          summary: "{{ $labels.instance }} keeps failing to reach the backup's destination or to remove old files"
           remedy: "trioetcd ctl doctor"
 
       - alert: EtcdSlowNetwork
@@ -221,7 +221,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "from {{ $labels.instance }} to member {{ $labels.To }} and back takes {{ $value }} s"
+          summary: "a round trip from {{ $labels.instance }} to member {{ $labels.To }} takes {{ $value }} s"
           remedy: "look at the network, or raise heartbeat interval and election timeout on all members"
 
       - alert: EtcdFailedProposals

@@ -1,15 +1,15 @@
-# Configuration of a member, with every key and its default.  To set one, take away its `#`.
+# Configuration of a member, with every key and its default.  To set one, remove its `#`.
 #
 #     trioetcd serve --config-file etcd.yaml
 #
-# With a file, flags and ETCD_* variables count for nothing.  Times are whole nanoseconds
+# With a file, flags and ETCD_* variables are ignored.  Times are whole nanoseconds
 # (1000000000 is a second), except where milliseconds are named.  Made by scripts/generate/flags.py.
 
 # Member
 #name: default  # Human-readable name for this member.
-#data-dir: ''  # Path to the data directory; ${name}.etcd unless given.
+#data-dir: ''  # Path to the data directory (default: ${name}.etcd).
 #wal-dir: ''  # Path to a dedicated directory for the write-ahead log.
-#snapshot-count: 10000  # Applied entries between snapshots of the log position.
+#snapshot-count: 10000  # Number of applied entries that triggers a snapshot.
 #snapshot-catchup-entries: 5000  # Log entries kept after a snapshot, for followers that lag.
 #max-wals: 5  # Log segments to keep (0 is unlimited).
 #max-snapshots: 5  # Snapshot files to keep (0 is unlimited).
@@ -19,7 +19,7 @@
 #listen-peer-urls: http://localhost:2380  # URLs to listen on for other members.
 #listen-client-urls: http://localhost:2379  # URLs to listen on for clients.
 #listen-client-http-urls: ''  # URLs to listen on for HTTP requests only.
-#quota-backend-bytes: 0  # Size at which the NOSPACE alarm is raised (0: 2 GiB).
+#quota-backend-bytes: 0  # Database size at which the NOSPACE alarm is raised (0: 2 GiB).
 #auto-reclaim: false  # Compact and defragment before old revisions fill the quota.
 #reserve-defrag-space: false  # Refuse writes that leave no space to defragment.
 #backend-batch-interval: 0  # Maximum time between backend commits (0: 1s).
@@ -37,29 +37,29 @@
 
 # Clustering
 #initial-advertise-peer-urls: http://localhost:2380  # Peer URLs to advertise.
-#initial-cluster: ''  # name=url pairs of the first members, comma separated.
-#founders: ''  # Like --initial-cluster, but the same on all members: others join (trioetcd only).
+#initial-cluster: ''  # name=url pairs of the initial members, comma separated.
+#founders: ''  # Like --initial-cluster, but members not in the list join automatically (trioetcd only).
 #initial-cluster-state: new  # Initial cluster state ('new' or 'existing').
-#initial-cluster-token: etcd-cluster  # Keeps clusters with the same URLs apart.
+#initial-cluster-token: etcd-cluster  # Token that distinguishes clusters that are bootstrapped with the same URLs.
 #advertise-client-urls: http://localhost:2379  # Client URLs to advertise.
-#join: ''  # Client URLs of a cluster to join; ignored with data (trioetcd only).
+#join: ''  # Client URLs of a cluster to join; ignored once the member has data (trioetcd only).
 #replace: false  # With --join: replace the member of this --name, if it is down.
 #replica: false  # With --join: serve clients as a read replica, without a vote.
 #join-user: ''  # User with the role root, for --join.
 #join-password: ''  # Password of --join-user; safer in ETCD_JOIN_PASSWORD.
-#join-cert: ''  # Client certificate for --join; this member's own unless given.
+#join-cert: ''  # Client certificate for --join (default: this member's certificate).
 #join-key: ''  # Key of --join-cert.
-#join-cacert: ''  # CA for --join; --trusted-ca-file or the peers' CA unless given.
-#discovery-srv: ''  # DNS domain to find the first members in.
+#join-cacert: ''  # CA for --join (default: --trusted-ca-file, or the peer CA).
+#discovery-srv: ''  # DNS domain whose SRV records list the initial members.
 #discovery-srv-name: ''  # Suffix of the SRV names looked up.
-#strict-reconfig-check: true  # Refuse changes that would lose quorum.
+#strict-reconfig-check: true  # Reject membership changes that would cause quorum loss.
 #pre-vote: true  # Ask whether an election could be won before starting one.
-#auto-compaction-retention: '0'  # History to keep (0: all).
-#auto-compaction-mode: periodic  # What the retention counts: 'periodic', 'revision'.
+#auto-compaction-retention: '0'  # History that auto-compaction keeps, such as 24h (0: no auto-compaction).
+#auto-compaction-mode: periodic  # Unit of the retention: 'periodic' for time, 'revision' for revisions.
 
 # Security
 #client-crl-file: ''  # Path to the certificate revocation list.
-#peer-certs-dir: ''  # Mutual TLS with the files of `util certs` (trioetcd only).
+#peer-certs-dir: ''  # Directory made by `util certs`, for mutual TLS between members (trioetcd only).
 #self-signed-cert-validity: 1  # Years that self-signed certificates are valid.
 #peer-crl-file: ''  # Path to the peers' certificate revocation list.
 #cipher-suites: ''  # TLS cipher suites allowed, by Go's names.
@@ -69,53 +69,53 @@
 #host-whitelist: '*'  # Host headers accepted on plain HTTP.
 
 # Auth
-#auth-token: simple  # How tokens are made: 'simple' or 'jwt,…'.
+#auth-token: simple  # Type of authentication tokens: 'simple' or 'jwt,…'.
 #bcrypt-cost: 10  # Cost of hashing passwords.
-#auth-token-ttl: 300  # Seconds a simple token lives after its last use.
+#auth-token-ttl: 300  # Seconds after its last use at which a simple token expires.
 
 # Backup
 #backup-to: ''  # Back up continuously to a shared directory, or s3://BUCKET/PREFIX.
-#backup-retention: 168h0m0s  # How long points stay restorable, as in 7d.
-#backup-interval: 500ms  # Time between uploads; so much can be lost.
+#backup-retention: 168h0m0s  # How far back the backup can restore, such as 7d.
+#backup-interval: 500ms  # Time between uploads; a restore can lack the writes since the last upload.
 #backup-key-file: ''  # File with a random key that encrypts the backup.
 
 # Logging
 #logger: zap  # Logger; only zap is supported.
-#log-outputs: default  # stderr, stdout, /dev/null, or files.
-#log-level: info  # debug, info, warn, error, panic, or fatal.
-#log-format: json  # json or console.
+#log-outputs: default  # Where to log: stderr, stdout, /dev/null, or file paths.
+#log-level: info  # Log level: debug, info, warn, error, panic, or fatal.
+#log-format: json  # Log format: json or console.
 #enable-log-rotation: false  # Rotate the log file.
 #log-rotation-config-json: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}'  # Log rotation settings; maxsize is in MB.
 #warning-apply-duration: 100000000  # Log entries that take longer than this to apply.
 #warning-unary-request-duration: 300000000  # Log requests that take longer than this.
-#debug: false  # Log level debug.
+#debug: false  # Same as --log-level=debug.
 #audit-log: ''  # File that records the user, request and result of every call.
 
 # Monitoring
-#metrics: basic  # basic or extensive.
+#metrics: basic  # Level of detail of the metrics: basic or extensive.
 #listen-metrics-urls: ''  # More URLs to serve metrics and health on.
 #enable-pprof: false  # Serve /debug/profile.
-#enable-distributed-tracing: false  # Export a span for each sampled call; needs trioetcd[tracing].
+#enable-distributed-tracing: false  # Export a span for each sampled call; needs the optional tracing extra.
 #distributed-tracing-address: localhost:4317  # Address of the OTLP collector (gRPC, without TLS).
 #distributed-tracing-service-name: etcd  # service.name of the spans.
 #distributed-tracing-instance-id: ''  # service.instance.id of the spans.
-#distributed-tracing-sampling-rate: 0  # Calls sampled per million, of those without a caller's trace.
+#distributed-tracing-sampling-rate: 0  # Calls to sample per million, among calls that are not part of a caller's trace.
 
 # Checks and unsafe features
-#auto-repair: true  # Heal a damaged database or log, or a lost one; false: stop.
-#scrub-interval: 10000000000  # Pause between passes over the database's checksums (0: none).
+#auto-repair: true  # Recover a damaged or lost database or log automatically; if false, the member exits.
+#scrub-interval: 10000000000  # Pause between background checks of the database's checksums (0: no checks).
 #corrupt-check-time: 0  # Time between comparisons of members' data (0: never).
 #compact-hash-check-time: 60000000000  # Time between comparisons of compaction hashes.
 #compaction-batch-limit: 1000  # Keys examined in one step of a compaction.
 #compaction-sleep-interval: 10000000  # Pause between steps of a compaction.
 #watch-progress-notify-interval: 600000000000  # Time between progress notifications.
-#bootstrap-defrag-threshold-megabytes: 0  # Defragment at startup if it frees this much.
+#bootstrap-defrag-threshold-megabytes: 0  # Defragment at startup if that frees at least this many megabytes.
 #force-new-cluster: false  # Start a one-member cluster from existing data.
-#unsafe-no-fsync: false  # Do not wait for the disk: data are lost in a crash.
-#experimental-initial-corrupt-check: false  # Gate InitialCorruptCheck.
-#experimental-compact-hash-check-enabled: false  # Gate CompactHashCheck.
-#experimental-enable-lease-checkpoint: false  # Gate LeaseCheckpoint.
-#experimental-enable-lease-checkpoint-persist: false  # Gate LeaseCheckpointPersist.
+#unsafe-no-fsync: false  # Disable fsync; a crash of the machine can lose data.
+#experimental-initial-corrupt-check: false  # Enable the feature gate InitialCorruptCheck.
+#experimental-compact-hash-check-enabled: false  # Enable the feature gate CompactHashCheck.
+#experimental-enable-lease-checkpoint: false  # Enable the feature gate LeaseCheckpoint.
+#experimental-enable-lease-checkpoint-persist: false  # Enable the feature gate LeaseCheckpointPersist.
 
 client-transport-security:
   #cert-file: ''  # Path to the client server TLS certificate.
@@ -125,8 +125,8 @@ client-transport-security:
   #client-cert-auth: false  # Require client certificates.
   #trusted-ca-file: ''  # Path to the CA of client certificates.
   #auto-tls: false  # Make a self-signed certificate for clients.
-  #allowed-cn: ''  # Common names client certificates may have (trioetcd only).
-  #allowed-hostname: ''  # Names a client certificate must have one of.
+  #allowed-cn: ''  # Allowed common names of client certificates (trioetcd only).
+  #allowed-hostname: ''  # Host names, one of which a client certificate must be valid for.
 
 peer-transport-security:
   #cert-file: ''  # Path to the peer server TLS certificate.
@@ -136,8 +136,8 @@ peer-transport-security:
   #client-cert-auth: false  # Require certificates of other members.
   #trusted-ca-file: ''  # Path to the CA of other members' certificates.
   #auto-tls: false  # Make a self-signed certificate for other members.
-  #allowed-cn: ''  # Common names other members' certificates may have.
-  #allowed-hostname: ''  # Names other members' certificates must have one of.
+  #allowed-cn: ''  # Allowed common names of peer certificates.
+  #allowed-hostname: ''  # Host names, one of which a peer certificate must be valid for.
   #skip-client-san-verification: false  # Do not match a connecting member's address against its certificate.
 
 socket-options:

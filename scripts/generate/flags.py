@@ -66,11 +66,11 @@ too: `--command-timeout` is `ETCDCTL_COMMAND_TIMEOUT`.
 """
 
 FILE = """\
-# Configuration of a member, with every key and its default.  To set one, take away its `#`.
+# Configuration of a member, with every key and its default.  To set one, remove its `#`.
 #
 #     trioetcd serve --config-file etcd.yaml
 #
-# With a file, flags and ETCD_* variables count for nothing.  Times are whole nanoseconds
+# With a file, flags and ETCD_* variables are ignored.  Times are whole nanoseconds
 # (1000000000 is a second), except where milliseconds are named.  Made by scripts/generate/flags.py.
 """
 

@@ -30,7 +30,7 @@ Commands:
   ctl        query or change a cluster: etcdctl's commands and flags
   util       work on files: snapshots, data directories, logs, certificates
   version    show the version
-  help       show this
+  help       show this help
 """
 PROGRAMS = ("serve", "gateway", "ctl", "util")
 COMMANDS = (*PROGRAMS, "version", "help")

@@ -93,7 +93,7 @@ async def test_fast_writers_are_stopped_in_time_and_reclaim_lets_them_continue(t
         assert "critical: a disk is nearly full: writes are refused" in found.out
         await client.delete_prefix("0/")
         disk.others = 0
-        assert (await terminal.run("reclaim")).out.endswith("writes are taken again\n")
+        assert (await terminal.run("reclaim")).out.endswith("writes are accepted again\n")
         await client.put("again", VALUE)
         assert disk.least > 0
         disk.others = await slack(node) - 30 * MIB

@@ -13,12 +13,12 @@ from trioetcd.cli.util.command import Command as UtilCommand
 from trioetcd.cli.util.command import Invocation as UtilInvocation
 
 LONG = """
-In bash, for this shell, and for all to come:
+In bash, for the current shell and for all future shells:
 
 $ source <(trioetcd ctl completion bash)
 $ trioetcd ctl completion bash > ~/.local/share/bash-completion/completions/trioetcd
 
-In zsh, in a directory of $fpath, and with compinit in ~/.zshrc:
+In zsh, save the script in a directory of $fpath, and call compinit in ~/.zshrc:
 
 $ trioetcd ctl completion zsh > "${fpath[1]}/_trioetcd"
 
@@ -26,7 +26,7 @@ In fish:
 
 $ trioetcd ctl completion fish > ~/.config/fish/completions/trioetcd.fish
 
-In PowerShell, for this shell; in its profile, for all to come:
+In PowerShell, for the current shell (add the line to your profile for future shells):
 
 PS> trioetcd ctl completion powershell | Out-String | Invoke-Expression
 """

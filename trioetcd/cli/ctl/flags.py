@@ -65,14 +65,20 @@ GLOBAL = {
         "password)",
     ),
     "auth-jwt-token": Flag("", "JWT token for authentication, in place of a user's password"),
-    "max-request-bytes": Flag(0, "client-side limit of a request's bytes (0: none)", kind="int"),
-    "max-recv-bytes": Flag(0, "client-side limit of an answer's bytes (0: 2 GiB)", kind="int"),
+    "max-request-bytes": Flag(
+        0, "client-side limit on a request's size, in bytes (0: none)", kind="int"
+    ),
+    "max-recv-bytes": Flag(
+        0, "client-side limit on a response's size, in bytes (0: 2 GiB)", kind="int"
+    ),
     "discovery-srv": Flag(
         "", "domain name to query for SRV records describing cluster endpoints", "d"
     ),
     "discovery-srv-name": Flag("", "service name to query when using DNS discovery"),
     "profile": Flag(
-        "", "named cluster of $XDG_CONFIG_HOME/trioetcd/profiles.yaml", may_be_empty=False
+        "",
+        "name of a cluster profile in $XDG_CONFIG_HOME/trioetcd/profiles.yaml",
+        may_be_empty=False,
     ),
 }
 # Flags that select the cluster and the user, without secrets.

@@ -41,8 +41,10 @@ FLAGS = {
     "discovery-srv": Flag("", "domain whose SRV records name the members"),
     "discovery-srv-name": Flag("", "suffix of the service name in those records"),
     "insecure-discovery": Flag(False, "use discovered members without validating certificates"),
-    "trusted-ca-file": Flag("", "CA that has to vouch for discovered members, under the domain"),
-    "retry-delay": Flag(60.0, "how long other members are preferred to one that has failed"),
+    "trusted-ca-file": Flag(
+        "", "CA that must have signed the certificates of discovered members, for the domain"
+    ),
+    "retry-delay": Flag(60.0, "how long to avoid a member after a connection to it has failed"),
 }
 _LOOPBACK = ["127.0.0.1", "::1", *WILDCARDS]
 

@@ -35,9 +35,9 @@ from trioetcd.wire.version import ETCD_VERSION
 MEMBER = section(
     "Member",
     text("name", "default", "Human-readable name for this member."),
-    text("data-dir", "", "Path to the data directory; ${name}.etcd unless given."),
+    text("data-dir", "", "Path to the data directory (default: ${name}.etcd)."),
     text("wal-dir", "", "Path to a dedicated directory for the write-ahead log."),
-    count("snapshot-count", 10_000, "Applied entries between snapshots of the log position."),
+    count("snapshot-count", 10_000, "Number of applied entries that triggers a snapshot."),
     count(
         "snapshot-catchup-entries",
         5000,
@@ -53,7 +53,9 @@ MEMBER = section(
     urls("listen-peer-urls", "http://localhost:2380", "URLs to listen on for other members."),
     urls("listen-client-urls", "http://localhost:2379", "URLs to listen on for clients."),
     urls("listen-client-http-urls", "", "URLs to listen on for HTTP requests only."),
-    integer("quota-backend-bytes", 0, "Size at which the NOSPACE alarm is raised (0: 2 GiB)."),
+    integer(
+        "quota-backend-bytes", 0, "Database size at which the NOSPACE alarm is raised (0: 2 GiB)."
+    ),
     switch("auto-reclaim", False, "Compact and defragment before old revisions fill the quota."),
     switch("reserve-defrag-space", False, "Refuse writes that leave no space to defragment."),
     ignored(
@@ -109,11 +111,11 @@ MEMBER = section(
 CLUSTERING = section(
     "Clustering",
     urls("initial-advertise-peer-urls", "http://localhost:2380", "Peer URLs to advertise."),
-    text("initial-cluster", "", "name=url pairs of the first members, comma separated."),
+    text("initial-cluster", "", "name=url pairs of the initial members, comma separated."),
     text(
         "founders",
         "",
-        "Like --initial-cluster, but the same on all members: others join (trioetcd only).",
+        "Like --initial-cluster, but members not in the list join automatically (trioetcd only).",
     ),
     Flag(
         "initial-cluster-state",
@@ -121,21 +123,25 @@ CLUSTERING = section(
         "new",
         "Initial cluster state ('new' or 'existing').",
     ),
-    text("initial-cluster-token", "etcd-cluster", "Keeps clusters with the same URLs apart."),
+    text(
+        "initial-cluster-token",
+        "etcd-cluster",
+        "Token that distinguishes clusters that are bootstrapped with the same URLs.",
+    ),
     urls("advertise-client-urls", "http://localhost:2379", "Client URLs to advertise."),
     Flag(
         "join",
         parse_join,
         (),
-        "Client URLs of a cluster to join; ignored with data (trioetcd only).",
+        "Client URLs of a cluster to join; ignored once the member has data (trioetcd only).",
     ),
     switch("replace", False, "With --join: replace the member of this --name, if it is down."),
     switch("replica", False, "With --join: serve clients as a read replica, without a vote."),
     text("join-user", "", "User with the role root, for --join."),
     text("join-password", "", "Password of --join-user; safer in ETCD_JOIN_PASSWORD."),
-    text("join-cert", "", "Client certificate for --join; this member's own unless given."),
+    text("join-cert", "", "Client certificate for --join (default: this member's certificate)."),
     text("join-key", "", "Key of --join-cert."),
-    text("join-cacert", "", "CA for --join; --trusted-ca-file or the peers' CA unless given."),
+    text("join-cacert", "", "CA for --join (default: --trusted-ca-file, or the peer CA)."),
     text("discovery", "", "URL of the v2 discovery service; not supported."),
     text("discovery-proxy", "", "HTTP proxy for the v2 discovery service."),
     Flag(
@@ -144,14 +150,24 @@ CLUSTERING = section(
         "exit",
         "What to do when discovery fails ('exit').",
     ),
-    text("discovery-srv", "", "DNS domain to find the first members in."),
+    text("discovery-srv", "", "DNS domain whose SRV records list the initial members."),
     text("discovery-srv-name", "", "Suffix of the SRV names looked up."),
     text("discovery-token", "", "Token of the v3 discovery service."),
     Flag("discovery-endpoints", parse_endpoints, (), "Endpoints of the v3 discovery service."),
     seconds("discovery-dial-timeout", 2.0, "Dial timeout of the v3 discovery service."),
     seconds("discovery-request-timeout", 5.0, "Request timeout of the v3 discovery service."),
-    ignored("discovery-keepalive-time", parse_duration, 2.0, "The service is asked once."),
-    ignored("discovery-keepalive-timeout", parse_duration, 6.0, "The service is asked once."),
+    ignored(
+        "discovery-keepalive-time",
+        parse_duration,
+        2.0,
+        "The discovery service is queried only once.",
+    ),
+    ignored(
+        "discovery-keepalive-timeout",
+        parse_duration,
+        6.0,
+        "The discovery service is queried only once.",
+    ),
     switch("discovery-insecure-transport", True, "Talk to the discovery service without TLS."),
     switch("discovery-insecure-skip-tls-verify", False, "Do not verify the discovery service."),
     text("discovery-cert", "", "Client certificate for the discovery service."),
@@ -159,10 +175,20 @@ CLUSTERING = section(
     text("discovery-cacert", "", "CA of the discovery service."),
     text("discovery-user", "", "User of the discovery service."),
     text("discovery-password", "", "Password of the discovery service."),
-    switch("strict-reconfig-check", True, "Refuse changes that would lose quorum."),
+    switch(
+        "strict-reconfig-check", True, "Reject membership changes that would cause quorum loss."
+    ),
     switch("pre-vote", True, "Ask whether an election could be won before starting one."),
-    text("auto-compaction-retention", "0", "History to keep (0: all)."),
-    text("auto-compaction-mode", "periodic", "What the retention counts: 'periodic', 'revision'."),
+    text(
+        "auto-compaction-retention",
+        "0",
+        "History that auto-compaction keeps, such as 24h (0: no auto-compaction).",
+    ),
+    text(
+        "auto-compaction-mode",
+        "periodic",
+        "Unit of the retention: 'periodic' for time, 'revision' for revisions.",
+    ),
     switch("enable-v2", False, "The v2 API; not supported."),
     ignored(
         "v2-deprecation",
@@ -196,20 +222,32 @@ SECURITY = section(
     switch("client-cert-auth", False, "Require client certificates."),
     text("client-crl-file", "", "Path to the certificate revocation list."),
     words(
-        "client-cert-allowed-cn", "", "Common names client certificates may have (trioetcd only)."
+        "client-cert-allowed-cn", "", "Allowed common names of client certificates (trioetcd only)."
     ),
-    words("client-cert-allowed-hostname", "", "Names a client certificate must have one of."),
+    words(
+        "client-cert-allowed-hostname",
+        "",
+        "Host names, one of which a client certificate must be valid for.",
+    ),
     text("trusted-ca-file", "", "Path to the CA of client certificates."),
     switch("auto-tls", False, "Make a self-signed certificate for clients."),
-    text("peer-certs-dir", "", "Mutual TLS with the files of `util certs` (trioetcd only)."),
+    text(
+        "peer-certs-dir",
+        "",
+        "Directory made by `util certs`, for mutual TLS between members (trioetcd only).",
+    ),
     text("peer-cert-file", "", "Path to the peer server TLS certificate."),
     text("peer-key-file", "", "Path to the key of --peer-cert-file."),
     text("peer-client-cert-file", "", "Certificate used to connect to other members."),
     text("peer-client-key-file", "", "Key of --peer-client-cert-file."),
     switch("peer-client-cert-auth", False, "Require certificates of other members."),
     text("peer-trusted-ca-file", "", "Path to the CA of other members' certificates."),
-    words("peer-cert-allowed-cn", "", "Common names other members' certificates may have."),
-    words("peer-cert-allowed-hostname", "", "Names other members' certificates must have one of."),
+    words("peer-cert-allowed-cn", "", "Allowed common names of peer certificates."),
+    words(
+        "peer-cert-allowed-hostname",
+        "",
+        "Host names, one of which a peer certificate must be valid for.",
+    ),
     switch("peer-auto-tls", False, "Make a self-signed certificate for other members."),
     count("self-signed-cert-validity", 1, "Years that self-signed certificates are valid."),
     text("peer-crl-file", "", "Path to the peers' certificate revocation list."),
@@ -230,25 +268,40 @@ SECURITY = section(
 
 AUTH = section(
     "Auth",
-    text("auth-token", "simple", "How tokens are made: 'simple' or 'jwt,…'."),
+    text("auth-token", "simple", "Type of authentication tokens: 'simple' or 'jwt,…'."),
     count("bcrypt-cost", 10, "Cost of hashing passwords."),
-    count("auth-token-ttl", 300, "Seconds a simple token lives after its last use."),
+    count("auth-token-ttl", 300, "Seconds after its last use at which a simple token expires."),
 )
 
 BACKUP = section(
     "Backup",
     text("backup-to", "", "Back up continuously to a shared directory, or s3://BUCKET/PREFIX."),
-    Flag("backup-retention", parse_days, 7 * 86400.0, "How long points stay restorable, as in 7d."),
-    Flag("backup-interval", parse_days, 0.5, "Time between uploads; so much can be lost."),
+    Flag(
+        "backup-retention",
+        parse_days,
+        7 * 86400.0,
+        "How far back the backup can restore, such as 7d.",
+    ),
+    Flag(
+        "backup-interval",
+        parse_days,
+        0.5,
+        "Time between uploads; a restore can lack the writes since the last upload.",
+    ),
     text("backup-key-file", "", "File with a random key that encrypts the backup."),
 )
 
 LOGGING = section(
     "Logging",
     text("logger", "zap", "Logger; only zap is supported."),
-    words("log-outputs", "default", "stderr, stdout, /dev/null, or files.", "log-output"),
-    text("log-level", "info", "debug, info, warn, error, panic, or fatal."),
-    text("log-format", "json", "json or console."),
+    words(
+        "log-outputs",
+        "default",
+        "Where to log: stderr, stdout, /dev/null, or file paths.",
+        "log-output",
+    ),
+    text("log-level", "info", "Log level: debug, info, warn, error, panic, or fatal."),
+    text("log-format", "json", "Log format: json or console."),
     switch("enable-log-rotation", False, "Rotate the log file."),
     text(
         "log-rotation-config-json",
@@ -267,20 +320,20 @@ LOGGING = section(
         "Log requests that take longer than this.",
         experimental("warning-unary-request-duration"),
     ),
-    switch("debug", False, "Log level debug."),
+    switch("debug", False, "Same as --log-level=debug."),
     text("audit-log", "", "File that records the user, request and result of every call."),
-    ignored("log-package-levels", parse_text, "", "Levels are not by package."),
+    ignored("log-package-levels", parse_text, "", "There are no log levels per package."),
 )
 
 MONITORING = section(
     "Monitoring",
-    text("metrics", "basic", "basic or extensive."),
+    text("metrics", "basic", "Level of detail of the metrics: basic or extensive."),
     urls("listen-metrics-urls", "", "More URLs to serve metrics and health on."),
     switch("enable-pprof", False, "Serve /debug/profile."),
     switch(
         "enable-distributed-tracing",
         False,
-        "Export a span for each sampled call; needs trioetcd[tracing].",
+        "Export a span for each sampled call; needs the optional tracing extra.",
         experimental("enable-distributed-tracing"),
     ),
     text(
@@ -304,16 +357,22 @@ MONITORING = section(
     count(
         "distributed-tracing-sampling-rate",
         0,
-        "Calls sampled per million, of those without a caller's trace.",
+        "Calls to sample per million, among calls that are not part of a caller's trace.",
         experimental("distributed-tracing-sampling-rate"),
     ),
 )
 
 CHECKS = section(
     "Checks and unsafe features",
-    switch("auto-repair", True, "Heal a damaged database or log, or a lost one; false: stop."),
+    switch(
+        "auto-repair",
+        True,
+        "Recover a damaged or lost database or log automatically; if false, the member exits.",
+    ),
     seconds(
-        "scrub-interval", 10.0, "Pause between passes over the database's checksums (0: none)."
+        "scrub-interval",
+        10.0,
+        "Pause between background checks of the database's checksums (0: no checks).",
     ),
     seconds(
         "corrupt-check-time",
@@ -354,17 +413,37 @@ CHECKS = section(
     count(
         "bootstrap-defrag-threshold-megabytes",
         0,
-        "Defragment at startup if it frees this much.",
+        "Defragment at startup if that frees at least this many megabytes.",
         experimental("bootstrap-defrag-threshold-megabytes"),
     ),
     switch("force-new-cluster", False, "Start a one-member cluster from existing data."),
-    switch("unsafe-no-fsync", False, "Do not wait for the disk: data are lost in a crash."),
-    switch("experimental-initial-corrupt-check", False, "Gate InitialCorruptCheck."),
-    switch("experimental-compact-hash-check-enabled", False, "Gate CompactHashCheck."),
-    switch("experimental-enable-lease-checkpoint", False, "Gate LeaseCheckpoint."),
-    switch("experimental-enable-lease-checkpoint-persist", False, "Gate LeaseCheckpointPersist."),
-    switch("experimental-stop-grpc-service-on-defrag", False, "Gate StopGRPCServiceOnDefrag."),
-    switch("experimental-txn-mode-write-with-shared-buffer", True, "Gate of that name; no effect."),
+    switch("unsafe-no-fsync", False, "Disable fsync; a crash of the machine can lose data."),
+    switch(
+        "experimental-initial-corrupt-check", False, "Enable the feature gate InitialCorruptCheck."
+    ),
+    switch(
+        "experimental-compact-hash-check-enabled",
+        False,
+        "Enable the feature gate CompactHashCheck.",
+    ),
+    switch(
+        "experimental-enable-lease-checkpoint", False, "Enable the feature gate LeaseCheckpoint."
+    ),
+    switch(
+        "experimental-enable-lease-checkpoint-persist",
+        False,
+        "Enable the feature gate LeaseCheckpointPersist.",
+    ),
+    switch(
+        "experimental-stop-grpc-service-on-defrag",
+        False,
+        "Enable the feature gate StopGRPCServiceOnDefrag.",
+    ),
+    switch(
+        "experimental-txn-mode-write-with-shared-buffer",
+        True,
+        "Sets the feature gate of that name, which has no effect.",
+    ),
     ignored("experimental-enable-v2v3", parse_text, "", "There is no v2 API."),
 )
 

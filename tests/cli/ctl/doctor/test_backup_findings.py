@@ -53,7 +53,7 @@ def test_a_backup_is_reported_from_when_it_stops_until_it_works_again(world):
         findings, state = look(world)
         assert state == "stopped"
         assert sum("the backup has stopped" in one for one in findings) == 1
-        assert sum("cannot reach the backup's destination" in one for one in findings) == 2
+        assert sum("cannot reach the backup destination" in one for one in findings) == 2
         assert all(one.endswith("the destination is down") for one in findings)
         world.worker.state = "up"
         await trio.sleep(31)
@@ -94,7 +94,7 @@ def test_a_destination_with_another_time_is_found(world, monkeypatch):
     async def play(world):
         await trio.sleep(35)
         [finding], _ = look(world)
-        assert "has another time than the leader" in finding
+        assert "clocks of the leader and the backup destination differ" in finding
 
     monkeypatch.setattr("tests.actors.backup.world.EPOCH_SECONDS", 1_700_000_060)
     world.run(5, play, heartbeat_interval=0.5, election_timeout=2.5)

@@ -100,7 +100,7 @@ async def test_missing_or_wrong_credentials_are_reported(terminal):
     for user in ("", "joe:wrong"):
         refused = await terminal.run(f"--user={user}", "doctor")
         assert refused.status == 2
-        assert "it runs, but not for us: look at --user and --password" in refused.out
+        assert "it is running, but rejects this user: check --user and --password" in refused.out
 
 
 async def test_a_member_is_examined_through_a_unix_socket(tmp_path):

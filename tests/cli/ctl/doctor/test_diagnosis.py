@@ -110,7 +110,10 @@ def test_a_silent_member_of_the_majority_is_reported_as_unreachable():
 
 SICK = {
     "no leader": (member(3, leader=0), "CRITICAL m3 knows of no leader"),
-    "disagreement": (member(3, leader=2), "WARNING members disagree about who leads (1, 2)"),
+    "disagreement": (
+        member(3, leader=2),
+        "WARNING members disagree about which one is the leader (1, 2)",
+    ),
     "term": (member(3, raftTerm=5), "WARNING members are in different terms"),
     "version": (member(3, version="3.5.1"), "ADVICE members run different versions"),
     "quota": (
@@ -128,7 +131,7 @@ SICK = {
     "clock, to the second": (replace(member(3), clock=1_000_002.0), ""),
     "no right": (
         replace(member(3), hash=None, hash_error="permission denied"),
-        "ADVICE whether members hold the same data was not looked at (permission denied) # a user",
+        "ADVICE the members' data was not compared (permission denied) # pass --user",
     ),
     "fsync": (
         member(3, GOOD.replace('{le="0.008"} 100', '{le="0.064"} 100')),
@@ -146,7 +149,7 @@ SICK = {
     ),
     "far": (
         member(3, GOOD.replace('le="0.0128"} 100', 'le="0.4096"} 100')),
-        "WARNING m3 is far from other members",
+        "WARNING m3 has a high latency to other members",
     ),
     "few writes": (
         member(
@@ -192,8 +195,8 @@ def holding(*hashes: int | None) -> ClusterFacts:
 @pytest.mark.parametrize(
     ("hashes", "blamed", "words"),
     [
-        ((9, 7, 7), ["1"], "the data of m1 are not those of the others"),
-        ((9, 7, 7, 7, 8), ["1", "5"], "the data of m5 are not those of the others"),
+        ((9, 7, 7), ["1"], "the data of m1 differs from that of the other members"),
+        ((9, 7, 7, 7, 8), ["1", "5"], "the data of m5 differs from that of the other members"),
         ((9, 7), [], "no majority agrees"),
         ((9, 7, None), [], "no majority agrees"),
         ((9, 7, 7, None, None), [], "no majority agrees"),
@@ -206,7 +209,7 @@ def test_only_a_majority_of_hashes_blames_a_member(alarmed, hashes, blamed, word
     found = said_of(facts)
     assert words in found
     assert re.findall(r"member remove (\w+)", found) == blamed
-    assert ("without data" in found) == bool(blamed)
+    assert ("empty data directory" in found) == bool(blamed)
     assert ("alarm disarm" in found) == bool(alarmed)
 
 
@@ -233,13 +236,13 @@ def test_different_hashes_are_critical_only_where_they_can_be_compared():
     facts = cluster()
     facts.members[2].hash = (78, 500, 3)
     found = said_of(facts)
-    assert "CRITICAL the data of m3 are not those of the others" in found
+    assert "CRITICAL the data of m3 differs from that of the other members" in found
     assert "member remove 3" in found
     facts.members[1].hash = (79, 500, 3)
     assert "CRITICAL members hold different data at revision 500" in said_of(facts)
     facts.members[1].hash = (77, 500, 3)
     facts.members[2].hash = (78, 500, 9)  # compacted further: not to be compared
-    assert said_of(facts).startswith("ADVICE whether all members hold the same data could not")
+    assert said_of(facts).startswith("ADVICE the members' data could not")
 
 
 def test_members_that_do_not_count_or_count_for_nothing_are_named():
@@ -276,9 +279,9 @@ def test_missing_authentication_is_reported_unless_on_loopback():
         one.endpoint = f"http://10.0.0.{number}:2379"
     facts.members[2] = down()  # who knows how it is there?
     found = said_of(facts)
-    assert "reaches http://10.0.0.0:2379, http://10.0.0.1:2379 may do everything" in found
+    assert "reaches http://10.0.0.0:2379, http://10.0.0.1:2379 has full access" in found
     facts.auth_enabled = None
-    assert "may do everything" not in said_of(facts)
+    assert "has full access" not in said_of(facts)
 
 
 def test_certificates_about_to_expire_are_named():
@@ -288,8 +291,8 @@ def test_certificates_about_to_expire_are_named():
         Certificate("m2", NOW - DAY, "trioetcd util certs renew m2 --dir certs"),
         Certificate("m3", NOW + 31 * DAY, "# anew"),
     )
-    assert "CRITICAL the certificate of m2 has ended" in found
-    assert "WARNING the certificate of m1 ends in 10 days" in found
+    assert "CRITICAL the certificate of m2 has expired" in found
+    assert "WARNING the certificate of m1 expires in 10 days" in found
     assert "certs renew m2 --dir certs" in found
     assert "m3" not in found
 
@@ -323,11 +326,11 @@ async def test_certificates_are_read_off_the_wire_and_from_files(tmp_path):
             *("--cert", f"{tmp_path}/root.pem", "--key", f"{tmp_path}/root-key.pem", "doctor"),
         )
     assert done.status == 1, done
-    assert "the certificate of default ends in 4 days" in done.out
-    assert "the certificate of this client ends in 2 days" in done.out
+    assert "the certificate of default expires in 4 days" in done.out
+    assert "the certificate of this client expires in 2 days" in done.out
     assert f"\n    trioetcd util certs renew root --dir {tmp_path}\n" in done.out
     assert "does not answer (remote error: tls: certificate required)" in refused.out
-    assert "it runs, but not for us: look at --cacert, --cert and --key" in refused.out
+    assert "it is running, but TLS fails: check --cacert, --cert and --key" in refused.out
     assert "start it again" not in refused.out
     why = f"{node.client_urls[0]}: remote error: tls: certificate required; no --cert was given"
     assert at_a_prompt.err == f"Error: context deadline exceeded\n{why}\n"
@@ -417,7 +420,7 @@ trioetcd_longest_step_seconds{kind="calls"} 0.05
 """
     said = said_of(cluster(member(3, GOOD + steps)))
     assert "ADVICE m3 stalled while reading long ranges" in said
-    assert "(12 pauses since its start, up to 250 ms each) # ask for pages of them" in said
+    assert "(12 pauses since it started, up to 250 ms each) # read long ranges in pages" in said
     assert "decoding" not in said
 
 
@@ -458,8 +461,8 @@ def test_no_member_is_to_be_removed_while_there_are_two_histories(survivor):
 
 def test_a_member_of_unknown_origin_with_other_data_may_have_the_only_older_ones():
     found = said_of(cluster(replace(member(3, GOOD.replace(ORIGIN, "")), hash=(5, 500, 3))))
-    assert "it alone has the older data" in found
-    assert "m3 named no origin" in found
+    assert "only this member has the old data" in found
+    assert "m3 reported no origin" in found
     assert "member remove" not in found
 
 
@@ -489,7 +492,7 @@ def test_a_voter_that_has_not_started_may_complete_a_majority_of_intact_logs():
     facts = ClusterFacts([member(1, leader=0), abstaining(2)])
     facts.unstarted.append(pb.Member(ID=3, peerURLs=["http://m3"]))
     found = said_of(facts)
-    assert "no majority has an intact log" not in found
+    assert "too few members have an intact log" not in found
     assert "start all other members" in found
 
 
@@ -497,7 +500,7 @@ def test_endpoints_are_not_taken_for_the_voters_when_the_members_are_unknown():
     facts = ClusterFacts([abstaining(1), MemberFacts("http://m2", error="timeout")], [], "timeout")
     found = said_of(facts)
     assert "even number" not in found
-    assert "no majority has an intact log" not in found
+    assert "too few members have an intact log" not in found
     assert "if there are none, or they are lost: see" in found
 
 

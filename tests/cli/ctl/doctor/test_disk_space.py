@@ -66,7 +66,7 @@ def test_members_with_wrong_data_compact_nothing():
     facts = all_holding(20, 20, compacted=500)
     facts.alarms = [(2, "NOSPACE"), (3, "CORRUPT")]
     [finding] = disk_space.full(facts)
-    assert finding.fix == (f"# once all data are right: {disk_space.RECLAIM}",)
+    assert finding.fix == (f"# once all members hold the same data: {disk_space.RECLAIM}",)
 
 
 def test_old_revisions_are_left_alone_where_only_free_space_is_given_back():
@@ -116,7 +116,7 @@ def test_the_stale_size_of_a_member_that_is_aside_blames_no_keys():
     facts.members[2] = on_disk(holding(3, 100, 100, compacted=3), 0, aside=1)
     facts.alarms, facts.history_share = [(3, "NOSPACE")], 0.0
     [finding] = disk_space.full(facts)
-    assert finding.what.startswith("an alarm has outlasted its cause")
+    assert finding.what.startswith("an alarm is still active although its cause is gone")
     assert finding.fix == (disk_space.KEEP_HISTORY,)
 
 
@@ -124,7 +124,7 @@ def test_a_member_that_is_aside_and_a_dead_one_are_an_outage():
     short = on_disk(holding(3, 58, 58, compacted=3), 30, aside=1)
     assert "CRITICAL" not in said_of(cluster(short))
     found = said_of(cluster(MemberFacts("http://m2", 2, "m2", error="connection refused"), short))
-    assert found.startswith("CRITICAL no majority can write")
+    assert found.startswith("CRITICAL too few members have disk space to form a quorum: even")
     assert "# start m2, or enlarge the disk of m3" in found
     assert not any(command in found for command in ("ctl del", "reclaim", "member remove"))
 

@@ -26,7 +26,7 @@ def found(*others, v2_keys=()):
 
 def test_a_healthy_cluster_only_needs_disk_space():
     [(what, advice)] = found().items()
-    assert what == "moving takes free space in the data directory"
+    assert what == "the migration needs free space in the data directory"
     assert advice.severity is Severity.ADVICE
 
 
@@ -80,7 +80,7 @@ async def test_a_cluster_of_etcd_can_be_moved(tmp_path):
         assert "--enable-v2 has no effect" in done.out
         assert "trioetcd util migrate --in-place DATA_DIR" in done.out
         done = await Terminal(None).run(*check, "--", "--nonsense")
-        assert (done.status, "does not take these flags" in done.out) == (2, True)
+        assert (done.status, "does not accept these flags" in done.out) == (2, True)
 
 
 async def test_a_members_certificates_are_validated_with_its_flags(tmp_path):

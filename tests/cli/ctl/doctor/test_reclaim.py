@@ -61,7 +61,7 @@ async def test_a_database_full_of_history_accepts_writes_again(kind: str, tmp_pa
         done = await here.run("--endpoints", url, "reclaim")
         assert (done.status, done.err) == (0, ""), done
         assert "compacted revision" in done.out
-        assert done.out.endswith(": writes are taken again\n")
+        assert done.out.endswith(": writes are accepted again\n")
         await client.put("a", "1")
         shown = json.loads((await here.run("--endpoints", url, "reclaim", "-w", "json")).out)
         assert shown["disarmed"] == []
@@ -78,7 +78,7 @@ async def test_keys_that_fill_it_are_named_and_the_alarm_stays(kind: str, tmp_pa
         await fill(client, "/large/events/more/{}")
         done = await here.run("--endpoints", url, "reclaim")
         assert done.status == 1
-        assert "the keys of today fill the database" in done.err
+        assert "live keys fill the database" in done.err
         assert f"of {QUOTA >> 20}.0 MiB" in done.err
         largest = done.err.splitlines()[1]
         assert '"/large/": ' in largest

@@ -409,8 +409,9 @@ COMMANDS = [
         "Check the performance of the etcd cluster",
         perf,
         "[options]",
-        "Writes for 60 seconds; 256 bytes of key, 1024 of value.  Writes a second, and clients:\n"
-        "s 150, 50; m 1000, 200; l 8000, 500; xl 15000, 1000.",
+        "Writes keys of 256 bytes with values of 1024 bytes for 60 seconds.  The loads are:\n"
+        "s: 150 writes a second from 50 clients; m: 1000 from 200; l: 8000 from 500; xl: "
+        "15000 from 1000.",
         _flags("performance", "/etcdctl-check-perf/", ""),
     ),
 ]

@@ -148,12 +148,12 @@ async def _exported(kv: KeyValue, left: _TTLs) -> Item:
 _EXPORT = [
     Command(
         ("export",),
-        "Writes keys as lines of JSON, all of one revision",
+        "Exports keys as lines of JSON, all read at the same revision",
         export,
         "[prefix]",
         flags={
-            "rev": Flag(0, "the revision (0: the present one)"),
-            "since": Flag(0, "only what changed after this revision"),
+            "rev": Flag(0, "revision to export (0: the current revision)"),
+            "since": Flag(0, "export only what changed after this revision"),
         },
     ),
 ]
@@ -470,7 +470,7 @@ COMMANDS = [
     *_EXPORT,
     Command(
         ("import",),
-        "Writes the keys of a file that export has made",
+        "Imports the keys of a file that export has written",
         import_file,
         "<file or ->",
         flags={

@@ -130,13 +130,13 @@ def _pair_json(old: KeyValue | None, new: KeyValue | None) -> str:
 COMMANDS = [
     Command(
         ("history",),
-        "Shows every version of a key that is not compacted",
+        "Shows all versions of a key that have not been compacted",
         history,
         "<key>",
         flags={
             "limit": Flag(0, "show at most this many of the newest versions"),
-            "from-rev": Flag(0, "from this revision on"),
-            "to-rev": Flag(0, "up to this revision"),
+            "from-rev": Flag(0, "first revision to show"),
+            "to-rev": Flag(0, "last revision to show"),
         },
     ),
     Command(
@@ -144,7 +144,7 @@ COMMANDS = [
         "Shows which keys differ between two revisions",
         diff,
         "<prefix> <revision> <revision>",
-        "A revision of 0 is the present one.  With trioetcd it may be a time, too, such as 5m-ago.",
-        flags={"exit-code": Flag(False, "status 1 if anything differs")},
+        "Revision 0 is the current one.  A trioetcd cluster also accepts a time, such as 5m-ago.",
+        flags={"exit-code": Flag(False, "exit with status 1 if anything differs")},
     ),
 ]

@@ -272,9 +272,9 @@ COMMANDS = [
         "<prefix>",
         flags={
             "bytes": Flag(
-                "", "limit of the bytes of live keys and values, such as 100MiB", may_be_empty=False
+                "", "maximum size of the live keys and values, such as 100MiB", may_be_empty=False
             ),
-            "keys": Flag("", "limit of the number of live keys", may_be_empty=False),
+            "keys": Flag("", "maximum number of live keys", may_be_empty=False),
         },
     ),
     Command(

@@ -199,8 +199,8 @@ async def txn(invocation: Invocation) -> None:
 
 
 LONG = """
-Standard input holds comparisons, requests for when they all hold, and requests for when not;
-one a line, an empty line after each of the three.
+Standard input has three sections: comparisons, requests to run if all comparisons are true, and
+requests to run otherwise.  Write one item per line, and an empty line after each section.
 
 mod("key1") > "0"
 
@@ -209,7 +209,8 @@ put key1 "overwrote-key1"
 put key1 "created-key1"
 put key2 "some extra key"
 
-Comparisons: version|ver, create|c, mod|m, value|val or lease of a key; =, !=, < or >; a value.
+A comparison tests a key's version (ver), create (c), mod (m), value (val) or lease against a value,
+with one of the operators =, !=, < and >.
 """
 COMMANDS = [
     Command(

@@ -13,9 +13,9 @@ NAME = "trioetcd_backup"
 LAG_SECONDS = 10.0  # beyond --backup-interval: five times what a backup that works is behind
 CLOCK_SECONDS = 5.0  # between a leader's clock and the stamps of files that are uploaded slowly
 STOPPED_SECONDS = 300.0
-_AGAIN = "# the members retry by themselves; their logs have the details"
+_AGAIN = "# the members retry automatically; their logs have the details"
 _FAILED = {
-    "listing": "cannot reach the backup's destination, and could not continue it as the leader",
+    "listing": "cannot reach the backup destination, so the backup would stop if it became leader",
     "retention": "cannot remove or merge old backup files",
     "snapshot": "cannot archive a snapshot",
     "shipping": "cannot archive entries",
@@ -98,8 +98,9 @@ def _different_clocks(one: MemberFacts) -> Iterator[Finding]:
     if apart > CLOCK_SECONDS:
         yield Finding(
             Severity.WARNING,
-            "the backup's destination has another time than the leader: a restore may refuse times",
-            f"{name_of(one)}: its files get times that are {apart:.0f} s from its own",
+            "the clocks of the leader and the backup destination differ, so a restore by "
+            "time may fail",
+            f"{name_of(one)}: the timestamps of its files are {apart:.0f} s off its clock",
             (f"# synchronize the clocks of {name_of(one)} and of {_setting(one)}",),
         )
 
@@ -122,7 +123,8 @@ def _failures(one: MemberFacts) -> Iterator[Finding]:
             f"the backup has stopped, {lag:.0f} s ago"
             if cause
             else f"the backup is {lag:.0f} s behind",
-            f"{name_of(one)}: {cause or 'its destination is slow, or gets a first snapshot'}",
+            f"{name_of(one)}: "
+            f"{cause or 'the destination is slow, or the first snapshot is being uploaded'}",
             (f"# check that {name_of(one)} can write to {_setting(one)}", _AGAIN),
         )
     for activity, reason in errors.items():
@@ -151,10 +153,10 @@ def _unshared(members: list[MemberFacts]) -> Iterator[Finding]:
 def _not_shared(leader: str, destination: str, others: str) -> Finding:
     return Finding(
         Severity.WARNING,
-        "the backup's destination is not shared: each leader writes an archive of its own",
+        "the backup's destination is not shared: each leader writes a separate archive",
         f"{others} cannot see what {leader} writes to {destination}",
         (
             "# use a bucket, or a directory that all members mount from another machine",
-            f"# until then, the latest backup is lost with the disk of {leader}",
+            f"# until then, the latest backup depends on the disk of {leader}",
         ),
     )

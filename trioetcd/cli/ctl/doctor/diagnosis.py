@@ -38,14 +38,12 @@ READY_SHARE = 0.9  # share of the leader's log that a learner needs for promotio
 CLOCK_SECONDS = 3.0  # members report their time in whole seconds
 _KEEP_ALL_DATA = (
     "# keep the data of every member: any of them may be the only good copy",
-    "# to check one on its own, stop it and run: trioetcd util verify DATA_DIR",
+    "# to check a single member, stop it and run: trioetcd util verify DATA_DIR",
 )
-_VERIFY = (
-    "# first restart the others one by one: that verifies their checksums, which outrank hashes"
-)
-_STOP = "# if it still differs, stop it, and keep a copy of its data; then:"
+_VERIFY = "# first restart the other members one at a time, to verify their own checksums"
+_STOP = "# if this member still differs, stop it and keep a copy of its data; then:"
 _MAY_BE_OLDER = (
-    "# if the others were founded or restored again without it, it alone has the older data"
+    "# if the others were bootstrapped or restored without it, only this member has the old data"
 )
 _THEN_DISARM = "# once all members hold the same data: trioetcd ctl alarm disarm"
 _LOOPBACK = ("127.", "localhost", "[::1]", "/", "unix", "node:")
@@ -100,24 +98,24 @@ def _unreachable(facts: ClusterFacts) -> Iterator[Finding]:
                 Severity.WARNING,
                 ("", name_of(one), " cannot be reached from here, while the cluster has a leader"),
                 f"{one.endpoint}: {one.error}",
-                ("# run this where its URL is reachable, or name all members with --endpoints",),
+                ("# run doctor where that URL is reachable, or name all members with --endpoints",),
             )
             continue
         severity = Severity.CRITICAL if is_quorum_lost else Severity.WARNING
-        fix: tuple[str, ...] = (f"# look at the log of {name_of(one)}, and start it again",)
+        fix: tuple[str, ...] = (f"# check the log of {name_of(one)}, and start it again",)
         if "certificate has expired" in one.error:
             fix = (
-                "# renew it where the key of its CA is, as by: trioetcd util certs renew NAME",
-                "# and see whether this machine's clock is right",
+                "# renew it on the machine that has the CA's key: trioetcd util certs renew NAME",
+                "# also check that this machine's clock is correct",
             )
         elif "tls: " in one.error:
-            fix = ("# it runs, but not for us: look at --cacert, --cert and --key",)
+            fix = ("# it is running, but TLS fails: check --cacert, --cert and --key",)
         elif one.error in _STRANGERS:
-            fix = ("# it runs, but not for us: look at --user and --password",)
+            fix = ("# it is running, but rejects this user: check --user and --password",)
         elif not facts.has_leader:
-            fix += ("# if it logs `no leader yet`, it runs, and waits for the members named there",)
+            fix += ("# if it logs `no leader yet`, it is waiting for the members named there",)
         elif one.member_id and not (cannot_commit or histories.have_split(facts)):
-            fix += ("# if its data are lost:", *_rejoin_steps(one))
+            fix += ("# if its data is lost:", *_rejoin_steps(one))
         yield Finding.about(severity, ("", name_of(one), " does not answer"), one.error, fix)
     if facts.list_error and not any(one.error for one in facts.members):
         yield Finding(Severity.CRITICAL, "the members cannot be listed", facts.list_error)
@@ -141,8 +139,8 @@ def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
                 ("the database of ", name_of(one), " is damaged"),
                 "it refuses clients until it has fetched a copy from another member",
                 (
-                    "# wait; if this lasts, its log says why no member sends a copy",
-                    "# keep its data directory: its log may have writes that few others have",
+                    "# wait; if this persists, its log says why no member sends a copy",
+                    "# keep its data directory: its log may have writes that others lack",
                     check_disk,
                 ),
             )
@@ -150,18 +148,18 @@ def _damaged(facts: ClusterFacts) -> Iterator[Finding]:
             yield Finding.about(
                 Severity.WARNING,
                 ("", name_of(one), " has repaired a damaged database"),
-                f"repairs since its start: {repairs:.0f}",
+                f"repairs since it started: {repairs:.0f}",
                 (check_disk, "# then delete member/snap/db.lmdb.damaged in its data directory"),
             )
 
 
 def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
     fix: tuple[str, ...] = (
-        "# start members until more than half of them run, and reach each other",
-        "# if most are lost permanently: start the one with the latest data with "
-        "--force-new-cluster, once, and the others with --join",
-        "# a configuration file makes flags void: there it is `force-new-cluster: "
-        "true`, to be taken out after that start",
+        "# start members until a quorum (more than half) is running and connected",
+        "# if the quorum is lost permanently: start the member with the latest data once with "
+        "--force-new-cluster, and the other members with --join",
+        "# with a configuration file, flags are ignored: add `force-new-cluster: true` to the "
+        "file, and remove it after that start",
     )
     if any(status.leader == status.header.member_id for _, status in answering_members(facts)):
         fix = ("# the cluster has a leader: check the network between their peer URLs",)
@@ -172,7 +170,7 @@ def _no_leader(facts: ClusterFacts) -> Iterator[Finding]:
     leaders = {status.leader for _, status in answering_members(facts) if status.leader}
     if len(leaders) > 1:
         shown = ", ".join(f"{leader:x}" for leader in sorted(leaders))
-        yield Finding(Severity.WARNING, "members disagree about who leads", shown)
+        yield Finding(Severity.WARNING, "members disagree about which one is the leader", shown)
 
 
 def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
@@ -206,7 +204,7 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         for one, value in group:
             if value != right:
-                said = "the data of ", name_of(one), " are not those of the others"
+                said = "the data of ", name_of(one), " differs from that of the other members"
                 fix: tuple[str, ...] = (_VERIFY, _STOP, *_rejoin_steps(one))
                 if not all(histories.origin_of(other) for other, _ in group):
                     fix = (_VERIFY, _MAY_BE_OLDER, *_KEEP_ALL_DATA)
@@ -214,13 +212,13 @@ def _corrupt(facts: ClusterFacts) -> Iterator[Finding]:
     if len(groups) > 1:
         yield Finding(
             Severity.ADVICE,
-            "whether all members hold the same data could not be compared",
+            "the members' data could not be compared",
             "; ".join(
                 f"{', '.join(name_of(one) for one, _ in group)}: revision {revision}, compacted "
                 f"at {compacted}"
                 for (revision, compacted), group in groups.items()
             ),
-            ("# try again; if this lasts, keep the data of every member",),
+            ("# try again; if this persists, keep the data of every member",),
         )
     if alarms and not differing:
         agree = [len(group) for group in groups.values()] == [len(facts.members)]
@@ -240,8 +238,8 @@ def _slow_disk(facts: ClusterFacts) -> Iterator[Finding]:
             yield Finding(
                 Severity.WARNING,
                 f"the disk is slow to write the {what}",
-                f"99th percentile of {', '.join(slow)}; good is {most * 1000:.0f} ms",
-                ("# give members a faster disk, or one of their own (--wal-dir for the log)",),
+                f"99th percentile of {', '.join(slow)}; should be under {most * 1000:.0f} ms",
+                ("# give members a faster or a dedicated disk (--wal-dir for the log)",),
             )
 
 
@@ -251,7 +249,7 @@ def _slow_peers(facts: ClusterFacts) -> Iterator[Finding]:
         if slow is not None and slow > RTT_SECONDS:
             yield Finding.about(
                 Severity.WARNING,
-                ("", name_of(one), " is far from other members"),
+                ("", name_of(one), " has a high latency to other members"),
                 f"99th percentile of a round trip {slow * 1000:.0f} ms",
                 ("# raise --heartbeat-interval and --election-timeout on all members",),
             )
@@ -266,7 +264,7 @@ def _behind(facts: ClusterFacts) -> Iterator[Finding]:
                 Severity.WARNING,
                 ("", name_of(one), " is behind the others"),
                 f"{behind} entries",
-                ("# wait for it; if it gets no better, look at its disk and its network",),
+                ("# wait for it; if it does not catch up, check its disk and its network",),
             )
 
 
@@ -278,7 +276,7 @@ def _differences(facts: ClusterFacts) -> Iterator[Finding]:
             Severity.ADVICE,
             "members run different versions",
             ", ".join(f"{name_of(one)}: {status.version}" for one, status in alive),
-            ("# upgrade one member after the other, until all are the same",),
+            ("# upgrade the members one at a time, until all run the same version",),
         )
     terms = {status.raftTerm for _, status in alive}
     if len(terms) > 1:
@@ -295,7 +293,7 @@ def _clocks(facts: ClusterFacts) -> Iterator[Finding]:
             Severity.WARNING,
             "the clocks of members differ",
             shown,
-            ("# let a service set them, on each machine: timedatectl set-ntp true",),
+            ("# enable time synchronization on each machine: timedatectl set-ntp true",),
         )
 
 
@@ -305,9 +303,9 @@ def _missing_hashes(facts: ClusterFacts) -> Iterator[Finding]:
     if errors and len(facts.members) > 1:
         yield Finding(
             Severity.ADVICE,
-            "whether members hold the same data was not looked at",
+            "the members' data was not compared",
             ", ".join(sorted(errors)),
-            ("# a user with the role root may: --user",) if facts.auth_enabled else (),
+            ("# pass --user with a user that has the role root",) if facts.auth_enabled else (),
         )
 
 
@@ -316,13 +314,13 @@ def _membership(facts: ClusterFacts) -> Iterator[Finding]:
         kind, counts = ("learner", "does not count") if added.isLearner else ("member", "counts")
         # Without a leader no member can be removed.
         back: tuple[str, ...]
-        back = ("# or take it away again:", f"#   {_remove(added.ID)}") if facts.has_leader else ()
+        back = ("# or remove it again:", f"#   {_remove(added.ID)}") if facts.has_leader else ()
         if added.name:  # a first member; the others may have lost their data while it was down
             back = (_MAY_BE_OLDER,)
         yield Finding(
             Severity.ADVICE if added.isLearner else Severity.WARNING,
             f"a {kind} at {', '.join(added.peerURLs)} was added and has never started",
-            f"it {counts} for the majority",
+            f"it {counts} towards the quorum",
             ("# start it with --join, or with the variables that `member add` printed", *back),
         )
     for one in facts.members:
@@ -338,7 +336,7 @@ def _membership(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             Severity.ADVICE,
             f"the cluster has {voters} voters, an even number",
-            f"it survives the loss of no more members than one of {voters - 1}",
+            f"it tolerates no more failures than a cluster of {voters - 1}",
             ("# add a member, or remove one",),
         )
 
@@ -348,11 +346,11 @@ def _outsiders(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding.about(
             Severity.WARNING,
             ("", endpoint, " is not in this cluster"),
-            f"it {'answers' if answers else 'does not answer'}, and the member list lacks it",
+            f"it {'answers' if answers else 'does not answer'}, and is not in the member list",
             (
-                "# it was removed, is of another cluster, or a restore or --force-new-cluster "
-                "left it behind",
-                "# take it out of the clients' endpoints; keep its data, which may be newer",
+                "# it was removed, belongs to another cluster, or was left out of a restore or "
+                "--force-new-cluster",
+                "# remove it from the clients' endpoints; keep its data, which may be newer",
             ),
         )
 
@@ -368,7 +366,7 @@ def _leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
                 Severity.ADVICE,
                 ("", name_of(one), " has seen the leader change often"),
                 f"{count:.0f} times since it started",
-                ("# look at the disks and the network; --election-timeout may be too short",),
+                ("# check the disks and the network; --election-timeout may be too short",),
             )
 
 
@@ -383,11 +381,11 @@ def _access(facts: ClusterFacts) -> Iterator[Finding]:
     if is_open:
         yield Finding(
             Severity.ADVICE,
-            f"whoever reaches {', '.join(is_open)} may do everything",
-            "no certificates, no users",
+            f"any client that reaches {', '.join(is_open)} has full access",
+            "neither TLS nor authentication is enabled",
             (
-                "# ask for certificates: trioetcd util certs init, and --client-cert-auth; or",
-                "# for passwords: trioetcd ctl user add root && trioetcd ctl auth enable",
+                "# require certificates: trioetcd util certs init, and --client-cert-auth; or",
+                "# require passwords: trioetcd ctl user add root && trioetcd ctl auth enable",
             ),
         )
 
@@ -395,12 +393,12 @@ def _access(facts: ClusterFacts) -> Iterator[Finding]:
 def _certificates(certificates: list[Certificate], now: datetime.datetime) -> Iterator[Finding]:
     for one in certificates:
         if one.deprecation:
-            fix = "# replace it: trioetcd util certs init, node and client make new ones"
+            fix = "# replace it; `trioetcd util certs` creates a new CA and new certificates"
             yield one.finding(Severity.WARNING, "is deprecated", one.deprecation, fix)
         left = (one.ends - now).days
         if left < CERTIFICATE_DAYS:
             severity = Severity.CRITICAL if left < 0 else Severity.WARNING
-            words = f"ends in {left} day{'s' * (left != 1)}" if left >= 0 else "has ended"
+            words = f"expires in {left} day{'s' * (left != 1)}" if left >= 0 else "has expired"
             until = f"valid until {one.ends:%Y-%m-%d %H:%M} UTC"
             yield one.finding(severity, words, until, one.renew)
 
@@ -438,7 +436,10 @@ def _rejoin_steps(one: MemberFacts) -> tuple[str, ...]:
     They are comments, because a user who pastes all lines must not run them.
     """
     how = "as a new learner" if one.is_learner else "with --join and another member's client URL"
-    return (f"#   {_remove(one.member_id)}", f"#   and start it without data, {how}")
+    return (
+        f"#   {_remove(one.member_id)}",
+        f"#   and start it with an empty data directory, {how}",
+    )
 
 
 def _p99(one: MemberFacts, name: str) -> float | None:
@@ -456,7 +457,7 @@ KINDS = {
         "decoding large or many requests",
         "# send less at once: fewer operations in a transaction, smaller values",
     ),
-    "reads": ("reading long ranges", "# ask for pages of them, with a limit"),
+    "reads": ("reading long ranges", "# read long ranges in pages, with a limit"),
     "entries": (
         "applying large writes",
         "# change less at once: fewer operations in a transaction, smaller values",
@@ -466,10 +467,13 @@ KINDS = {
         "# give the log a disk of its own with --wal-dir, or a faster one",
     ),
     "commits": ("writing to the database", "# write smaller values, or fewer of them a second"),
-    "scrub": ("reading the database to verify it", "# give it memory for its whole database"),
+    "scrub": (
+        "reading the database to verify it",
+        "# give the member enough memory to cache its whole database",
+    ),
     "watches": (
         "sending events to watchers",
-        "# watch less: one watch for many readers, or prefixes that change less",
+        "# share one watch among many readers, or watch prefixes that change less often",
     ),
     "compaction": (
         "compacting",
@@ -493,8 +497,8 @@ def long_steps(facts: ClusterFacts) -> Iterator[Finding]:
                 yield Finding.about(
                     Severity.ADVICE,
                     ("", name_of(one), f" stalled while {doing}"),
-                    f"{count:.0f} pauses since its start, up to {longest * 1000:.0f} ms each",
-                    (fix, "# all requests wait meanwhile; if the load is light, it needs more CPU"),
+                    f"{count:.0f} pauses since it started, up to {longest * 1000:.0f} ms each",
+                    (fix, "# a pause delays all requests; under light load, it needs more CPU"),
                 )
 
 
@@ -512,7 +516,7 @@ def _throttled(facts: ClusterFacts) -> Iterator[Finding]:
                     f" {client.refused} of {client.calls} calls were refused",
                     (
                         "trioetcd ctl top --clients",
-                        "# have it send less at once, and list in pages",
+                        "# make that client send smaller requests, and read in pages",
                     ),
                 )
 

@@ -36,7 +36,8 @@ RECLAIM = "trioetcd ctl reclaim"
 KEEP_HISTORY = f"{RECLAIM} --keep-history"
 DISK_IS_FULL = "a disk is nearly full"
 FULL_OF_KEYS = (
-    "# its keys fill it: delete some (trioetcd ctl del PREFIX --prefix), or start members with a "
+    "# live keys fill the database: delete some (trioetcd ctl del PREFIX --prefix), or start "
+    "members with a "
     "larger --quota-backend-bytes"
 )
 # A disk is nearly full with less room than this share of it, unless that many bytes are left.
@@ -137,8 +138,11 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
     named = f"alarm NOSPACE of {', '.join(f'{member:x}' for member in members)}"
     disks = "".join(f"; {disk}" for disk in _tight_disks(facts))
     if DISKS in _alarmed(facts):
-        evidence = f"no majority of the members has disk space{disks}"
-        fix = (*_disk_fix(facts), "# the alarm ends by itself when a majority runs and has space")
+        evidence = f"too few members have disk space to form a quorum{disks}"
+        fix = (
+            *_disk_fix(facts),
+            "# the alarm clears automatically when a quorum is running and has space",
+        )
         yield Finding(Severity.CRITICAL, f"{DISK_IS_FULL}: writes are refused", evidence, fix)
     if not members:
         return
@@ -151,9 +155,13 @@ def full(facts: ClusterFacts) -> Iterator[Finding]:
         what, evidence = DISK_IS_FULL, named + disks
         fix = (*_disk_fix(facts), f"# then: {KEEP_HISTORY}")
     else:
-        what, evidence, fix = "an alarm has outlasted its cause", named + quotas, (KEEP_HISTORY,)
+        what, evidence, fix = (
+            "an alarm is still active although its cause is gone",
+            named + quotas,
+            (KEEP_HISTORY,),
+        )
     if any(kind == "CORRUPT" for _, kind in facts.alarms):  # then members do not compact
-        fix = (f"# once all data are right: {RECLAIM}",)
+        fix = (f"# once all members hold the same data: {RECLAIM}",)
     yield Finding(Severity.CRITICAL, f"{what}: writes are refused", evidence, fix)
 
 
@@ -174,7 +182,7 @@ def _no_writing_majority(facts: ClusterFacts) -> Finding:
     start = f"start {down}, or " if down else ""
     return Finding(
         Severity.CRITICAL,
-        "no majority can write, for lack of disk space: not even deletions work",
+        "too few members have disk space to form a quorum: even deletions fail",
         "; ".join(map(_of_disks, aside)),
         (f"# {start}enlarge the disk of {', '.join(map(name_of, aside))}", KEEP_FILES),
     )
@@ -205,7 +213,7 @@ def waiting_repairs(facts: ClusterFacts) -> Iterator[Finding]:
                 Severity.CRITICAL,
                 ("the disk of ", name_of(one), " is too full for its repair"),
                 f"it needs about {format_mib(lack)} more; {_of_disks(one)}",
-                (FULL_DISK, "# the repair continues by itself when it has space"),
+                (FULL_DISK, "# the repair continues automatically when there is space"),
             )
 
 
@@ -218,9 +226,13 @@ def stepped_aside(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         yield Finding.about(
             Severity.WARNING,
-            ("the disk of ", name_of(one), " is nearly full: it neither writes nor serves"),
+            (
+                "the disk of ",
+                name_of(one),
+                " is nearly full: the member has stopped writing and serving",
+            ),
             _of_disks(one),
-            (*_disk_fix(facts), "# it catches up by itself when it has space"),
+            (*_disk_fix(facts), "# the member catches up automatically when there is space"),
         )
 
 

@@ -85,7 +85,10 @@ def _certificates(invocation: Invocation, facts: ClusterFacts) -> list[Certifica
 
 def _elsewhere(certificate: Parsed) -> str:
     name = shlex.quote(certificate.display_name)
-    return f"# where the key of its CA is, or as it was made: trioetcd util certs renew {name}"
+    return (
+        f"# on the machine with the CA's key, if trioetcd created it: trioetcd util certs "
+        f"renew {name}"
+    )
 
 
 def _here(path: str) -> str:
@@ -94,7 +97,7 @@ def _here(path: str) -> str:
     folder, name = folder or ".", file.removesuffix(".pem")
     needed = {f"{name}.pem", f"{name}-key.pem", "ca.pem", "ca-key.pem"}
     if not needed <= set(RealDisk().list(folder)) or not _is_signed_by(path, f"{folder}/ca.pem"):
-        return "# as it was made"
+        return "# renew it with the tool that created it"
     return f"trioetcd util certs renew {shlex.quote(name)} --dir {shlex.quote(folder)}"
 
 

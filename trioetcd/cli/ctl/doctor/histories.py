@@ -9,20 +9,20 @@ from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.wire.errors import LogIncomplete, OtherHistory
 
 CHOOSE_A_HISTORY = (
-    "# keep the data of every member, and remove none: one alone may have the older data",
+    "# keep the data of every member, and remove none: the old data may exist only once",
     "# a member that is not listed here is shown if --endpoints names it",
     "# to see what a member holds, stop it and run: trioetcd util salvage DATA_DIR --output FILE",
     "# then choose a history; see docs/operate/damage.md, Two histories",
 )
 _WAIT = (
-    "# start all other members; its log and /health say for which it waits",
+    "# start all other members; its log and /health name the members that it waits for",
     "# keep the data of every member until then",
 )
 _IF_LOST = (
     "# if there are none, or they are lost: see docs/operate/members.md, The majority is lost"
 )
 _BEGIN_AGAIN = (
-    "# no majority has an intact log, so no leader can be elected: keep the data of every member",
+    "# too few members have an intact log to elect a leader: keep the data of every member",
     "# an incomplete log may still have the latest writes; see docs/operate/members.md, "
     "The majority is lost",
 )
@@ -31,15 +31,15 @@ _BEGIN_AGAIN = (
 def findings(facts: ClusterFacts) -> Iterator[Finding]:
     yield from _incomplete_logs(facts)
     if have_split(facts):
-        what = "members have different histories: they were founded or restored apart"
+        what = "members have different histories: they were bootstrapped or restored separately"
         yield Finding(Severity.CRITICAL, what, _evidence(facts), CHOOSE_A_HISTORY)
         return
     unknown = [name_of(one) for one, _ in answering_members(facts) if not origin_of(one)]
     if unknown and any(map(origin_of, facts.members)):
         yield Finding(
             Severity.ADVICE,
-            "whether all members have the same history was not looked at",
-            f"{', '.join(unknown)} named no origin, as etcd and earlier releases do",
+            "the members' histories were not compared",
+            f"{', '.join(unknown)} reported no origin; etcd and earlier releases have none",
         )
 
 
@@ -54,13 +54,13 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
             yield Finding.about(
                 Severity.CRITICAL,
                 ("the log of ", name_of(one), " is incomplete"),
-                "it neither votes nor serves until a leader has healed it",
+                "it neither votes nor serves until it has recovered its log from a leader",
                 (*(_BEGIN_AGAIN if is_stuck else wait), check_disk),
             )
         elif one.metrics and (count := one.metrics.number("trioetcd_log_healings_total")):
-            what = "", name_of(one), " was healed after the loss of log entries"
+            what = "", name_of(one), " has recovered lost log entries from a peer"
             yield Finding.about(
-                Severity.WARNING, what, f"times since its start: {count:.0f}", (check_disk,)
+                Severity.WARNING, what, f"times since it started: {count:.0f}", (check_disk,)
             )
 
 

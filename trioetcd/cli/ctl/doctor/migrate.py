@@ -90,7 +90,7 @@ def _releases(facts: ClusterFacts) -> Iterator[Finding]:
         if version[:2] < OLDEST:
             yield Finding(
                 Severity.CRITICAL,
-                "members are too old to be moved",
+                "members are too old to be migrated",
                 shown,
                 ("# upgrade the cluster to 3.5 first, one minor release after the other",),
             )
@@ -131,7 +131,7 @@ def _v2(members: list[str]) -> Iterator[Finding]:
             "the cluster holds keys of the v2 API, which trioetcd cannot keep",
             f"shown by {', '.join(members)}",
             (
-                "# look at them: ETCDCTL_API=2 etcdctl ls --recursive --sort",
+                "# list them: ETCDCTL_API=2 etcdctl ls --recursive --sort",
                 "# write those that are needed with the v3 API, then remove them all",
             ),
         )
@@ -175,9 +175,9 @@ def _sizes(facts: ClusterFacts) -> Iterator[Finding]:
     if needed:
         yield Finding(
             Severity.ADVICE,
-            "moving takes free space in the data directory",
+            "the migration needs free space in the data directory",
             ", ".join(needed),
-            ("# look: df -h DATA_DIR",),
+            ("# check the free space: df -h DATA_DIR",),
         )
 
 
@@ -186,8 +186,8 @@ def _majority(facts: ClusterFacts) -> Iterator[Finding]:
     if 0 < voters < 3:
         yield Finding(
             Severity.ADVICE,
-            "writes wait while a member is moved",
-            f"{voters} voter{'s' * (voters > 1)}; of three, one can be stopped",
+            "writes pause while a member is migrated",
+            f"{voters} voter{'s' * (voters > 1)}; fewer than three lose the quorum when one stops",
         )
 
 
@@ -247,7 +247,7 @@ def _flags(words: list[str]) -> list[Finding]:
         config = load(words, {}, partial(read_file, RealDisk()))
     except (ConfigError, UsageError) as error:
         fix = ("# start trioetcd without it, or with another value: trioetcd serve --help",)
-        return [Finding(Severity.CRITICAL, "trioetcd does not take these flags", str(error), fix)]
+        return [Finding(Severity.CRITICAL, "trioetcd does not accept these flags", str(error), fix)]
     except (HelpAsked, VersionAsked):
         return []
     remarks = [
@@ -255,7 +255,7 @@ def _flags(words: list[str]) -> list[Finding]:
         for one in config.remarks
     ]
     return [*_certificates(config), *remarks] or [
-        Finding(Severity.ADVICE, "trioetcd takes these flags as they are", shown)
+        Finding(Severity.ADVICE, "trioetcd accepts these flags as they are", shown)
     ]
 
 
@@ -286,7 +286,7 @@ COMMANDS = [
     Command(("migrate",), "Migration related commands"),
     Command(
         ("migrate", "check"),
-        "Reports whether this cluster of etcd can be moved to trioetcd; changes nothing",
+        "Reports whether an etcd cluster can be migrated to trioetcd, without changing it",
         check,
         "[-- <flags of a member>]",
     ),

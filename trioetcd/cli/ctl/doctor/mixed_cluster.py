@@ -58,7 +58,7 @@ def mixed(facts: ClusterFacts) -> Iterator[Finding]:
             Severity.ADVICE,
             "the cluster is moving between etcd and trioetcd",
             shown,
-            ("# continue with the next member; which one: trioetcd ctl migrate check",),
+            ("# continue with the next member; this command names it: trioetcd ctl migrate check",),
         )
 
 

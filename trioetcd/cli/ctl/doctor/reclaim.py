@@ -286,12 +286,12 @@ async def _disarm(
         of_quota = f" of {format_mib(quota)}" if quota else ""
         report.say(f"{name} has {format_mib(size)}{of_quota}")
     if any(is_nearly_full(one) for one in serving):
-        report.say("which is nearly full: delete keys, or raise --quota-backend-bytes")
+        report.say("the database is still nearly full: delete keys, or raise --quota-backend-bytes")
     for one in owners:
         if one.member_id not in staying and (one.error or is_aside(one)):
             report.say(f"run this again when {name_of(one)} is back: its database may be full")
     if report.disarmed:
-        again = "" if is_refused else ": writes are taken again"
+        again = "" if is_refused else ": writes are accepted again"
         report.say(f"disarmed NOSPACE of {', '.join(report.disarmed)}{again}")
     return unseen, is_refused
 
@@ -310,7 +310,7 @@ async def _what_fills(session: Session, full: Sequence[MemberFacts]) -> str:
         + (format_mib(quota_of(one)) if quota_of(one) else "an unknown quota")
         for one in full
     )
-    lines = [f"the keys of today fill the database: {sizes}", *await _largest(session)]
+    lines = [f"live keys fill the database: {sizes}", *await _largest(session)]
     return "\n".join([*lines, *FULL_ADVICE])
 
 
@@ -324,7 +324,7 @@ COMMANDS = [
         "Frees space in a full database: compacts, defragments, and disarms the alarm if it helped",
         reclaim,
         flags={
-            "keep-history": Flag(False, "do not compact: old revisions can still be read"),
+            "keep-history": Flag(False, "do not compact, so that old revisions stay readable"),
         },
     )
 ]

@@ -10,7 +10,7 @@ from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
 from trioetcd.wire.errors import OtherHistory
 
 BEHIND_ENTRIES, BEHIND_SECONDS = 5_000, 2.0
-_OLD_DATA = "# it serves old data to serializable reads"
+_OLD_DATA = "# it serves stale data to serializable reads"
 _LAST_COPY = "# keep its data, in case the voters are lost; see docs/operate/replicas.md"
 
 
@@ -31,10 +31,11 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
         return (
             "belongs to another cluster",
             f"its cluster id is {one.status.header.cluster_id:x}, as after --force-new-cluster",
-            "# stop one of the two clusters; keep its data, which may have writes of its own",
+            "# stop one of the two clusters; keep its data, which may have writes that "
+            "the other lacks",
         )
     if is_aside(one):
-        return "is short of disk space", lag, FULL_DISK, "# it catches up by itself with space"
+        return "is low on disk space", lag, FULL_DISK, "# it catches up when there is space"
     if is_repairing(one):
         return "is damaged", one.error, "# it repairs itself; check its disk: dmesg, smartctl"
     if one.error == OtherHistory.text:
@@ -50,15 +51,15 @@ def _trouble(one: MemberFacts, facts: ClusterFacts) -> tuple[str, ...]:
         )
     if one.status is not None and not one.status.leader:
         if facts.has_leader:
-            return "is cut off", lag, f"{_OLD_DATA}: look at its network"
+            return "is partitioned from the cluster", lag, f"{_OLD_DATA}: check its network"
         return "knows of no leader", lag, _OLD_DATA, _LAST_COPY
     if (one.lag or 0) > BEHIND_ENTRIES or seconds > BEHIND_SECONDS:
-        return "is behind", lag, "# if it gets no better, look at its disk and its network"
+        return "is behind", lag, "# if it does not catch up, check its disk and its network"
     own = one.hash or (0, 0, 0)
     hashes = {other.hash[0] for other in facts.members if other.hash and other.hash[1:] == own[1:]}
     if hashes and own[0] not in hashes:
         fix_data = "# stop it, and start it without data"
-        return "has other data than the voters", f"at revision {own[1]}", fix_data
+        return "has data that differs from the voters'", f"at revision {own[1]}", fix_data
     return ()
 
 

@@ -81,6 +81,6 @@ COMMANDS = [
         ("actors",),
         "Shows the live tree of a member's actors",
         actors,
-        flags={"watch": Flag(False, "show it again every second, until q is pressed")},
+        flags={"watch": Flag(False, "refresh every second, until q is pressed")},
     )
 ]

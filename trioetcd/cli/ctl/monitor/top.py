@@ -156,7 +156,7 @@ COMMANDS = [
         top,
         flags={
             "clients": Flag(False, "list the heaviest clients instead of the members"),
-            "interval": Flag(2.0, "time between two refreshes"),
+            "interval": Flag(2.0, "refresh interval"),
             "once": Flag(False, "print once, and exit"),
         },
     )

@@ -73,7 +73,7 @@ COMMANDS = [
         "The page is served on this machine only, to the browser that opens the printed address.\n"
         "Several profiles are shown side by side.",
         {
-            "port": Flag(PORT, "port on 127.0.0.1 (0: any)"),
+            "port": Flag(PORT, "port to listen on at 127.0.0.1 (0: any free port)"),
             "write": Flag(False, "allow the page to change keys"),
             "read-only": Flag(True, "reject all changes, unless --write is given"),
             "browser": Flag(True, "open the page in a browser, where there is a desktop"),

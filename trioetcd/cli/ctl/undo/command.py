@@ -30,7 +30,7 @@ TERMINAL_FAILURES = 50  # keys whose failed write is shown on a terminal
 LONG = """
 Keys get their old values back, and keys that were created since are deleted.  The prefix app also
 matches app-new: use app/, or --exact for a single key.  A key is reported and left as it is if it
-changes after it was shown, if its lease has ended, or, without --leased, if its lease is live.
+changes after it was shown, if its lease has expired, or, without --leased, if its lease is live.
 A terminal shows the first keys and a summary of a large change; a file or pipe gets every key.
 """
 
@@ -206,7 +206,10 @@ COMMANDS = [
         "<prefix> --to <revision or time>",
         LONG,
         flags={
-            "to": Flag("", "a revision, 10m-ago, or a time such as 2026-01-02T03:04:05Z"),
+            "to": Flag(
+                "",
+                "where to go back to: a revision, 10m-ago, or a time such as 2026-01-02T03:04:05Z",
+            ),
             "exact": Flag(False, "the argument is a single key, not a prefix"),
             "leased": Flag(False, "also change keys of live leases, such as locks"),
             "from": Flag("", "read the old keys from the backup archive at this URL"),
@@ -217,7 +220,7 @@ COMMANDS = [
                 may_be_empty=False,
             ),
             "dry-run": Flag(False, "only show what would change"),
-            "yes": Flag(False, "do not ask", "y"),
+            "yes": Flag(False, "do not ask for confirmation", "y"),
         },
     )
 ]

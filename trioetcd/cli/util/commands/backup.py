@@ -60,19 +60,21 @@ HISTORY = {
 }
 KEY_FILE = {"backup-key-file": Flag("", "The file with the key of an encrypted archive")}
 PROMISES = {
-    "max-age": Flag("", "Fail if the archive was last current longer ago than this, as in 5m"),
-    "retired": Flag((), "Ids of histories whose clusters are gone, which --max-age leaves out"),
+    "max-age": Flag("", "Fail if the archive is more than this far behind the present, such as 5m"),
+    "retired": Flag(
+        (), "Ids of histories that --max-age ignores, because their clusters no longer exist"
+    ),
     "since": Flag("", "Accept gaps before this time (default: none within the retention)"),
 }
 POINT = {
     "at": Flag("", "Restore this time: 2026-01-02T03:04:05Z, or 10m-ago (default: the latest)"),
-    "revision": Flag(0, "Restore the moment at which this revision was made"),
+    "revision": Flag(0, "Restore the state at this revision"),
     "output": Flag("", "Write a snapshot file instead of a data directory"),
     "skip-hash-check": Flag(False, "Ignored: the files of an archive are always checked"),
     "bump-revision": Flag(
         0,
-        "How much to increase the revision; 0 keeps it and its history "
-        "(default: beyond all that clients have seen)",
+        "How much to increase the revision; 0 keeps the revision and the history (default: "
+        "enough to exceed any revision that clients have seen)",
     ),
     "mark-compacted": Flag(True, "Mark the increased revision as compacted"),
 }
@@ -405,7 +407,7 @@ COMMANDS = [
     ),
     Command(
         ("backup", "verify"),
-        "Proves that a backup archive can restore every point within its retention",
+        "Verifies that a backup archive can restore every point within its retention",
         run_verify,
         "<URL>",
         flags=HISTORY | KEY_FILE | PROMISES,

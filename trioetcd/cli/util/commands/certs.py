@@ -264,20 +264,20 @@ def _write(invocation: Invocation, name: str, pair: KeyPair, *, overwrite: bool)
 COMMANDS = [
     Command(
         ("certs", "init"),
-        "Makes a CA",
+        "Creates a certificate authority (CA)",
         init,
         "",
         flags={
             **_DIR,
             **_ALGORITHM,
             **_FORCE,
-            "name": Flag("trioetcd CA", "Its common name"),
+            "name": Flag("trioetcd CA", "The CA's common name"),
             "days": Flag(CA_DAYS, "Days of validity, from now"),
         },
     ),
     Command(
         ("certs", "node"),
-        "Makes a member's certificate, for clients and other members",
+        "Creates a member's certificate, for both client and peer connections",
         node,
         "<name> --hosts {names and addresses}",
         flags={
@@ -290,7 +290,7 @@ COMMANDS = [
     ),
     Command(
         ("certs", "client"),
-        "Makes a client's certificate; its name is the user",
+        "Creates a client certificate, whose common name is the user name",
         client,
         "<user>",
         flags={**_DIR, **_ALGORITHM, **_DAYS, **_FORCE},
@@ -300,14 +300,15 @@ COMMANDS = [
         "Renews certificates, with the same names and hosts",
         renew,
         "<name> ...",
-        flags={**_DIR, **_DAYS, "rekey": Flag(False, "With a new key")},
+        flags={**_DIR, **_DAYS, "rekey": Flag(False, "Also generate a new private key")},
     ),
     Command(
         ("certs", "show"), "Shows the certificates of a directory", show, "[name ...]", flags=_DIR
     ),
     Command(
         ("certs", "check"),
-        "Says what certificates are valid for, or which expire soon or have another CA",
+        "Shows what certificates are valid for, and reports those that expire soon or are "
+        "from another CA",
         check,
         "[file ...]",
         flags={

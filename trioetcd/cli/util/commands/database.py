@@ -125,7 +125,7 @@ def _show(invocation: Invocation, found: KVHash) -> None:
 COMMANDS = [
     Command(
         ("defrag",),
-        "Defragments the database of a member that does not run",
+        "Defragments the database of a stopped member",
         defrag,
         "--data-dir {data dir}",
         flags={"data-dir": Flag("", "Required. The data directory of the member")},

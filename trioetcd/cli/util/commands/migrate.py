@@ -39,13 +39,17 @@ from trioetcd.wire.version import STORAGE_VERSION
 
 _CLUSTER = ("name", "initial-cluster", "initial-cluster-token", "initial-advertise-peer-urls")
 MIGRATE = {
-    "in-place": Flag("", "The data directory of a stopped member of etcd; it stays that member"),
-    "back": Flag(False, "With --in-place: from trioetcd to etcd"),
-    "wal-dir": Flag("", "With --in-place: the directory of the log, if the member has that flag"),
-    "data-dir": Flag("", "The data directory of a member that does not run"),
-    "output": Flag("", "A new data directory, of Go's data; a snapshot file, of trioetcd's"),
+    "in-place": Flag("", "The data directory of a stopped member, which keeps its identity"),
+    "back": Flag(False, "With --in-place: convert from trioetcd back to etcd"),
+    "wal-dir": Flag("", "With --in-place: the member's --wal-dir, if it has one"),
+    "data-dir": Flag("", "The data directory of a stopped member"),
+    "output": Flag(
+        "",
+        "What to create: a data directory from etcd's data, or a snapshot file from "
+        "trioetcd's data",
+    ),
     "target-version": Flag("", "With --back: the release of etcd, 3.4 to 3.7"),
-    "force": Flag(False, "With --back: lower the cluster's version, as all members are moved"),
+    "force": Flag(False, "With --back: lower the cluster version; only if all members are stopped"),
     **{name: RESTORE[name] for name in _CLUSTER},
 }
 

@@ -108,7 +108,8 @@ def _report(invocation: Invocation, found: Salvaged, output: str) -> None:
 COMMANDS = [
     Command(
         ("salvage",),
-        "Saves what is readable of a damaged member as a snapshot, and says what is in doubt",
+        "Saves a damaged member's readable data as a snapshot, and reports what may be "
+        "wrong or missing",
         run_salvage,
         "<data dir> --output {file}",
         flags={

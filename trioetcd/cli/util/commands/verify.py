@@ -13,8 +13,8 @@ from trioetcd.cli.util.verification import DirectoryReport, verify
 from trioetcd.wire.net.network import reason
 
 TIMING = {  # the shortest TTL of a lease depends on them
-    "heartbeat-interval": Flag(100, "The member's, in milliseconds"),
-    "election-timeout": Flag(1000, "The member's, in milliseconds"),
+    "heartbeat-interval": Flag(100, "The member's --heartbeat-interval, in milliseconds"),
+    "election-timeout": Flag(1000, "The member's --election-timeout, in milliseconds"),
 }
 
 
@@ -63,12 +63,12 @@ def _check(invocation: Invocation, path: str) -> DirectoryReport:
 COMMANDS = [
     Command(
         ("verify",),
-        "Replays a member's log and compares with its database",
+        "Replays a member's log, and compares the result with its database",
         run_verify,
         "<data dir>",
         flags={
             "wal-dir": Flag("", "The directory of the log, if it is not in the data directory"),
-            "since-snapshot": Flag(False, "Replay only what came after the newest snapshot"),
+            "since-snapshot": Flag(False, "Replay only the entries after the newest snapshot"),
             **TIMING,
         },
     )

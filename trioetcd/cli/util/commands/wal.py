@@ -32,9 +32,13 @@ from trioetcd.wire.pb import etcdserverpb
 
 DUMP = {
     "start-index": Flag(0, "The first entry to be shown"),
-    "end-index": Flag(0, "The last entry to be shown (0: the last there is)"),
-    "type": Flag((), "Only entries with these requests (put, txn, lease_grant, conf change, ...)"),
-    "entries-only": Flag(False, "Leave out hard states, checksums and the like"),
+    "end-index": Flag(0, "The last entry to be shown (0: the end of the log)"),
+    "type": Flag(
+        (), "Show only entries with these requests (put, txn, lease_grant, conf change, ...)"
+    ),
+    "entries-only": Flag(
+        False, "Omit records that are not entries, such as hard states and checksums"
+    ),
     "values": Flag(False, "Show values, too, and not only their sizes"),
 }
 
