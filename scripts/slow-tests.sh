@@ -10,7 +10,7 @@ unset PYTHONDONTWRITEBYTECODE
 # Each program that the slow tests need, and the Debian package that has it.
 PROGRAMS=(etcd:etcd-server etcdctl:etcd-client h2load:nghttp2-client chromium:chromium
     openssl:openssl curl:curl git:git ip:iproute2 systemd-analyze:systemd
-    mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs
+    mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs pgrep:procps
     make:build-essential) # the last one compiles LMDB for PyPy
 ON_PYPY=(tests/cli/serve/test_whole_life.py tests/testing/test_nodes.py tests/client/test_kv.py
     tests/server/{test_collector,node/test_embedded_node}.py tests/server/api/pipeline/test_gogo_decoding.py
