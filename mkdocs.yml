@@ -10,6 +10,9 @@ theme:
   name: readthedocs
   navigation_depth: 2
 
+extra_css:
+  - docs/site.css
+
 plugins:
   - search
 
