@@ -25,7 +25,8 @@ from trioetcd.actors.kernel import InlineWorker
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.actors.wal import tail
 from trioetcd.actors.wal.memory_disk import MemoryDisk
-from trioetcd.server.node.ports import open_peer_ports
+from trioetcd.server.node.listening import bound
+from trioetcd.server.node.ports import start_peer_ports
 from trioetcd.server.peer import snapshots
 from trioetcd.server.startup.start import Host, start_node
 from trioetcd.testing.network import Route
@@ -227,8 +228,8 @@ def test_a_replica_of_serve_that_starts_while_it_is_cut_off_does_the_same(monkey
     async def serve_early(node: Node, nursery: trio.Nursery) -> None:
         async def serve_peers(task_status) -> None:
             parts = node.parts
-            async with open_peer_ports(parts, node.services, parts.seams.network, None) as ports:
-                node.transport.start("peer-port", ports)
+            async with bound(parts.seams.network, parts.settings.peer_urls) as places:
+                await start_peer_ports(parts, node.services, node.transport, places, None)
                 task_status.started()
                 await trio.sleep_forever()
 

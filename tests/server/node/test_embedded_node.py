@@ -113,7 +113,8 @@ async def fails(**how: object) -> str:
 async def test_what_is_wrong_at_the_start_is_said(tmp_path: Path):
     async with open_node(listen=["http://127.0.0.1:0"]) as node:
         [taken] = node.client_urls
-        assert await fails(listen=[taken]) == f"listen {taken}: address already in use"
+        address = taken.removeprefix("http://")
+        assert await fails(listen=[taken]) == f"listen tcp {address}: bind: address already in use"
     assert "scheme" in await fails(listen=["ftp://127.0.0.1:0"])
     assert await fails(listen=["https://127.0.0.1:0"]) == "an https URL needs a certificate: `tls`"
     missing = TLSSettings(cert_file="/nowhere.crt", key_file="/nowhere.key")

@@ -11,7 +11,7 @@ from tests.cli.ctl.terminal import Terminal, say
 from tests.sim.cluster import Cluster, replica_settings, run_scenario, simple_settings
 from tests.sim.member import FaultyMember
 from trioetcd import open_client
-from trioetcd.server.peer.direct_calls import ask_reports
+from trioetcd.server.peer.direct_calls import DirectCalls
 
 
 def client_of(cluster: Cluster, member: FaultyMember):
@@ -68,8 +68,8 @@ def test_a_member_returns_while_all_lookups_are_slow(is_wiped: bool):
         await cluster.until_serving(15)
         assert await ctl(cluster, stopped, "put", "key", "value") == "OK\n"
         parts, host = leader.node.parts, cluster.network.host("user")
-        reports = await ask_reports(
-            host, None, cluster.rng, parts.membership.all, parts.cluster_id, 3
+        reports = await DirectCalls(host, None, cluster.rng, 3).ask_reports(
+            parts.membership.all, parts.cluster_id
         )
         assert [report.error for report in reports.values()] == ["", "", ""]
 

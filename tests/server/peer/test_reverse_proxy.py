@@ -10,7 +10,7 @@ import trio
 
 from tests.server.peer.cluster import Cluster
 from trioetcd.actors.cluster.member import Member
-from trioetcd.server.peer.direct_calls import ask_reports
+from trioetcd.server.peer.direct_calls import DirectCalls
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import Address
 
@@ -56,7 +56,9 @@ async def test_members_and_newcomers_name_a_proxy_without_http2(
         await trio.sleep(15)
         warnings = [line for line in cluster.members["a"].log.lines if CAUSE in str(line)]
         a = Member(1, ("http://a:2380",))
-        reports = await ask_reports(cluster.network, None, random.Random(0), [a], 0, 5.0)
+        reports = await DirectCalls(cluster.network, None, random.Random(0), 5.0).ask_reports(
+            [a], 0
+        )
         nursery.cancel_scope.cancel()
     is_blocked = refusal is not None
     assert ["http://b:2380" in str(line) for line in warnings] == [True] * is_blocked

@@ -57,7 +57,9 @@ from trioetcd.server.node.duties.reclaimer import Reclaimer
 from trioetcd.server.node.duties.timekeeper import Timekeeper
 from trioetcd.server.peer.catch_up import CatchUp
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
+from trioetcd.server.peer.direct_calls import DirectCalls
 from trioetcd.server.peer.links import Links
+from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.storage.disk_policy import DiskPolicy, Peers
 from trioetcd.server.storage.disk_space import DiskSpace
 from trioetcd.server.storage.old_revisions import OldRevisionMeter
@@ -98,6 +100,10 @@ class Seams:
     steady_seconds: Callable[[], float] = trio.current_time  # also counts the time of a suspend
     backup: tuple[Archive, Worker] | None = None  # the worker abandons calls that hang
     file_worker: Worker | None = None  # for syncs that must not delay the log; None: the wal's
+
+    def direct_calls(self, settings: NodeSettings) -> DirectCalls:
+        seconds = PeerTimeouts(settings.election_timeout).connect
+        return DirectCalls(self.network, self.peer_tls, self.rng, seconds)
 
 
 class Components:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import logging
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Protocol
@@ -22,12 +21,13 @@ from trioetcd.server.config.node_settings import NodeSettings, certs_in, require
 from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Components
 from trioetcd.server.node.duties.founders import LOOK_SECONDS, OtherClusters
-from trioetcd.server.node.ports import Answers, PeerTLS, Transport, make_port
+from trioetcd.server.node.listening import Bound, bound
+from trioetcd.server.node.ports import Answers, PeerTLS, Transport, ports_at
 from trioetcd.server.node.services import Services
-from trioetcd.server.peer.direct_calls import NoResponse, ask_members
+from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.wire.errors import NoAnswer, OtherHistory
 from trioetcd.wire.http2.limits import KeepAlive, Limits
-from trioetcd.wire.net.network import BadURL, Network, RealNetwork, parse_url, reason
+from trioetcd.wire.net.network import Network, RealNetwork, parse_url
 from trioetcd.wire.support.fan_out import ask_all
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks, is_in_trio, split
@@ -111,9 +111,8 @@ async def ending_with(node: RunningNode, *, is_embedded: bool) -> AsyncIterator[
         StartError: a founder runs another cluster.
         NodeStopped: the block was cancelled.
     """
-    seams, seconds = node.parts.seams, node.parts.links.timeouts.connect
-    ask_one = partial(ask_members, seams.network, seams.peer_tls, seams.rng, seconds=seconds)
-    ask = partial(ask_all, ask=ask_one, ignoring=(NoResponse,))
+    calls = node.parts.seams.direct_calls(node.parts.settings)
+    ask = partial(ask_all, ask=calls.ask_members, ignoring=(NoResponse,))
     others = OtherClusters(node.parts.settings, node.parts.membership, ask, node.log)
     if node.parts.settings.founders and (reason := await others.why_to_stop()):
         raise StartError(reason)
@@ -166,49 +165,6 @@ def peer_tls_of(settings: NodeSettings, log: Log) -> PeerTLS:
         raise StartError(f"peer_certs_dir: {error}; {remedy}") from error
 
 
-@dataclass(frozen=True)
-class Bound:
-    """The listeners of one URL, before they accept connections."""
-
-    url: str  # with the port that was chosen for port 0
-    secure: bool
-    listeners: Sequence[trio.abc.Listener[trio.abc.Stream]]
-
-
-@asynccontextmanager
-async def bound(network: Network, urls: Sequence[str]) -> AsyncIterator[list[Bound]]:
-    """Listen at these URLs (`http`, `https`, `unix`, `unixs`; port 0: any free one).
-
-    Raises:
-        StartError: a URL is malformed, or its address is in use.
-    """
-    if isinstance(urls, str):
-        raise TypeError(f"URLs to listen at are a list: [{urls!r}]")
-    found: list[Bound] = []
-    try:
-        for url in urls:
-            try:
-                address = parse_url(url)
-                listeners = await network.listen(address)
-            except BadURL as error:
-                raise StartError(str(error)) from error
-            except OSError as error:
-                raise StartError(f"listen {url}: {reason(error)}") from error
-            found.append(Bound(_with_port(url, listeners[0]), address.secure, listeners))
-        yield found
-    finally:
-        with trio.CancelScope(shield=True):
-            for one in found:
-                for listener in one.listeners:
-                    await listener.aclose()
-
-
-def _with_port(url: str, listener: trio.abc.Listener[trio.abc.Stream]) -> str:
-    if not url.endswith(":0") or not isinstance(listener, trio.SocketListener):
-        return url
-    return f"{url[:-2]}:{listener.socket.getsockname()[1]}"
-
-
 @asynccontextmanager
 async def accepting(
     node: RunningNode, sockets: Sequence[Bound], tls: ServerTLS | None
@@ -220,7 +176,7 @@ async def accepting(
     Raises:
         StartError: an `https` URL without a certificate, or a certificate without such a URL.
     """
-    is_secure = any(one.secure for one in sockets)
+    is_secure = any(one.is_secure for one in sockets)
     if is_secure and tls is None:
         raise StartError("an https URL needs a certificate: `tls`")
     if tls is not None and not is_secure:
@@ -239,10 +195,7 @@ async def accepting(
         node.parts.unix_seconds,
         refuse_body=access.refuse_body,
     )
-    ports = [
-        make_port(one.listeners, answers, tls if one.secure else None, node.log) for one in sockets
-    ]
-    async with node.transport.serving("client-port", ports):
+    async with node.transport.serving("client-port", ports_at(sockets, answers, tls, node.log)):
         yield
 
 
@@ -256,7 +209,7 @@ async def serve_clients(
         StartError: see `bound` and `accepting`.
     """
     async with bound(network or RealNetwork(), urls) as sockets, accepting(node, sockets, tls):
-        yield [one.url for one in sockets]
+        yield [url for one in sockets for url in one.urls]
 
 
 @asynccontextmanager

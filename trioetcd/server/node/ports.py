@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Protocol
 import trio
 
 from trioetcd.actors.kernel import ActorState, Child, Restart, Strategy, Supervisor, TreeNode
-from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Components
+from trioetcd.server.node.listening import Bound, bound
 from trioetcd.server.node.services import Services
 from trioetcd.server.peer.dialing.tunnels import TunnelListeners
 from trioetcd.server.peer.protocol import MAX_MESSAGE_BYTES
@@ -30,9 +30,10 @@ from trioetcd.wire.http import (
     plain_refusal,
 )
 from trioetcd.wire.http2.limits import KeepAlive, Limits
-from trioetcd.wire.net.network import BadURL, Network, Peer, parse_url, reason
+from trioetcd.wire.net.network import Network, Peer
 from trioetcd.wire.port.lifecycle import ConnectionLifecycle
 from trioetcd.wire.port.listener import DRAIN_SECONDS, OPENING_SECONDS, Port, Protocols
+from trioetcd.wire.support.invariant import invariant
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks
 from trioetcd.wire.tls.factory import ClientTLS, ServerTLS
@@ -284,6 +285,21 @@ def make_port(
     )
 
 
+def ports_at(
+    places: Sequence[Bound], answers: Answers, tls: ServerTLS | None, log: Log
+) -> list[Port]:
+    """One port for each address; `tls` is for those with an `https` URL."""
+    return [
+        make_port(one.listeners, answers, tls_at(one, tls), log, also_plain=one.is_plain)
+        for one in places
+    ]
+
+
+def tls_at(place: Bound, tls: ServerTLS | None) -> ServerTLS | None:
+    invariant(tls is not None or not place.is_secure, "an https URL has a certificate")
+    return tls if place.is_secure else None
+
+
 class _EtcdHandlers:
     """`EtcdHandlers`, made for the first request that needs them."""
 
@@ -355,7 +371,7 @@ async def serve_lobby_at(
     urls: Sequence[str], network: Network, tls: ServerTLS | None, log: Log, answers: Answers
 ) -> AsyncIterator[None]:
     """A `ServeLobby` that binds the URLs.  Raises StartError."""
-    async with _bind_peer_urls(urls, network, tls, log, answers) as ports, running(ports):
+    async with bound(network, urls) as places, running(ports_at(places, answers, tls, log)):
         yield
 
 
@@ -368,14 +384,18 @@ async def running(ports: Sequence[Port]) -> AsyncIterator[None]:
         yield
 
 
-@asynccontextmanager
-async def open_peer_ports(
-    parts: Components, services: Services, network: Network, tls: ServerTLS | None
-) -> AsyncIterator[list[Port]]:
-    """Bind the peer URLs that the member advertises, until the end of the block."""
+async def start_peer_ports(
+    parts: Components,
+    services: Services,
+    transport: Transport,
+    places: Sequence[Bound],
+    tls: ServerTLS | None,
+) -> None:
+    """Serve other members at these addresses, and through tunnels."""
     answers, log = peer_answers(parts, services), parts.log_to
-    async with _bind_peer_urls(parts.settings.peer_urls, network, tls, log, answers) as ports:
-        yield ports + await tunnel_ports(ports, parts.links.tunnel_listeners, answers, log)
+    ports = ports_at(places, answers, tls, log)
+    ports += await tunnel_ports(ports, parts.links.tunnel_listeners, answers, log)
+    transport.start("peer-port", ports)
 
 
 async def tunnel_ports(
@@ -387,29 +407,3 @@ async def tunnel_ports(
         for tls in dict.fromkeys(port.tls for port in peer_ports)
         if (listeners := await tunnels.listen(secure=tls is not None))
     ]
-
-
-@asynccontextmanager
-async def _bind_peer_urls(
-    urls: Sequence[str], network: Network, tls: ServerTLS | None, log: Log, answers: Answers
-) -> AsyncIterator[list[Port]]:
-    """Raises StartError."""
-    ports: list[Port] = []
-    try:
-        for url in urls:
-            try:
-                address = parse_url(url)
-                if address.secure and tls is None:
-                    raise StartError(
-                        f"the peer URL {url} needs certificates: give --peer-certs-dir"
-                    )
-                listeners = await network.listen(address)
-            except BadURL as error:
-                raise StartError(str(error)) from error
-            except OSError as error:
-                raise StartError(f"listen {url}: {reason(error)}") from error
-            ports.append(make_port(listeners, answers, tls if address.secure else None, log))
-        yield ports
-    finally:
-        for port in ports:
-            await port.close_listeners()

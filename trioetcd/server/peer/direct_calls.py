@@ -6,7 +6,7 @@ Source: etcd server/etcdserver/cluster_util.go (getClusterFromRemotePeers).
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum
@@ -30,6 +30,7 @@ ONLY_HTTP1 = (
     "the peer URL responds to HTTP/1.1 but not to gRPC, which members need: a reverse proxy in "
     "front of it must forward TCP, or gRPC over HTTP/2"
 )
+_UNREACHED = (BadURL, LookupFailed, TimedOut)
 _FAILURES = (EtcdError, OSError, DecodeError, trio.BrokenResourceError)
 
 
@@ -45,68 +46,6 @@ class PeerReport:
     connected: frozenset[int] | None = None  # the members that it reaches; None: it does not tell
 
 
-async def ask_members(
-    network: Network, tls: ClientTLS | None, rng: random.Random, url: str, seconds: float
-) -> ClusterView:
-    """Ask the member at a peer URL for its cluster.  Raises NoResponse."""
-    try:
-        return await _call_for_members(network, tls, rng, url, MEMBERS, seconds)
-    except (BadURL, LookupFailed, TimedOut) as error:
-        raise NoResponse(
-            str(error)
-        ) from error  # an etcd member would have refused the call at once
-    except _FAILURES as error:
-        # Imported on demand: most clusters have no etcd members.
-        from trioetcd.server.peer.rafthttp.client import Dialer
-        from trioetcd.server.peer.rafthttp.rpcs import ask_etcd_members
-
-        if response := await ask_etcd_members(Dialer(network, tls), url, seconds):
-            return ClusterView.from_message(response)
-        is_proxy = _lacks_grpc(error) and await passes_only_http1(network, tls, rng, url, seconds)
-        raise NoResponse(ONLY_HTTP1 if is_proxy else str(error) or repr(error)) from error
-
-
-async def ask_reports(
-    network: Network,
-    tls: ClientTLS | None,
-    rng: random.Random,
-    members: Iterable[Member],
-    cluster_id: int,
-    seconds: float,
-) -> dict[Member, PeerReport]:
-    """Ask all these members at once, at all their peer URLs, which members they reach."""
-    members = list(members)
-    urls = (url for member in members for url in member.peer_urls)
-    at_url = await ask_all(urls, partial(_report_at, network, tls, rng, cluster_id, seconds))
-    return {
-        member: min(map(at_url.__getitem__, member.peer_urls), key=lambda one: bool(one.error))
-        for member in members
-    }
-
-
-async def _report_at(
-    network: Network,
-    tls: ClientTLS | None,
-    rng: random.Random,
-    cluster_id: int,
-    seconds: float,
-    url: str,
-) -> PeerReport:
-    try:
-        view = await _call_for_members(network, tls, rng, url, CONNECTED, seconds)
-        report = PeerReport(connected=frozenset(one.id for one in view.members))
-    except (BadURL, LookupFailed, TimedOut) as error:
-        return PeerReport(str(error))
-    except _FAILURES as error:  # etcd and release 0.2 lack that RPC
-        if _lacks_grpc(error) and await passes_only_http1(network, tls, rng, url, seconds):
-            return PeerReport(ONLY_HTTP1)
-        try:
-            view, report = await ask_members(network, tls, rng, url, seconds), PeerReport()
-        except NoResponse as failure:
-            return PeerReport(str(failure))
-    return report if view.cluster_id == cluster_id else PeerReport("cluster ID mismatch")
-
-
 class ReplicaCheck(Enum):
     """What a voter makes of a replica's data."""
 
@@ -115,88 +54,110 @@ class ReplicaCheck(Enum):
     FOREIGN = "foreign"
 
 
-async def check_replica(
-    network: Network,
-    tls: ClientTLS | None,
-    rng: random.Random,
-    url: str,
-    caller: Introduction,
-    seconds: float,
-) -> ReplicaCheck | None:
-    """Have the voter at a peer URL check a replica's standing; None if it does not respond."""
-    try:
-        await _call(network, tls, rng, url, STANDING, seconds, caller.headers())
-    except EtcdError as error:
-        if is_removal(error):
-            return ReplicaCheck.REMOVED
-        if error.status in (Status.FAILED_PRECONDITION, Status.UNIMPLEMENTED):  # the latter: 0.3
-            return ReplicaCheck.FOREIGN
-        return None
-    except (BadURL, *_FAILURES):
-        return None
-    return ReplicaCheck.ACCEPTED
+@dataclass(frozen=True)
+class DirectCalls:
+    """Makes each request over a new connection.  `seconds` limits it, apart from the lookup."""
 
+    network: Network
+    tls: ClientTLS | None
+    rng: random.Random
+    seconds: float
 
-async def passes_only_http1(
-    network: Network,
-    tls: ClientTLS | None,
-    rng: random.Random,
-    url: str,
-    timeout: float,  # noqa: ASYNC109
-) -> bool:
-    """Whether a trioetcd member responds at this peer URL to HTTP/1.1, and not to gRPC."""
-    from trioetcd.server.peer.rafthttp.client import BROKEN, FORMAT_HEADER, Dialer
+    async def ask_members(self, url: str) -> ClusterView:
+        """Ask the member at a peer URL for its cluster.  Raises NoResponse."""
+        try:
+            return await self._call_for_members(url, MEMBERS)
+        except _UNREACHED as error:  # an etcd member would have refused the call at once
+            raise NoResponse(str(error)) from error
+        except _FAILURES as error:
+            # Imported on demand: most clusters have no etcd members.
+            from trioetcd.server.peer.rafthttp.client import Dialer
+            from trioetcd.server.peer.rafthttp.rpcs import ask_etcd_members
 
-    is_trioetcd = False
-    with suppress(BadURL, *BROKEN), trio.move_on_after(timeout):
-        response = await Dialer(network, tls).request(url, "GET", "/raft/probing")
-        is_trioetcd = FORMAT_HEADER in response.headers or response.status == 404  # 404: a lobby
-    try:
-        if is_trioetcd:
-            await _call_for_members(network, tls, rng, url, MEMBERS, timeout)
-    except _FAILURES as error:
-        return _lacks_grpc(error)
-    return False
+            dialer = Dialer(self.network, self.tls)
+            if response := await ask_etcd_members(dialer, url, self.seconds):
+                return ClusterView.from_message(response)
+            is_proxy = _lacks_grpc(error) and await self.passes_only_http1(url)
+            raise NoResponse(ONLY_HTTP1 if is_proxy else str(error) or repr(error)) from error
+
+    async def ask_reports(
+        self, members: Sequence[Member], cluster_id: int
+    ) -> dict[Member, PeerReport]:
+        """Ask all these members at once, at all their peer URLs, which members they reach."""
+        urls = (url for member in members for url in member.peer_urls)
+        at_url = await ask_all(urls, partial(self._report_at, cluster_id))
+        return {
+            member: min(map(at_url.__getitem__, member.peer_urls), key=lambda one: bool(one.error))
+            for member in members
+        }
+
+    async def _report_at(self, cluster_id: int, url: str) -> PeerReport:
+        try:
+            view = await self._call_for_members(url, CONNECTED)
+            report = PeerReport(connected=frozenset(one.id for one in view.members))
+        except _UNREACHED as error:
+            return PeerReport(str(error))
+        except _FAILURES as error:  # etcd and release 0.2 lack that RPC
+            if _lacks_grpc(error) and await self.passes_only_http1(url):
+                return PeerReport(ONLY_HTTP1)
+            try:
+                view, report = await self.ask_members(url), PeerReport()
+            except NoResponse as failure:
+                return PeerReport(str(failure))
+        return report if view.cluster_id == cluster_id else PeerReport("cluster ID mismatch")
+
+    async def check_replica(self, url: str, caller: Introduction) -> ReplicaCheck | None:
+        """Have the voter at a peer URL check a replica's standing; None if it does not respond."""
+        try:
+            await self._call(url, STANDING, caller.headers())
+        except EtcdError as error:
+            if is_removal(error):
+                return ReplicaCheck.REMOVED
+            # Release 0.3 does not implement the call.
+            is_foreign = error.status in (Status.FAILED_PRECONDITION, Status.UNIMPLEMENTED)
+            return ReplicaCheck.FOREIGN if is_foreign else None
+        except (BadURL, *_FAILURES):
+            return None
+        return ReplicaCheck.ACCEPTED
+
+    async def passes_only_http1(self, url: str) -> bool:
+        """Whether a trioetcd member responds at this peer URL to HTTP/1.1, and not to gRPC."""
+        from trioetcd.server.peer.rafthttp.client import BROKEN, FORMAT_HEADER, Dialer
+
+        is_trioetcd = False
+        with suppress(BadURL, *BROKEN), trio.move_on_after(self.seconds):
+            response = await Dialer(self.network, self.tls).request(url, "GET", "/raft/probing")
+            is_trioetcd = FORMAT_HEADER in response.headers or response.status == 404  # a lobby
+        try:
+            if is_trioetcd:
+                await self._call_for_members(url, MEMBERS)
+        except _FAILURES as error:
+            return _lacks_grpc(error)
+        return False
+
+    async def _call_for_members(self, url: str, path: str) -> ClusterView:
+        data = await self._call(url, path)
+        return ClusterView.from_message(etcdserverpb.MemberListResponse.FromString(data))
+
+    async def _call(self, url: str, path: str, headers: Headers = ()) -> bytes:
+        """Call a trioetcd member.  Raises BadURL, or one of _FAILURES."""
+        from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
+
+        address = parse_url(url)
+        await look_up(self.network, address)
+        options = ChannelOptions(connect_seconds=self.seconds)
+        tls = self.tls if address.secure else None
+        async with open_channel(
+            self.network, address, self.rng, tls=tls, options=options
+        ) as channel:
+            try:
+                return await channel.unary(path, b"", metadata=headers, timeout=self.seconds)
+            except _FAILURES as error:
+                failure = error
+        raise failure  # outside the channel's nursery, which would wrap it in a group
 
 
 def _lacks_grpc(error: Exception) -> bool:
     """Whether something has accepted the connection, and has not responded in gRPC."""
     is_foreign = isinstance(error, Unavailable | CallReset | NotGRPC)
     return is_foreign and not isinstance(error, Unreachable)
-
-
-async def _call_for_members(
-    network: Network,
-    tls: ClientTLS | None,
-    rng: random.Random,
-    url: str,
-    path: str,
-    timeout: float,  # noqa: ASYNC109
-) -> ClusterView:
-    """Raises BadURL, or one of _FAILURES."""
-    data = await _call(network, tls, rng, url, path, timeout)
-    return ClusterView.from_message(etcdserverpb.MemberListResponse.FromString(data))
-
-
-async def _call(
-    network: Network,
-    tls: ClientTLS | None,
-    rng: random.Random,
-    url: str,
-    path: str,
-    timeout: float,  # noqa: ASYNC109
-    headers: Headers = (),
-) -> bytes:
-    """Call a trioetcd member; `timeout` excludes the lookup.  Raises BadURL or _FAILURES."""
-    from trioetcd.wire.grpc.client.channel import ChannelOptions, open_channel
-
-    address = parse_url(url)
-    await look_up(network, address)
-    options = ChannelOptions(connect_seconds=timeout)
-    used = tls if address.secure else None
-    async with open_channel(network, address, rng, tls=used, options=options) as channel:
-        try:
-            return await channel.unary(path, b"", metadata=headers, timeout=timeout)
-        except _FAILURES as error:
-            failure = error
-    raise failure  # outside the channel's nursery, which would wrap it in a group

@@ -23,7 +23,7 @@ from trioetcd.actors.kernel import Child, Restart
 from trioetcd.actors.raft.types import Message, MessageType, NodeID
 from trioetcd.server.peer.dialing.link_settings import LinkSettings
 from trioetcd.server.peer.dialing.tunnels import TunnelCall
-from trioetcd.server.peer.direct_calls import ONLY_HTTP1, NoResponse, ask_members, passes_only_http1
+from trioetcd.server.peer.direct_calls import ONLY_HTTP1, DirectCalls, NoResponse
 from trioetcd.server.peer.link import CatchUp, PeerLink
 from trioetcd.server.peer.protocol import MemberRPCs
 from trioetcd.server.peer.traffic import Traffic, TrafficBook
@@ -198,8 +198,8 @@ class Links:
         for network, url in product(networks, urls):
             # Callers repeat the request, and a DNS lookup continues meanwhile.
             with suppress(NoResponse), trio.move_on_after(self.timeouts.request):
-                seams = network, settings.tls, settings.rng
-                view = await ask_members(*seams, url, self.timeouts.connect)
+                calls = DirectCalls(network, settings.tls, settings.rng, self.timeouts.connect)
+                view = await calls.ask_members(url)
                 if view.cluster_id == settings.cluster_id:
                     return view
         return None
@@ -295,12 +295,12 @@ class Links:
     async def _look_for_proxy(self, link: AnyLink) -> None:
         """While the member is not connected, warn of a reverse proxy that does not pass gRPC."""
         settings = self._settings
-        dialing = settings.network, settings.tls, settings.rng
+        calls = DirectCalls(settings.network, settings.tls, settings.rng, settings.timeouts.request)
         await trio.sleep(PROXY_CHECK_SECONDS)
         while True:
             pause = PROXY_CHECK_SECONDS
             for url in link.urls if link.active_since is None else ():
-                if await passes_only_http1(*dialing, url, settings.timeouts.request):
+                if await calls.passes_only_http1(url):
                     settings.log.warning(ONLY_HTTP1, remote_peer_id=f"{link.peer:x}", url=url)
                     pause = PROXY_WARNING_SECONDS
             await trio.sleep(pause)

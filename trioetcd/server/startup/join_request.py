@@ -28,7 +28,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error
 from trioetcd.server.healing.identity import Identity
 from trioetcd.server.node.components import Seams
-from trioetcd.server.peer.direct_calls import PeerReport, ask_reports
+from trioetcd.server.peer.direct_calls import PeerReport
 from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.actions import Situation
 from trioetcd.server.startup.survey import Response, Survey
@@ -164,6 +164,7 @@ class JoinRequest:
         self._settings = settings
         self._directory = situation.directory
         self._seams = seams
+        self._calls = seams.direct_calls(settings)
         self._log = situation.log
         self._report = report
         self._timeouts = PeerTimeouts(settings.election_timeout)
@@ -224,7 +225,7 @@ class JoinRequest:
         leaving = predecessors(members, self._own, replace=self._settings.replace)
         staying = [member for member in members if member not in leaving]
         asked = [member for member in staying if not member.is_replica]
-        reports = await self._ask_reports(asked, cluster_id)
+        reports = await self._calls.ask_reports(asked, cluster_id)
         if is_replica:
             connected = {peer for report in reports.values() for peer in report.connected or ()}
             leaving += displaced_replicas(staying, connected)
@@ -266,14 +267,6 @@ class JoinRequest:
                 f"and the disks of {paths.member} and its log need at least {show_size(lack)} more"
             )
 
-    async def _ask_reports(
-        self, members: Sequence[Member], cluster_id: int
-    ) -> dict[Member, PeerReport]:
-        seams = self._seams
-        return await ask_reports(
-            seams.network, seams.peer_tls, seams.rng, members, cluster_id, self._timeouts.connect
-        )
-
     def _require_majority(
         self, members: Sequence[Member], reports: dict[Member, PeerReport]
     ) -> None:
@@ -296,7 +289,7 @@ class JoinRequest:
         if known:
             is_running = any(member.id in connected for connected in known)
         else:  # etcd and earlier releases do not tell
-            is_running = not (await self._ask_reports([member], cluster_id))[member].error
+            is_running = not (await self._calls.ask_reports([member], cluster_id))[member].error
         if is_running:
             raise _Obstacle(
                 f"member {_show(member)} is running, and only one that is down can be replaced",

@@ -10,9 +10,9 @@ from __future__ import annotations
 import datetime
 import sys
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -27,15 +27,16 @@ from trioetcd.server.config.tokens import token_settings
 from trioetcd.server.errors import StartError
 from trioetcd.server.memory import keep_freed_memory, return_freed_memory, spare_collector
 from trioetcd.server.node.embedded_node import ending_with
+from trioetcd.server.node.listening import Bound, bound
 from trioetcd.server.node.ports import (
     Answers,
     PeerTLS,
     PortGroup,
-    make_port,
-    peer_answers,
+    ports_at,
     protocols_of,
     running,
-    tunnel_ports,
+    start_peer_ports,
+    tls_at,
 )
 from trioetcd.server.node.running_node import Node
 from trioetcd.server.node.seams import real_databases, real_seams
@@ -43,9 +44,8 @@ from trioetcd.server.startup.start import Host, start_node
 from trioetcd.server.startup.waiting_port import WaitingProtocols
 from trioetcd.wire.grpc.server.service import Registry
 from trioetcd.wire.http import not_found, plain_refusal
-from trioetcd.wire.net.network import Address, RealNetwork, UnixListener, parse_url
+from trioetcd.wire.net.network import RealNetwork, UnixListener, parse_url
 from trioetcd.wire.port.listener import Port
-from trioetcd.wire.support.invariant import invariant
 from trioetcd.wire.support.log import Log
 from trioetcd.wire.support.tasks import background_tasks, outer_nursery
 from trioetcd.wire.tls.factory import ClientTLS, DeprecationLog, ServerTLS, TLSError, TLSSettings
@@ -59,23 +59,13 @@ SWITCH_SECONDS = 0.001
 
 
 @dataclass
-class _Bound:
-    """Listeners of URLs that are served in the same way, before they accept connections."""
-
-    secure: bool  # some URL is https
-    plain: bool  # some URL is http; an address may have both
-    urls: list[str] = field(default_factory=list)
-    listeners: list[trio.abc.Listener[trio.abc.Stream]] = field(default_factory=list)
-
-
-@dataclass
 class _Places:
     """Everything that a member listens on, by what is served there."""
 
-    peers: list[_Bound]
-    clients: list[_Bound]
-    pages: list[_Bound]
-    metrics: list[_Bound]
+    peers: list[Bound]
+    clients: list[Bound]
+    pages: list[Bound]
+    metrics: list[Bound]
 
 
 @dataclass(frozen=True)
@@ -130,11 +120,11 @@ async def serve_node(
 
 
 def _ports_on_copies(
-    groups: list[_Bound], answers: Answers, tls: ServerTLS | None, log: Log
+    groups: list[Bound], answers: Answers, tls: ServerTLS | None, log: Log
 ) -> list[Port]:
     """Ports for a part of the startup, on copies of the sockets: a port closes its listeners."""
     copies = [replace(group, listeners=[*map(_copy, group.listeners)]) for group in groups]
-    return _ports(copies, answers, tls, log)
+    return ports_at(copies, answers, tls, log)
 
 
 def _copy(listener: trio.abc.Listener[trio.abc.Stream]) -> trio.abc.Listener[trio.abc.Stream]:
@@ -145,19 +135,13 @@ def _copy(listener: trio.abc.Listener[trio.abc.Stream]) -> trio.abc.Listener[tri
 @asynccontextmanager
 async def _listening(network: RealNetwork, listen: ListenSettings) -> AsyncIterator[_Places]:
     """Bind all URLs, and close the listeners after the block.  Raises StartError."""
-    bound: list[_Bound] = []
-    try:
-        yield _Places(
-            peers=await _bind(network, listen.peer_urls, bound),
-            clients=await _bind(network, listen.client_urls, bound),
-            pages=await _bind(network, listen.client_http_urls, bound),
-            metrics=await _bind(network, listen.metrics_urls, bound),
-        )
-    finally:
-        with trio.CancelScope(shield=True):
-            for group in bound:
-                for listener in group.listeners:
-                    await listener.aclose()
+    async with (
+        bound(network, listen.peer_urls) as peers,
+        bound(network, listen.client_urls) as clients,
+        bound(network, listen.client_http_urls) as pages,
+        bound(network, listen.metrics_urls) as metrics,
+    ):
+        yield _Places(peers, clients, pages, metrics)
 
 
 def _serve_lobby(
@@ -181,11 +165,10 @@ async def _serve_early(
     for_metrics = Answers(
         node.registry.without_methods(), pages, listen.limits, listen.keep_alive, clock, 0.0
     )
-    for_peers = peer_answers(node.parts, node.services)
-    peers = _ports(places.peers, for_peers, tls.peers.server, log)
-    peers += await tunnel_ports(peers, node.parts.links.tunnel_listeners, for_peers, log)
-    node.transport.start("peer-port", peers)
-    node.transport.start("metrics-port", _ports(places.metrics, for_metrics, tls.clients, log))
+    await start_peer_ports(
+        node.parts, node.services, node.transport, places.peers, tls.peers.server
+    )
+    node.transport.start("metrics-port", ports_at(places.metrics, for_metrics, tls.clients, log))
     for url in listen.peer_urls:
         log.info("serving peer traffic", address=str(parse_url(url)))
 
@@ -201,7 +184,11 @@ class _ClientPorts:
         self._log = log
         ports = [
             Port(
-                group.listeners, waiting.protocols, log, _tls_of(group, tls), also_plain=group.plain
+                group.listeners,
+                waiting.protocols,
+                log,
+                tls_at(group, tls),
+                also_plain=group.is_plain,
             )
             for groups, waiting in ((places.clients, self._clients), (places.pages, self._pages))
             for group in groups
@@ -268,32 +255,6 @@ async def _announce(
                 manner = "insecurely; this is strongly discouraged!"
             log.info(f"serving client traffic {manner}", traffic="grpc+http", address=str(address))
     ready()
-
-
-async def _bind(network: RealNetwork, urls: Sequence[str], bound: list[_Bound]) -> list[_Bound]:
-    """Bind each address once, and group the listeners by the way in which they are served."""
-    by_address: dict[Address, list[str]] = {}
-    for url in urls:
-        by_address.setdefault(parse_url(url)._replace(secure=False), []).append(url)
-    groups: dict[tuple[bool, bool], _Bound] = {}
-    for address, same in by_address.items():
-        schemes = {parse_url(url).secure for url in same}
-        kind = (True in schemes, False in schemes)
-        if kind not in groups:
-            groups[kind] = _Bound(*kind)
-            bound.append(groups[kind])
-        groups[kind].urls += same
-        groups[kind].listeners += await _bind_one(network, address)
-    return list(groups.values())
-
-
-async def _bind_one(
-    network: RealNetwork, address: Address
-) -> list[trio.abc.Listener[trio.abc.Stream]]:
-    try:
-        return await network.listen(address)
-    except OSError as error:
-        raise StartError(error.strerror or str(error)) from error
 
 
 def _read_certificates(config: ServerConfig, log: Log) -> _Certificates:
@@ -366,15 +327,3 @@ def _look_at_certificates(config: ServerConfig, log: Log, *, is_new: bool) -> No
             raise StartError(str(error)) from error
         if refusals and config.node.join and is_new:
             raise StartError(f"cannot join with a certificate that will be refused: {refusals[0]}")
-
-
-def _ports(groups: list[_Bound], answers: Answers, tls: ServerTLS | None, log: Log) -> list[Port]:
-    return [
-        make_port(group.listeners, answers, _tls_of(group, tls), log, also_plain=group.plain)
-        for group in groups
-    ]
-
-
-def _tls_of(group: _Bound, tls: ServerTLS | None) -> ServerTLS | None:
-    invariant(tls is not None or not group.secure, "an https URL has a certificate")
-    return tls if group.secure else None

@@ -13,9 +13,8 @@ import trio
 from trioetcd.server.errors import StartError
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
-from trioetcd.server.peer.direct_calls import NoResponse, ask_members, check_replica
+from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.server.peer.protocol import Introduction
-from trioetcd.server.peer.timeouts import PeerTimeouts
 from trioetcd.server.startup.actions import Situation
 from trioetcd.server.startup.decision import checks_replica, decide, urls_to_ask
 from trioetcd.server.startup.disk_state import Condition
@@ -98,20 +97,19 @@ class Planner:
     # -- Requests
 
     async def _ask(self, url: str) -> Response:
-        seams, seconds = self._seams, PeerTimeouts(self._settings.election_timeout).connect
         if url == JOIN_URLS:
             from trioetcd.server.startup.join_request import ask_at_join  # loads the whole client
 
-            return await ask_at_join(self._settings, seams)
-        dialing = seams.network, seams.peer_tls, seams.rng
+            return await ask_at_join(self._settings, self._seams)
+        calls = self._seams.direct_calls(self._settings)
         try:
-            view = await ask_members(*dialing, url, seconds)
+            view = await calls.ask_members(url)
         except NoResponse as error:
             return Response(error=str(error))
         if self._replica is None or view.member(view.responder) not in view.voters:
             return Response(view)
         caller = self._replica._replace(to=view.responder)
-        return Response(view, replica_check=await check_replica(*dialing, url, caller, seconds))
+        return Response(view, replica_check=await calls.check_replica(url, caller))
 
     @cached_property
     def _replica(self) -> Introduction | None:

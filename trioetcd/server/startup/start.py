@@ -26,11 +26,11 @@ from trioetcd.server.node.components import Components, Seams
 from trioetcd.server.node.embedded_node import (
     StandardLog,
     accepting,
-    bound,
     ending_with,
     peer_tls_of,
 )
-from trioetcd.server.node.ports import PeerTLS, ServeLobby, open_peer_ports, serve_lobby_at
+from trioetcd.server.node.listening import bound
+from trioetcd.server.node.ports import PeerTLS, ServeLobby, serve_lobby_at, start_peer_ports
 from trioetcd.server.node.running_node import Node
 from trioetcd.server.node.seams import real_databases, real_seams
 from trioetcd.server.startup.actions import Situation, open_storage
@@ -120,7 +120,7 @@ async def open_node(
     host = Host(serve_early is None, serve_early, serve_lobby, built)
     certificate = _certificate(tls, log)
     async with bound(network, listen) as places:
-        client_urls = tuple(place.url for place in places)
+        client_urls = tuple(url for place in places for url in place.urls)
         settings = _with_defaults(settings, client_urls)
         between = peer_tls or peer_tls_of(settings, log)
         databases = real_databases(settings) if engine is None else Databases(lambda _: engine)
@@ -176,6 +176,9 @@ async def start_node(
     its ports then tell them the reason.
     """
     host = host or Host()
+    secure_urls = [url for url in settings.peer_urls if url.startswith(("https:", "unixs:"))]
+    if secure_urls and tls.server is None and host.serve_early is None and settings.has_peers:
+        raise StartError(f"the peer URL {secure_urls[0]} needs certificates: give --peer-certs-dir")
     async with AsyncExitStack() as stack:
         directory = stack.enter_context(closing(DataDirectory(settings, seams.disk, databases)))
         storage, join_request = await _open(settings, seams, directory, log, tls, host)
@@ -188,8 +191,8 @@ async def start_node(
         entrance = Entrance(node, join_request, has_joined=has_joined)
         host.built()
         if host.serve_early is None and settings.has_peers:
-            bind = open_peer_ports(node.parts, node.services, seams.network, tls.server)
-            node.transport.start("peer-port", await stack.enter_async_context(bind))
+            places = await stack.enter_async_context(bound(seams.network, settings.peer_urls))
+            await start_peer_ports(node.parts, node.services, node.transport, places, tls.server)
         async with _named(node), outer_nursery() as nursery:
             if host.serve_early is not None:
                 await host.serve_early(node, nursery)
