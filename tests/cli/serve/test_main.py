@@ -122,7 +122,7 @@ def test_a_log_that_cannot_be_read_is_refused(tmp_path: Path):
     log = tmp_path / ("x" * 300)
     status, line = refused(*flags(tmp_path / "d", free_port(), free_port()), f"--wal-dir={log}")
     assert status == 1
-    assert f"failed to list log directory: open {log}: file name too long" in line
+    assert f"cannot access data directory: {log}: file name too long" in line
 
 
 def test_a_database_of_etcd_itself_is_refused(tmp_path: Path):
@@ -264,7 +264,7 @@ def test_probes_are_answered_while_there_is_no_leader(tmp_path: Path):
         *flags(tmp_path / "d", free_port(), peer),
         f"--initial-cluster=default=http://127.0.0.1:{peer},other=http://127.0.0.1:1",
         f"--listen-metrics-urls=http://127.0.0.1:{metrics}",
-        said="serving metrics",
+        said="serving peer traffic",
     ):
         assert page(metrics, "/livez") == (200, b"ok\n")
         assert page(metrics, "/health?serializable=true")[0] == 200
