@@ -9,7 +9,11 @@ import pytest
 
 from tests.architecture.source import PACKAGES, ROOT, sources
 
-PAGES = ("ARCHITECTURE.md", "CONTRIBUTING.md", "docs/performance.md", "docs/benchmarks.md")
+INTERNALS = ("back-pressure", "connections", "recovery", "replication", "storage")
+PAGES = (
+    *("ARCHITECTURE.md", "CONTRIBUTING.md", "docs/performance.md", "docs/benchmarks.md"),
+    *(f"docs/internals/{name}.md" for name in INTERNALS),
+)
 NOT_OURS = {"MockClock", "None"}  # Trio's and Python's
 
 _FENCE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
@@ -91,8 +95,7 @@ def test_every_option_is_known_to_its_script(page: str):
 
 def terms() -> list[str]:
     """Of the glossary."""
-    text = (ROOT / "ARCHITECTURE.md").read_text(encoding="utf-8")
-    glossary = text.partition("\n## Glossary\n")[2].partition("\n## ")[0]
+    glossary = (ROOT / "docs/internals/glossary.md").read_text(encoding="utf-8")
     return _TERM.findall(glossary)[1:]  # after the table's head
 
 

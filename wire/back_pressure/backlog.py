@@ -1,4 +1,4 @@
-"""Back-pressure: the one rule for what a member holds for its clients.
+"""Back-pressure for responses: how many of their bytes a member holds for its clients.
 
 1. A connection is always read, and no call is refused because of unsent bytes.
 2. A call that may return much is admitted to an `Account` of its connection before its response is

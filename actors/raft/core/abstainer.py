@@ -1,8 +1,8 @@
 """The role of a member that may have lost entries or a vote.
 
 It sends nothing, so to the others it is down.  The only message that it accepts is the snapshot
-that it has requested from a leader; `trioetcd/server/peer/healing.py` has the leader's side, and
-ARCHITECTURE.md the argument why that is safe.
+that it has requested from a leader; `trioetcd/server/healing` has the leader's side, and
+docs/internals/recovery.md the argument why that is safe.
 Source: Liskov and Cowling, "Viewstamped Replication Revisited", §4.3 (recovery).
 """
 

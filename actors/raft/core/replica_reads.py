@@ -1,8 +1,8 @@
 """Read indexes of a replica, from a quorum of followers, so that its reads cost the leader nothing.
 
 The highest last index that a quorum reports after a read has arrived is a read index;
-ARCHITECTURE.md says why.  Followers may be down, or slower than the leader.  So both are asked
-until the followers have responded first, and again after a request that had no result.
+docs/internals/replication.md says why.  Followers may be down, or slower than the leader.  So both
+are asked until the followers have responded first, and again after a request that had no result.
 Source: Arora et al., "Leader or Majority: Why have one when you can have both?", HotCloud 2017.
 """
 

@@ -1,4 +1,4 @@
-"""The rules that make it safe to recover a log from the leader; ARCHITECTURE.md has the argument.
+"""The rules that make it safe to recover a log from the leader; see docs/internals/recovery.md.
 
 Each rule is checked by itself here.  `tests/sim` has whole scenarios with damaged disks.
 """

@@ -196,7 +196,7 @@ class NodeSettings:
     # An idle actor's step may run in the sender's task.  False: every message travels through the
     # actor's memory channel, which is slower and behaves the same.
     inline_steps: bool = True
-    # False: h2 reads and writes every frame of HTTP/2, which is slower; see ARCHITECTURE.md.
+    # False: h2 reads and writes every frame of HTTP/2, which is slower than the fast path.
     fast_path: bool = True
 
     def __post_init__(self) -> None:

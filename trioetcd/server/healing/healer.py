@@ -10,7 +10,7 @@ Restarts  no: it fails only when the member cannot be healed, and has to stop.
 4. The leader commits an entry, and so is confirmed by a quorum without the member.
 5. It sends a snapshot that includes this entry.  Raft begins a new log with it, as a follower.
 
-ARCHITECTURE.md says why this loses nothing.
+docs/internals/recovery.md says why this loses nothing.
 """
 
 from __future__ import annotations
