@@ -20,16 +20,23 @@ class ClusterView:
     cluster_id: int
     members: tuple[Member, ...] = ()
     responder: int = 0  # the id of that member; Go's etcd does not say
+    revision: int = 0  # of its store; Go's etcd and releases before 0.5 do not say
 
     @classmethod
     def from_message(cls, response: etcdserverpb.MemberListResponse) -> ClusterView:
         members = tuple(map(Member.from_message, response.members))
-        return cls(response.header.cluster_id, members, response.header.member_id)
+        header = response.header
+        return cls(header.cluster_id, members, header.member_id, header.revision)
 
     @property
     def has_history(self) -> bool:
         """Whether any member of the cluster has served clients."""
         return any(member.has_published for member in self.members)
+
+    @property
+    def is_restored(self) -> bool:
+        """Whether the member has keys from a snapshot, and still waits for its first quorum."""
+        return self.revision > 1 and not self.has_history
 
     @property
     def voters(self) -> list[Member]:

@@ -234,3 +234,26 @@ def test_recovery_does_not_undo_a_restore_of_one_member_after_the_other(members)
             assert (await keys_at(cluster, member), healings(member)) == (KEYS.keys(), 0)
 
     scenario(play, members=members, data_dir="data")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("with_founders", [False, True])
+def test_empty_members_get_the_data_of_a_restored_one_that_waits_for_them(with_founders):
+    async def play(cluster: Cluster) -> None:
+        snapshot, (restored, *empty) = await snapshot_of(cluster), cluster.members
+        allow_two_histories(cluster)
+        for member in empty:
+            await damage(member, "volume")
+            if with_founders:
+                listed = member.settings.initial_cluster
+                member.settings = replace(member.settings, founders=listed, initial_cluster={})
+        await restore_member(restored, snapshot)
+        restored.boot()
+        await trio.sleep(5)
+        for member in empty:
+            member.boot()
+        for member in cluster.members:
+            assert await outcome(member) == ""
+            assert await keys_at(cluster, member) == KEYS.keys()
+
+    scenario(play, data_dir="data")

@@ -80,6 +80,7 @@ def responses(peer: Member):
         Response(error="connection refused"),
         listing(cluster=0),  # it has not decided either
         listing(UNSTARTED[peer.name]),  # a founder's consent
+        Response(ClusterView(CLUSTER, tuple(UNSTARTED.values()), peer.id, revision=2)),  # restored
         listing(A, B, C),
         listing(UNSTARTED["a"], B, C),
         listing(ADDED, B, C),
@@ -130,6 +131,7 @@ def test_nothing_bootstraps_over_data_or_next_to_a_history_that_does_not_expect_
         assert disk.condition is Condition.EMPTY
         assert (settings.join, settings.joins) == ((), False)
         assert all(view.awaits(A.id) for view in survey.histories.values())
+        assert survey.histories or not any(view.is_restored for view in survey.views.values())
 
 
 def test_founders_bootstrap_only_with_the_consent_of_all_or_after_the_others():

@@ -235,7 +235,10 @@ def _awaited(
         elif response.token:
             absent.append(f"{peer:x} (it abstains, too)")
     if absent:
-        return f"a leader, which may need {', '.join(absent)}"
+        return (
+            f"a leader, which may need {', '.join(absent)}; if no majority has its data, "
+            "restart the member with the latest data with --force-new-cluster"
+        )
     if replicas and not responses:
         return (
             f"a leader, but only replicas respond ({', '.join(f'{one:x}' for one in replicas)}); "

@@ -130,6 +130,7 @@ class Services:
             parts.member_id,
             parts.cluster_id,
             parts.membership,
+            parts.store,
             parts.links,
             self.cluster,
             parts.lessors,

@@ -83,7 +83,7 @@ def _recover(settings: NodeSettings, view: ClusterView, own: Member) -> Plan:
 
 
 def _join_as(view: ClusterView, own: Member) -> Plan:
-    reason = f"the cluster has added member {own.id:x} at this peer URL, which has never run"
+    reason = f"the cluster lists member {own.id:x} at this peer URL, which has never run"
     return Plan(Action.JOIN, "added", reason, identity=Identity(own.id, view.cluster_id))
 
 
@@ -96,10 +96,13 @@ def _without_cluster(settings: NodeSettings, disk: DiskState, survey: Survey) ->
     A majority of founders would not do: those that have lost their disks, or have left the
     cluster, could be one while the others are out of reach.
     """
+    for view in survey.views.values():
+        if view.is_restored and (own := view.member_at(settings.peer_urls)):
+            return _join_as(view, own)  # an empty store must not outvote the restore
     members = initial_members(settings.bootstrap_cluster, settings.cluster_token)
     new_cluster = cluster_id(member.id for member in members.values())
     is_candidate = members.pop(settings.name, None) is not None and not disk.is_blank
-    bootstrap = Plan(Action.BOOTSTRAP, "new", "it has no data, and no other member has a history")
+    bootstrap = Plan(Action.BOOTSTRAP, "new", "it has no data, and no peer has reported any")
     if members and not settings.founders:
         have_responded = all(survey.views.keys() & one.peer_urls for one in members.values())
         has_waited = survey.seconds >= PeerTimeouts(settings.election_timeout).bootstrap
@@ -154,7 +157,7 @@ def _as_initial_member(settings: NodeSettings, survey: Survey) -> Plan:
 
 
 def _late_member() -> Plan:
-    reason = "it has no data, and the other initial members have begun without it"
+    reason = "it has never run, and the other initial members have begun without it"
     return Plan(Action.BOOTSTRAP, "late", reason)
 
 

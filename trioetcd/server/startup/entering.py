@@ -36,7 +36,8 @@ class Entrance:
         if self._gate.damage or self._status.leader:
             return self._gate.damage or "the member is catching up with its cluster"
         missing = self._node.publisher.missing_voters
-        return f"{NO_LEADER_YET}; start {missing}" if missing else NO_LEADER_YET
+        remedy = f"; start {missing}, or else see this member's log for why they do not connect"
+        return NO_LEADER_YET + (remedy if missing else "")
 
     async def enter(self) -> None:
         """Raises StartError."""

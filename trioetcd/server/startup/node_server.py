@@ -238,6 +238,8 @@ async def _announce(
     await node.has_entered.wait()
     while node.parts.gate.is_refusing:
         await node.parts.gate.damage_changed.wait()
+    if node.parts.removed.is_set():
+        return
     log.info(
         "now serving peer/client/metrics",
         initial_advertise_peer_urls=config.node.peer_urls,

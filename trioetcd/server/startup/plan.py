@@ -12,7 +12,7 @@ from trioetcd.server.healing.identity import Identity
 class Action(Enum):
     """The values begin the sentence that the member logs."""
 
-    BOOTSTRAP = "bootstrapping a new cluster"
+    BOOTSTRAP = "bootstrapping as an initial member"
     JOIN = "joining the cluster"
     RESUME = "resuming"
     RECOVER = "recovering this member's data"

@@ -85,8 +85,9 @@ class DataDirectory:
                 )
             if self.exists(f"{paths.snap}/db"):
                 raise StartError(
-                    f"{paths.snap}/db is a database of etcd itself; take a snapshot of it and "
-                    "restore that into a new directory"
+                    f"{paths.snap}/db is a database of etcd itself: convert etcd's directory with "
+                    f"`trioetcd util migrate --in-place {paths.root}`; if the file is a snapshot, "
+                    "use `trioetcd util snapshot restore` and a new directory"
                 )
             if self._lock is None:
                 for directory in (paths.root, paths.member):

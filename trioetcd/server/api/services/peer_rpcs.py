@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.membership import Membership
+from trioetcd.actors.mvcc.store import Store
 from trioetcd.actors.raft.types import NodeID
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.services.cluster import ClusterService
@@ -38,6 +39,7 @@ class PeerRPCs:
         own: NodeID,
         cluster_id: int,
         membership: Membership,
+        store: Store,
         links: Links,
         cluster: ClusterService,
         lessors: PrimaryLessor,
@@ -48,6 +50,7 @@ class PeerRPCs:
         self._own = own
         self._cluster_id = cluster_id
         self._membership = membership
+        self._store = store
         self._links = links
         self._cluster = cluster
         self.answers: Mapping[str, RPCHandler] = {
@@ -78,9 +81,11 @@ class PeerRPCs:
         )
 
     def _list(self, members: Iterable[Member]) -> bytes:
+        header = etcdserverpb.ResponseHeader(
+            cluster_id=self._cluster_id, member_id=self._own, revision=self._store.revision
+        )
         response = etcdserverpb.MemberListResponse(
-            header=etcdserverpb.ResponseHeader(cluster_id=self._cluster_id, member_id=self._own),
-            members=[member.to_message() for member in members],
+            header=header, members=[member.to_message() for member in members]
         )
         return response.SerializeToString()
 
