@@ -61,7 +61,7 @@ PARTS = {  # public for the client's other classes alone
     "Lease": {"ends_at", "loss", "lose", "renewed", "renewed_at", "run_out", "scope"},
     "Node": {
         *("defragment_at_start", "hand_over", "handing_over", "hasten_election", "run"),
-        *("has_entered", "leaving_if_replica", "publisher"),
+        *("has_entered", "leaving_if_replica", "publish", "publisher"),
         *("block", "end_block", "stop_reason", "why_removed"),
         *("log", "parts", "registry", "services", "transport", "tree", "web"),
     },

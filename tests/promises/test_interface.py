@@ -7,13 +7,17 @@ commit b1729a42, `interface-3.json` that of 0.3.0 (5515ef75), and `interface-4.j
 
 from __future__ import annotations
 
+import asyncio
 import json
 import typing
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+import trio
 
 from tests.promises.interface import interface
+from trioetcd.aio import Answer
 
 RELEASED = {
     path.stem: json.loads(path.read_text())
@@ -87,3 +91,13 @@ def is_named(parameter):
 )
 def test_what_counts_as_broken(before, now, count):
     assert len(broken(before, now)) == count
+
+
+def test_an_answer_still_runs_a_function_in_the_calling_task():
+    async def seven():
+        return 7
+
+    with closing(asyncio.new_event_loop()) as loop:
+        answer = Answer(loop, lambda: None)
+        trio.run(answer.run, seven)
+        assert answer.result() == 7

@@ -30,7 +30,8 @@ def in_trio(function: Callable[[], Awaitable[T]], on_loss: Callable[[], object])
     If the loop is closed before the task has ended, `on_loss` is called and the task is cancelled
     as soon as another loop of the thread needs Trio.
     """
-    answer: Answer[T] = Answer(asyncio.get_running_loop(), function, on_loss)
+    answer: Answer[T] = Answer(asyncio.get_running_loop(), on_loss)
+    answer.function = function
     with Undisturbed():
         if not trio.lowlevel.in_trio_run():
             Guest().begin()
@@ -92,14 +93,8 @@ class Answer(asyncio.Future[T], PooledCall):
 
     guest: Guest | None = None  # that runs for it
 
-    def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        function: Callable[[], Awaitable[T]],
-        on_loss: Callable[[], object],
-    ) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, on_loss: Callable[[], object]) -> None:
         super().__init__(loop=loop)
-        self.function = function
         self.on_loss = on_loss
 
     def cancel(self, msg: Any | None = None) -> bool:
@@ -109,19 +104,32 @@ class Answer(asyncio.Future[T], PooledCall):
             self.cancel_in_trio()
         return True
 
+    async def run(self, function: Callable[[], Awaitable[T]]) -> None:
+        """Run the function in the calling Trio task, instead of a pool's.  Public since 0.1."""
+        self.function = function
+        try:
+            with trio.CancelScope() as scope:
+                self.on_result(await self.run_in(scope))
+            self.on_cancel()
+        except trio.Cancelled:
+            self.on_trio_exit()
+            raise
+        except BaseException as error:
+            self.on_error(error)
+
     def on_result(self, value: T) -> None:
-        self._end(self.set_result, value)
+        self.end(self.set_result, value)
 
     def on_error(self, error: BaseException) -> None:
-        self._end(self.set_exception, error)
+        self.end(self.set_exception, error)
 
     def on_cancel(self) -> None:
-        self._end(super().cancel, None)
+        self.end(super().cancel)
 
     def on_trio_exit(self) -> None:
         self.on_error(RuntimeError("Trio has ended"))
 
-    def _end(self, how: Callable[[Any], object], argument: object) -> None:
+    def end(self, how: Callable[..., object], *arguments: object) -> None:
         """Set the outcome, unless there is one, or the loop is closed."""
         try:
             if self.done() or self.get_loop().is_closed():
@@ -129,7 +137,7 @@ class Answer(asyncio.Future[T], PooledCall):
             if self._is_cancelled:
                 super().cancel()
             else:
-                how(argument)
+                how(*arguments)
         finally:
             if self.guest is not None:
                 self.guest.discard(self)

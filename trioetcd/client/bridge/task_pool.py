@@ -52,7 +52,7 @@ class PooledCall:
     async def run_in(self, scope: trio.CancelScope) -> Any:
         """Await the function, which may cancel `scope` only while it runs."""
         function = self.function
-        del self.function  # the call may outlive the call, and must not keep its arguments
+        del self.function  # this object may live on, and must not keep the arguments
         self._scope = scope
         if self._is_cancelled:
             scope.cancel()

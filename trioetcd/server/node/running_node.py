@@ -189,6 +189,10 @@ class Node:
         parts = self.parts
         return parts.forced_out.is_set() and not parts.membership.is_removed(self.member_id)
 
+    async def publish(self) -> None:
+        """Make this member's name and client URLs known to the cluster again."""
+        await self.publisher.publish()
+
     def end_block(self, reason: str) -> None:
         """Cancel the block of `open_node`, which then raises NodeStopped."""
         self.stop_reason = self.stop_reason or reason

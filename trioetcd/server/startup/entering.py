@@ -50,7 +50,7 @@ class Entrance:
             node.hasten_election()
             if self._join_request is not None:
                 await self._require_contact(self._join_request)
-            await node.publisher.publish()
+            await node.publish()
             await self._promote_if_due()
         if node.stopped.is_set():
             raise StartError(node.why_removed)

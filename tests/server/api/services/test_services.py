@@ -124,7 +124,7 @@ async def test_a_limit_that_no_request_keeps_does_not_stop_the_member(limit: int
         assert await caller.put(b"a", b"1") == RequestTooLarge.text
         assert (await caller.get(b"a")).count == 0
         with trio.fail_after(10):
-            await node.publisher.publish()
+            await node.publish()
 
 
 async def test_a_transaction_that_only_reads_takes_no_revision(caller: Caller):
