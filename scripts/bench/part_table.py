@@ -51,6 +51,7 @@ PARTS: dict[str, tuple[str, ...]] = {  # in the order in which a write meets the
         "server/api/observe/",
         "server/api/pipeline/proposals.py:PendingProposals._record",
         "server/metrics/",
+        "server/errors.py",
         "server/log_messages.py",
         "server/memory.py",
         "server/node/",

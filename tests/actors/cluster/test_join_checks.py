@@ -52,9 +52,9 @@ def test_an_ambiguous_name_replaces_no_member():
 
 def test_only_the_unstarted_second_of_two_voters_keeps_its_id():
     added = Member(2, HERE)
-    assert awaited_voter([FIRST, added], OWN) is added
-    assert awaited_voter([FIRST, added, Member(3, THERE, name="third")], OWN) is None
-    assert awaited_voter([FIRST, Member(2, HERE, name="new")], OWN) is None
+    assert awaited_voter([FIRST, added], HERE) is added
+    assert awaited_voter([FIRST, added, Member(3, THERE, name="third")], HERE) is None
+    assert awaited_voter([FIRST, Member(2, HERE, name="new")], HERE) is None
 
 
 @pytest.mark.parametrize("host", ["LocalHost", "127.0.1.1", "0.0.0.0", "[::1]", "[0::0]"])

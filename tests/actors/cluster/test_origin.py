@@ -12,8 +12,8 @@ from trioetcd.actors.cluster.origin import (
     Origin,
     Relation,
     relation,
-    witnesses_needed,
 )
+from trioetcd.actors.cluster.view import witnesses_needed
 
 RESTORED, OTHER = 10, 12
 SETTLED = Origin(EMPTY, 20, is_settled=True)
@@ -45,7 +45,13 @@ def test_both_members_find_the_same_relation(one, other, expected):
 
 @pytest.mark.parametrize("voters", range(2, 8))
 def test_the_witnesses_are_the_fewest_that_meet_every_quorum(voters):
-    others, needed = range(1, voters), witnesses_needed(voters)
+    others, needed = range(1, voters), witnesses_needed(voters, has_waited=False)
     quorums = [set(some) for some in combinations(range(voters), voters // 2 + 1)]
     assert all(one & set(some) for some in combinations(others, needed) for one in quorums)
     assert any(one.isdisjoint(others[: needed - 1]) for one in quorums)
+
+
+@pytest.mark.parametrize("voters", range(2, 8))
+def test_after_a_wait_the_witnesses_are_the_fewest_that_form_a_majority_with_the_member(voters):
+    needed = witnesses_needed(voters, has_waited=True)
+    assert 2 * needed <= voters < 2 * (needed + 1)

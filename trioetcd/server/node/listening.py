@@ -56,8 +56,10 @@ async def _bind(network: Network, url: str, found: dict[Address, Bound]) -> None
             found[address].urls.append(url)
             return
         listeners = await network.listen(address)
-    except (BadURL, OSError) as error:
-        raise StartError(getattr(error, "strerror", None) or str(error)) from error
+    except BadURL as error:
+        raise StartError(str(error)) from error
+    except OSError as error:
+        raise StartError(error.strerror or str(error)) from error
     if url.endswith(":0") and not address.path and isinstance(listeners[0], trio.SocketListener):
         address = address._replace(port=listeners[0].socket.getsockname()[1])
         url = f"{url[:-2]}:{address.port}"
