@@ -36,14 +36,20 @@ echo "== Lint and spelling"
 .venv/bin/ruff format --check .
 .venv/bin/codespell ./*.md actors deploy docs examples scripts tests trioetcd wire
 
-echo "== Types"
-.venv/bin/mypy
-
-echo "== Quick tests"
-.venv/bin/pytest -q -n logical --maxprocesses 6
+# mypy uses only one core, so it runs concurrently with the tests. Its report follows theirs.
+echo "== Quick tests and types"
+types=$(mktemp)
+trap 'rm -f "$types"' EXIT
+.venv/bin/mypy >"$types" &
+status=0
+.venv/bin/pytest -q -n logical --maxprocesses 6 || status=$?
+wait $! || status=$?
+cat "$types"
+[ $status = 0 ] || exit $status
 
 if [ $# -gt 0 ]; then
-    exec ./scripts/slow-tests.sh
+    ./scripts/slow-tests.sh
+    exit
 fi
 echo "Lint, types and the quick tests passed in $SECONDS seconds."
 echo "Left out: the slow tests counted above (long simulations, clusters of real processes, the browser,"
