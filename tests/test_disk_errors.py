@@ -431,6 +431,7 @@ class Copies:
         return self._root
 
 
+@pytest.mark.slow
 @ERRORS
 @pytest.mark.parametrize("name", OPERATIONS)
 def test_each_failed_call_fails_the_operation_and_keeps_the_data(name, number, tmp_path):
@@ -513,6 +514,7 @@ def test_short_writes_are_continued(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     assert (tmp_path / "file").read_bytes() == b"0123456789"
 
 
+@pytest.mark.slow
 def test_closing_never_changes_a_database_that_has_no_name(tmp_path: Path):
     """Some FUSE mounts report no links for live files, and a backup may still be reading one."""
     create_database(tmp_path)
@@ -534,6 +536,7 @@ def files_that_match(pattern: str | re.Pattern[str], *folders: str) -> list[str]
     ]
 
 
+@pytest.mark.slow
 def test_only_durable_files_makes_the_raw_calls():
     durable_files, platform = "wire/support/durable_files.py", "wire/support/portability.py"
     assert files_that_match(RAW_CALL, *PACKAGES) == [durable_files, platform]

@@ -34,6 +34,7 @@ def test_a_lock_is_acquired_and_released_again_and_again(etcd_client):
     assert etcd_client.leases() == []
 
 
+@pytest.mark.slow
 def test_threads_exclude_each_other_with_one_lock_object(etcd_client):
     lock = etcd_client.lock("l")
 
@@ -109,6 +110,7 @@ def test_closing_a_namespace_leaves_its_client_open(etcd):
         later.get("a")
 
 
+@pytest.mark.slow
 def test_a_namespace_works_in_a_forked_child(etcd):
     program = f"""
 import os, trioetcd

@@ -59,6 +59,7 @@ def test_all_clients_are_opened_in_the_same_way():
     assert parameters(blocking.open_client) == opened
 
 
+@pytest.mark.slow
 def test_the_types_are_those_of_the_client():
     """If not: python scripts/generate/blocking.py"""
     assert genblocking.TARGET.read_text() == genblocking.interface()
@@ -115,6 +116,7 @@ def test_the_package_shows_every_public_name():
     assert trioetcd.client.KeyValue is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "module", [name for name in trioetcd.__all__ if isinstance(getattr(trioetcd, name), ModuleType)]
 )

@@ -6,6 +6,8 @@ import ast
 import re
 from dataclasses import fields
 
+import pytest
+
 from tests.architecture.source import ROOT, sources
 from tests.cli.ctl.terminal import Terminal
 from trioetcd import NodeSettings
@@ -22,6 +24,7 @@ FOR_PROGRAMS = ("embedded_node.py", "node_settings.py")
 EXCEPTIONS = ("a node runs in Trio", "backup_retention is a number of seconds")
 
 
+@pytest.mark.slow
 def test_no_message_of_the_server_or_a_command_names_an_argument_of_python():
     found = []
     for path in sources("trioetcd/server", "trioetcd/cli"):

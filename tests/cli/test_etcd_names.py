@@ -19,6 +19,7 @@ from trioetcd.cli.main import main
 SCRIPT = Path(sys.executable).with_name("trioetcd").resolve()
 
 
+@pytest.mark.slow
 def test_each_link_acts_like_the_program_of_its_name(tmp_path):
     assert main(["util", "link", str(tmp_path / "bin")]) == 0
     for name, word, begin in (

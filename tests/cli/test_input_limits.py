@@ -58,6 +58,7 @@ async def test_a_password_leaves_the_rest_of_the_input_unread():
     assert pipe.rest == b"for the next command\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line", ["put a", "txn", "import -", "import /dev/zero", "watch -i", "--user=u get a"]
 )

@@ -101,6 +101,7 @@ def test_an_interrupt_before_anything_runs_leaves_no_traceback():
     assert (done.returncode, done.stderr) == (-signal.SIGINT, b"")
 
 
+@pytest.mark.slow
 def test_words_are_utf8_in_any_locale():
     environ = {**os.environ, "LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
     command = [sys.executable, "-m", "trioetcd", "util", "snapshot", "status", "/é"]
@@ -108,6 +109,7 @@ def test_words_are_utf8_in_any_locale():
     assert done.stderr.decode() == "Error: stat /é: no such file or directory\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("redirected", "status", "said"),
     [

@@ -36,6 +36,7 @@ def test_under_etcds_names_no_line_is_added(name: str, capfd: pytest.CaptureFixt
     assert capfd.readouterr().out == f"{name} version: 3.6.0\nAPI version: 3.6\n"
 
 
+@pytest.mark.slow
 async def test_doctor_and_top_show_the_release_of_a_member(autojump_clock):
     async with open_terminal() as terminal:
         assert f"trioetcd {RELEASE} (default)" in (await terminal.run("doctor")).out

@@ -21,6 +21,7 @@ UNSAFE = "\x1b\x07\r\x7f\x9b\u202e\u2066\u200f\u061c"
 TEXT = f"a{UNSAFE}z"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", ["simple", "json"])
 async def test_names_keys_and_values_are_escaped(shape: str):
     async with open_terminal(name=TEXT, client_urls=(URL,)) as terminal:

@@ -129,6 +129,7 @@ def folder(tmp_path):
     return tmp_path / "backups"
 
 
+@pytest.mark.slow
 async def test_a_snapshot_is_a_file_when_it_is_whole(client, folder):
     for number in range(200):
         await client.put(f"k{number}", bytes(5000))

@@ -55,6 +55,7 @@ def random_condition(rng: random.Random, depth: int):
     return combine(*(part for part, _ in parts)), evaluate(holds for _, holds in parts)
 
 
+@pytest.mark.slow
 async def test_combined_conditions_follow_boolean_logic(client):
     await client.txn(then=[op.put("a", 1), op.put("p/1", 1), op.put("p/2", 2)])
     rng = random.Random(1)

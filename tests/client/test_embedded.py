@@ -49,6 +49,7 @@ async def test_urls_in_a_list_are_refused_with_the_way_to_give_them():
             pass
 
 
+@pytest.mark.slow
 async def test_an_hour_of_a_lease_takes_no_time(autojump_clock):
     async with open_node(NodeSettings()) as node, open_node_client(node) as client:
         lease_id, _ = await client.grant_lease(3600)
@@ -116,6 +117,7 @@ async def test_what_the_block_raises_is_in_no_group():
             raise NetworkError(None, "x")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("names", "absent"),
     [
@@ -146,6 +148,7 @@ class Steps(trio.abc.Instrument):
         self.count += 1
 
 
+@pytest.mark.slow
 async def test_a_node_without_work_rests(autojump_clock):
     """So an hour of a test's clock takes a moment, and a node at rest no processor to speak of."""
     async with open_node() as node, node.client() as client:
@@ -185,6 +188,7 @@ async def _open(block, *, task_status):
         await trio.sleep_forever()
 
 
+@pytest.mark.slow
 async def test_a_node_logs_that_it_waits_for_its_peers(caplog, autojump_clock):
     cluster = {name: (f"http://{name}:2380",) for name in ("a", "b")}
     settings = NodeSettings(name="a", peer_urls=cluster["a"], initial_cluster=cluster)

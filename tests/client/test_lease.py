@@ -169,6 +169,7 @@ async def test_an_ignored_loss_of_a_lock_is_raised_on_exit(autojump_clock):
             await work(client)
 
 
+@pytest.mark.slow
 async def test_a_cancelled_grant_leaves_no_lease(client):
     """Many do not wait for a lock for long, and each try takes a lease."""
     for tries in range(40):
@@ -200,6 +201,7 @@ async def test_waiting_for_a_lock_survives_a_compaction(autojump_clock):
                 await held.wait()
 
 
+@pytest.mark.slow
 async def test_a_lease_lives_on_a_long_way(autojump_clock):
     """An answer takes longer than the next server is waited with."""
     network = MemoryNetwork()

@@ -92,6 +92,7 @@ async def test_a_presence_and_a_lease_say_that_they_are_over():
         assert (presence.is_there, lease.remaining) == (False, 0)
 
 
+@pytest.mark.slow
 async def test_a_cache_says_how_long_it_has_been_out_of_touch(autojump_clock):
     async with cut_off() as (_, client, served):
         serving = served()
@@ -107,6 +108,7 @@ async def test_a_cache_says_how_long_it_has_been_out_of_touch(autojump_clock):
                 assert cache.staleness == 0
 
 
+@pytest.mark.slow
 async def test_the_cache_of_a_member_without_a_leader_is_out_of_touch(autojump_clock):
     async with open_cluster(3) as cluster, cluster[0].client() as client, client.cache("") as cache:
         cluster.partition("member0")
@@ -150,6 +152,7 @@ def printed(program: str) -> list[str]:
     return done.stdout.splitlines()
 
 
+@pytest.mark.slow
 def test_blocking_caches_and_settings_open_again_in_a_child():
     assert printed("""
 client = blocking.open_client(sys.argv[1]).namespace("n/")
@@ -175,6 +178,7 @@ print(watch.error)
 """) == ["2", "((1, True), '2', 2, 0.0)", "(True, True)", "None"]
 
 
+@pytest.mark.slow
 def test_what_an_async_client_has_opened_raises_in_a_child():
     assert printed("""
 async def main():
@@ -199,6 +203,7 @@ asyncio.run(main())
 """) == ["(True, True)", "(False, 0.0)", "True", "1 True"]
 
 
+@pytest.mark.slow
 def test_a_child_that_reaches_no_server_has_its_parents_contents():
     assert printed("""
 import time

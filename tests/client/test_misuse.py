@@ -128,6 +128,7 @@ async def test_one_url_to_listen_at_is_no_list():
             pass
 
 
+@pytest.mark.slow
 def test_a_program_may_have_modules_named_as_our_folders(tmp_path):
     """The embedded node and the client run beside a program's own `actors.py` and `wire/`."""
     (tmp_path / "actors.py").write_text("MINE = 1\n")

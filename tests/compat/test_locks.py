@@ -56,6 +56,7 @@ def test_with_waits_however_long_the_lock_is_held(client, monkeypatch):
         assert lock.is_acquired()
 
 
+@pytest.mark.slow
 def test_threads_exclude_each_other(client):
     def add(_):
         lock = client.lock("counter")

@@ -104,6 +104,7 @@ def test_each_term_stands_once_in_order():
     assert terms() == sorted(set(terms()), key=str.lower)
 
 
+@pytest.mark.slow
 def test_the_source_uses_each_term():
     """As words, or joined in a name: `hard state`, `hard_state`, `HardState`."""
     source = " ".join(texts().values()).lower()

@@ -41,6 +41,7 @@ def expressions(path: Path) -> list[str]:
     return [target["expr"] for panel in panels for target in panel["targets"]]
 
 
+@pytest.mark.slow
 async def test_every_metric_is_there(autojump_clock, monkeypatch, tmp_path):
     backup = open_archive(str(tmp_path), None), InlineWorker()
     monkeypatch.setattr("tests.server.peer.cluster.Seams", partial(Seams, backup=backup))

@@ -80,6 +80,7 @@ def second(first):
     return member("second", join=first.client_urls)
 
 
+@pytest.mark.slow
 def test_both_kinds_of_node_open_the_same_data(tmp_path):
     settings, value = NodeSettings(data_dir=tmp_path), "x" * 1_000_000
 
@@ -103,6 +104,7 @@ def test_the_member_serves_while_the_event_loop_is_blocked():
     assert run(main()) == "1"
 
 
+@pytest.mark.slow
 def test_clients_log_in(tmp_path):
     settings = NodeSettings(data_dir=tmp_path, bcrypt_cost=4)
 
@@ -120,6 +122,7 @@ def test_clients_log_in(tmp_path):
     assert run(read()) == "1"
 
 
+@pytest.mark.slow
 def test_errors_of_the_startup_and_of_the_block_are_raised_as_they_are(etcd_server):
     async def in_asyncio(listen):
         async with aio.open_node(listen=listen) as node, node.client():
@@ -150,6 +153,7 @@ def test_a_timeout_interrupts_the_wait_for_other_founders_and_frees_the_port():
     blocking.open_node(listen=settings.founders["a"]).close()
 
 
+@pytest.mark.slow
 def test_closing_a_node_releases_the_locks_of_its_clients(tmp_path):
     node = blocking.open_node(NodeSettings(data_dir=tmp_path))
     client = node.client()
@@ -166,6 +170,7 @@ def test_closing_a_node_releases_the_locks_of_its_clients(tmp_path):
         assert not client.leases()
 
 
+@pytest.mark.slow
 def test_removal_cancels_the_asyncio_block(first, second, caplog):
     async def main():
         async with aio.open_node(second) as node, node.client() as client, client.lock("work"):
@@ -189,6 +194,7 @@ def test_removal_is_the_error_of_a_busy_asyncio_block(first, second):
         run(main())
 
 
+@pytest.mark.slow
 def test_removal_reaches_every_thread_of_a_blocking_program(first, second):
     def watch():
         with client.watch("never") as batches:
@@ -209,6 +215,7 @@ def test_removal_reaches_every_thread_of_a_blocking_program(first, second):
     assert [(type(one), "removed" in str(one)) for one in raised] == [(NodeStopped, True)] * 4
 
 
+@pytest.mark.slow
 def test_serve_reports_the_removal_of_its_member(first, second, caplog):
     with serve(settings=second) as server:
         [own] = [one for one in server.client.cluster.members() if one.name == "second"]
@@ -218,6 +225,7 @@ def test_serve_reports_the_removal_of_its_member(first, second, caplog):
     assert (record.name, record.levelname) == ("trioetcd.node", "ERROR")
 
 
+@pytest.mark.slow
 def test_a_blocking_node_leaves_without_an_error(first, second, caplog):
     with blocking.open_node(second) as node:
         assert names(first) == ["first", "second"]
@@ -229,6 +237,7 @@ def test_a_blocking_node_leaves_without_an_error(first, second, caplog):
         first.leave()
 
 
+@pytest.mark.slow
 def test_an_asyncio_node_leaves_without_an_error(first, second):
     async def main():
         async with aio.open_node(second) as node, node.client():

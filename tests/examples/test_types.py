@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.architecture.source import ROOT
 
 EXAMPLES = sorted(map(str, (ROOT / "examples").glob("*.py")))
@@ -17,10 +19,12 @@ def check(*command: str) -> None:
     assert done.returncode == 0, done.stdout
 
 
+@pytest.mark.slow
 def test_mypy_finds_nothing():
     check(sys.executable, "-m", "mypy", *EXAMPLES)
 
 
+@pytest.mark.slow
 def test_pyright_finds_nothing(tmp_path: Path):
     settings = {
         "include": EXAMPLES,

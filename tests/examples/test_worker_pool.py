@@ -70,6 +70,7 @@ async def until_empty(client, prefix: str) -> None:
             await anext(changes)
 
 
+@pytest.mark.slow
 async def test_no_item_is_lost_or_done_twice(url):
     first, second = ([f"{word}{number}" for number in range(20)] for word in ("a", "b"))
     with trio.fail_after(SECONDS):
@@ -111,6 +112,7 @@ async def test_no_item_is_lost_or_done_twice(url):
             nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_it_continues_after_a_long_outage(autojump_clock):
     async def work(item: str, config: Cache) -> str:
         return item

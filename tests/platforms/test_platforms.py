@@ -26,6 +26,7 @@ def run(command: list[str]) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
 
 
+@pytest.mark.slow
 @PLATFORMS
 def test_the_library(name):
     tests = "tests/platforms/disguised_tests.py"
@@ -33,6 +34,7 @@ def test_the_library(name):
     assert "5 passed, 1 skipped" in done.stdout, done.stdout + done.stderr
 
 
+@pytest.mark.slow
 @PLATFORMS
 def test_ctl_and_its_web_page(name, etcd):
     ctl = disguised(name, "trioetcd", "ctl", "--endpoints", etcd.url)
@@ -48,6 +50,7 @@ def test_ctl_and_its_web_page(name, etcd):
     assert process.returncode == 0
 
 
+@pytest.mark.slow
 def test_serve_refuses_in_one_line_on_windows(tmp_path):
     done = run(disguised("win32", "trioetcd", "serve", "--data-dir", tmp_path / "data"))
     [line] = (done.stdout + done.stderr).splitlines()

@@ -252,6 +252,7 @@ class OneUser:
         return Bob()
 
 
+@pytest.mark.slow
 async def test_calls_wait_while_too_much_is_unwritten(autojump_clock, tmp_path: Path):
     audit = Audit(OneUser(), lambda: 0.0)
     for _ in range(MAX_RECORDS):

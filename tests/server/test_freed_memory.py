@@ -62,6 +62,7 @@ trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
 """
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="other C libraries decide otherwise")
 @pytest.mark.skipif(sys.implementation.name != "cpython", reason="PyPy has a heap of its own")
 @pytest.mark.parametrize(("counted", "seconds"), [(200 << 20, 9), (0, 11)])

@@ -356,6 +356,7 @@ def test_files_left_by_a_lost_log_and_database_do_not_prevent_a_replacement():
     run_scenario(16, play)
 
 
+@pytest.mark.slow
 def test_no_member_is_replaced_without_a_majority():
     async def play(cluster: Cluster) -> None:
         _, second, third = cluster.members
@@ -519,6 +520,7 @@ def test_a_member_can_be_replaced_while_an_alarm_is_on(alarm):
     run_scenario(14, play)
 
 
+@pytest.mark.slow
 def test_with_authentication_a_join_needs_root_and_a_restart_does_not():
     async def play(cluster: Cluster) -> None:
         async with library(cluster, *cluster.members) as client:
@@ -564,6 +566,7 @@ def test_a_plain_learner_with_data_stays_one_when_it_restarts_with_join():
     run_scenario(16, play, members=1)
 
 
+@pytest.mark.slow
 def test_a_learner_that_etcd_has_added_for_a_join_is_promoted_after_a_restart(monkeypatch):
     async def add_unmarked(self) -> int:
         return (await self._client.cluster.add(*self._own.peer_urls, learner=True)).id

@@ -246,6 +246,7 @@ def test_two_members_repair_from_the_third_although_it_lacks_their_last_writes(
     scenario(play, retention=Retention(snapshot_count=20, catchup_entries=30))
 
 
+@pytest.mark.slow
 def test_a_member_under_repair_keeps_the_quorum():
     async def play(cluster: Cluster) -> None:
         leader, (member, third) = await cluster.leader(), await followers(cluster)
@@ -443,6 +444,7 @@ def test_a_repair_ends_the_alarm_that_a_comparison_of_hashes_has_raised():
     scenario(play, scrub_interval=0)
 
 
+@pytest.mark.slow
 def test_a_backup_of_damaged_rows_fails_and_leads_to_a_repair():
     async def play(cluster: Cluster) -> None:
         member = cluster.members[0]
@@ -566,6 +568,7 @@ def test_a_revision_that_a_scan_cannot_read_is_damage(reader: str):
     scenario(play, scrub_interval=0)
 
 
+@pytest.mark.slow
 def test_a_damaged_member_tells_clients_and_probes_and_they_use_the_others():
     async def page(member: FaultyMember, path: str) -> tuple[int, str]:
         response = await member.node.web.handle(HTTPRequest("GET", path))

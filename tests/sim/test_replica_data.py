@@ -39,6 +39,7 @@ from trioetcd.wire.errors import EtcdError, OtherHistory, Status
 from trioetcd.wire.tls.factory import TLSSettings
 
 
+@pytest.mark.slow
 def test_the_directory_of_a_replica_that_has_left_starts_again():
     async def play(cluster: Cluster) -> None:
         disk, ids = MemoryDisk(), set()
@@ -436,6 +437,7 @@ def test_a_replica_is_not_forced_if_its_join_urls_cannot_be_asked(tmp_path):
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_force_that_is_left_in_the_settings_of_a_former_replica_removes_no_running_voter():
     async def play(cluster: Cluster) -> None:
         [voter], [forced] = cluster.voters, await replicas(cluster, "r1")
@@ -453,6 +455,7 @@ def test_a_force_that_is_left_in_the_settings_of_a_former_replica_removes_no_run
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_each_force_of_the_same_replica_gives_another_cluster_id():
     async def play(cluster: Cluster) -> None:
         [voter], [forced] = cluster.voters, await replicas(cluster, "r1")

@@ -121,6 +121,7 @@ def test_embedded_replicas_leave_at_any_orderly_exit_and_leave_nothing_behind():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_finds_a_sole_voter_that_has_moved_during_its_absence():
     async def play(cluster: Cluster) -> None:
         [replica], [voter] = await replicas(cluster, "r1"), cluster.voters
@@ -152,6 +153,7 @@ def test_a_replica_that_was_killed_right_after_its_addition_is_replaced_at_a_new
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_that_is_cut_off_exits_soon_and_is_replaced_by_its_next_startup():
     async def play(cluster: Cluster) -> None:
         async with embedded(cluster, "app"):
@@ -180,6 +182,7 @@ def test_replicas_join_and_move_through_founders():
     run_scenario(play, members=1, founders=founders, initial_cluster={})
 
 
+@pytest.mark.slow
 def test_a_voter_of_an_earlier_release_refuses_replicas_with_the_reason():
     async def play(cluster: Cluster) -> None:
         first, second, _ = cluster.voters
@@ -264,6 +267,7 @@ def test_a_voter_that_is_down_counts_with_the_earliest_release_that_any_voter_re
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_a_removed_replica_without_a_data_directory_is_not_told_to_delete_one():
     async def play(cluster: Cluster) -> None:
         async with library(cluster, cluster.voters[0]) as client, embedded(cluster, "app") as node:

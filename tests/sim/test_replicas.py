@@ -111,6 +111,7 @@ def test_a_replica_serves_every_call_until_it_is_promoted_and_afterwards():
     run_scenario(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("lack", "reason"),
     [("life", "in sync with leader"), ("disk", "data directory"), ("port", "client URL")],
@@ -149,6 +150,7 @@ def test_sixteen_replicas_join_at_once_and_leave_the_place_of_a_learner_free():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_an_ordinary_learner_still_refuses_clients():
     async def play(cluster: Cluster) -> None:
         await replicas(cluster, "r1")
@@ -177,6 +179,7 @@ def test_a_sole_voter_reads_nothing_older_than_its_replica_has_acknowledged():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_far_from_the_leader_reads_every_acknowledged_write_without_asking_it():
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1")
@@ -260,6 +263,7 @@ def test_a_replica_of_serve_that_starts_while_it_is_cut_off_does_the_same(monkey
 # -- The voters never depend on a replica
 
 
+@pytest.mark.slow
 def test_dead_replicas_block_no_join_no_quota_and_no_change_of_the_version():
     async def play(cluster: Cluster) -> None:
         for replica in await replicas(cluster, "r1", "r2"):
@@ -280,6 +284,7 @@ def test_dead_replicas_block_no_join_no_quota_and_no_change_of_the_version():
     run_scenario(play, members=1)
 
 
+@pytest.mark.slow
 def test_a_replica_with_a_small_quota_or_other_data_raises_no_alarm():
     async def play(cluster: Cluster) -> None:
         [replica] = await replicas(cluster, "r1", quota_bytes=1000)
@@ -320,6 +325,7 @@ def test_a_replica_repairs_and_heals_itself_without_a_new_connection_between_vot
     run_scenario(play)
 
 
+@pytest.mark.slow
 def test_a_replica_of_an_earlier_history_does_not_stop_a_new_cluster():
     async def play(cluster: Cluster) -> None:
         await replicas(cluster, "r1")
@@ -380,6 +386,7 @@ def test_a_replica_overtakes_a_log_that_the_leader_drops_quickly(monkeypatch):
     run_scenario(play, members=1, retention=Retention(snapshot_count=6, catchup_entries=4))
 
 
+@pytest.mark.slow
 def test_entries_from_disk_reach_a_replica_that_is_further_than_the_leader_knows(monkeypatch):
     monkeypatch.setattr(tail, "SLICE_BYTES", 2000)  # more slices than are sent ahead
 

@@ -60,6 +60,7 @@ def test_a_follower_cut_off_for_a_minute_returns_to_the_same_leader_and_term():
     run_scenario(1, what)
 
 
+@pytest.mark.slow
 def test_a_leader_that_cannot_be_heard_is_replaced_and_steps_down():
     async def what(cluster: Cluster) -> None:
         old = await cluster.leader()
@@ -79,6 +80,7 @@ def test_a_leader_that_cannot_be_heard_is_replaced_and_steps_down():
     run_scenario(2, what)
 
 
+@pytest.mark.slow
 def test_a_leader_that_was_paused_renews_no_lease_without_a_quorum():
     """They have another by now, who has ended the lease."""
 
@@ -160,6 +162,7 @@ def test_a_revoked_permission_is_denied_at_a_member_that_was_paused():
         run_scenario(seed, what)
 
 
+@pytest.mark.slow
 def test_without_a_majority_nothing_is_acknowledged_and_old_reads_are_answered():
     async def what(cluster: Cluster) -> None:
         last, *others = cluster.members
@@ -306,6 +309,7 @@ def test_all_members_that_lose_power_together_keep_what_they_acknowledged():
         run_scenario(seed, what)
 
 
+@pytest.mark.slow
 def test_real_files_survive_segment_cuts_a_received_snapshot_and_a_power_failure():
     async def what(cluster: Cluster) -> None:
         leader = await cluster.leader()

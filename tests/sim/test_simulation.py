@@ -72,6 +72,7 @@ def test_it_is_the_same_run_in_another_process_that_hashes_differently(first_run
     assert ran.stdout.strip() == first_run[0].digest
 
 
+@pytest.mark.slow
 def test_another_seed_is_another_run():
     alone = replace(PLAIN, members=1)
     assert simulate(18, alone).digest != simulate(19, alone).digest
@@ -127,6 +128,7 @@ def test_ignoring_a_failure_to_save_a_healing_is_detected(monkeypatch):
         find(faults=("failed-identity-write", "old-volume"))
 
 
+@pytest.mark.slow
 def test_reads_without_a_read_index_are_detected(monkeypatch):
     always = property(lambda self: True, lambda self, value: None)
     monkeypatch.setattr(RaftStatus, "reads_open", always)

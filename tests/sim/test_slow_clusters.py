@@ -42,6 +42,7 @@ def test_every_kind_of_call_succeeds(members, election_timeout, round_trip, sync
     run_scenario(1, play, members, **timeouts(election_timeout), **checks)
 
 
+@pytest.mark.slow
 def test_a_late_read_index_serves_no_read_that_arrived_after_its_request():
     async def play(cluster: Cluster) -> None:
         leader = await cluster.leader()
@@ -62,6 +63,7 @@ def test_a_late_read_index_serves_no_read_that_arrived_after_its_request():
     run_scenario(2, play, **timeouts(10))
 
 
+@pytest.mark.slow
 def test_a_lease_expires_once_although_its_revoke_takes_longer_than_the_retry_interval():
     async def play(cluster: Cluster) -> None:
         leader = await cluster.leader()

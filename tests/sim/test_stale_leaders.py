@@ -45,6 +45,7 @@ async def change_ahead_of(leader: FaultyMember, follower: Connection, name: str,
     return response
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("knows", "is_forwarded"),
     [
@@ -69,6 +70,7 @@ def test_a_leader_one_entry_behind_knows_of_a_grant_and_a_revoke(knows, is_forwa
     run_scenario(1, play)
 
 
+@pytest.mark.slow
 def test_a_leader_one_entry_behind_knows_attached_keys_and_hashes_the_revision():
     async def play(cluster: Cluster) -> None:
         leader, follower = await roles(cluster)
@@ -83,6 +85,7 @@ def test_a_leader_one_entry_behind_knows_attached_keys_and_hashes_the_revision()
     run_scenario(2, play)
 
 
+@pytest.mark.slow
 def test_a_leader_one_entry_behind_honours_no_outdated_permission():
     async def play(cluster: Cluster) -> None:
         leader, follower = await roles(cluster)
@@ -145,6 +148,7 @@ def test_a_new_leader_does_not_report_a_lease_that_its_predecessor_revoked(knows
     run_scenario(5, play)
 
 
+@pytest.mark.slow
 def test_a_lease_does_not_expire_while_its_renewal_waits_for_the_read_index():
     async def play(cluster: Cluster) -> None:
         leader, _ = await roles(cluster)

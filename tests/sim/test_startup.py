@@ -65,6 +65,7 @@ async def restore_member(member: FaultyMember, snapshot: bytes) -> None:
 # -- A member starts for the first time while another one is down
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_reset", [pytest.param(False, marks=pytest.mark.slow), True])
 def test_a_late_initial_member_forms_a_quorum_with_one_other(is_reset):
     async def play(cluster: Cluster) -> None:

@@ -18,6 +18,7 @@ def simulate_asyncio(program, **options):
     return simulate(program, **{"seed": 1, "members": 1, "backend": "asyncio"} | options)
 
 
+@pytest.mark.slow
 def test_a_seed_repeats_a_run_also_through_sets_of_tasks():
     async def program(cluster):
         order = []
@@ -59,6 +60,7 @@ def test_a_program_runs_in_a_process_that_has_imported_trio_asyncio():
     assert simulate_asyncio(program) == "1"
 
 
+@pytest.mark.slow
 def test_time_is_virtual_and_a_lost_lock_cancels_its_block():
     async def program(cluster):
         async with cluster.client() as client:
@@ -101,6 +103,7 @@ print(simulate(program, seed=1, members=1, backend="asyncio"))
 """
 
 
+@pytest.mark.slow
 def test_it_runs_where_trio_asyncio_cannot_be_imported():
     """In a process of its own: an earlier import would have changed `asyncio` for good."""
     output = subprocess.check_output([sys.executable, "-c", WITHOUT_TRIO_ASYNCIO], timeout=60)

@@ -12,6 +12,7 @@ from trioetcd.testing import serve
 QUICK = NodeSettings(heartbeat_interval=0.02, election_timeout=0.3)
 
 
+@pytest.mark.slow
 async def test_members_start_again_with_their_data(etcd_cluster, autojump_clock):
     async with etcd_cluster.client() as client:
         await client.put("a", 1)
@@ -29,6 +30,7 @@ async def test_members_start_again_with_their_data(etcd_cluster, autojump_clock)
             assert [kv.text for kv in await client.get_prefix("")] == ["1", "2", "3"]
 
 
+@pytest.mark.slow
 async def test_a_partitioned_leader_is_replaced(etcd_cluster, autojump_clock):
     old = etcd_cluster.leader
     etcd_cluster.partition(old)
@@ -56,6 +58,7 @@ def test_a_single_server_restarts_on_its_port(on_disk, tmp_path):
         assert server.client.text("a") == "1"
 
 
+@pytest.mark.slow
 def test_a_reset_undoes_faults_and_deletes_everything():
     with serve(3, settings=QUICK) as server:
         client = server.client

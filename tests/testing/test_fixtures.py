@@ -27,6 +27,7 @@ async def test_in_trio(etcd, etcd_client):
         assert (await other.get("a")).text == "1"
 
 
+@pytest.mark.slow
 async def test_an_hour_takes_no_time(etcd_client, autojump_clock):
     lease_id, _ = await etcd_client.grant_lease(HOUR)
     await etcd_client.put("a", "1", lease_id=lease_id)
@@ -39,6 +40,7 @@ async def test_an_hour_takes_no_time(etcd_client, autojump_clock):
     assert time.monotonic() - real < 20
 
 
+@pytest.mark.slow
 async def test_a_cluster_survives_its_leader(etcd_cluster, autojump_clock):
     async with etcd_cluster.client() as client:
         await client.put("a", "1")
@@ -49,6 +51,7 @@ async def test_a_cluster_survives_its_leader(etcd_cluster, autojump_clock):
         await client.put("a", "2")
 
 
+@pytest.mark.slow
 async def test_a_write_waits_for_the_next_leader(etcd_cluster, autojump_clock):
     """Its member knows that the leader is lost: what it would send there would be lost, too."""
     followers = [one for one in etcd_cluster if one is not etcd_cluster.leader]
@@ -124,6 +127,7 @@ def test_whatever_takes_a_block_runs_over_there(etcd):
     assert etcd.run(hold) > 1
 
 
+@pytest.mark.slow
 def test_a_cluster_on_another_thread(etcd_cluster):
     assert len(set(etcd_cluster.urls)) == 3
     etcd_cluster.client.put("a", "1")
@@ -137,6 +141,7 @@ def test_several_servers_know_nothing_of_each_other():
         assert one.url != other.url
 
 
+@pytest.mark.slow
 def test_a_test_of_asyncio_gets_a_server_on_a_thread(pytester: pytest.Pytester):
     pytester.makeconftest(
         """
@@ -183,6 +188,7 @@ def test_a_server_may_block_asyncio_also_inside_trio(new_loop):
         assert runner.run(program()) == "1"
 
 
+@pytest.mark.slow
 def test_a_test_of_anyios_is_in_trio_where_that_is_its_backend(pytester: pytest.Pytester):
     pytester.makepyfile(
         """
@@ -222,6 +228,7 @@ def anyio_backend():
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("runner", RUNNERS)
 def test_a_test_of_asyncio_has_a_client_of_its_own(pytester: pytest.Pytester, runner: str):
     pytester.makepyfile(
@@ -250,6 +257,7 @@ async def test_client(etcd_aio_client, etcd, number):
     pytester.runpytest_subprocess("-q", *options).assert_outcomes(passed=2)
 
 
+@pytest.mark.slow
 def test_a_test_of_trio_is_told_which_client_it_has(pytester: pytest.Pytester):
     pytester.makeini("[pytest]\ntrio_mode = true\n")
     pytester.makepyfile("async def test_client(etcd_aio_client): ...")

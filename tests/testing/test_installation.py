@@ -7,6 +7,8 @@ import shutil
 import subprocess
 import sys
 
+import pytest
+
 from tests.architecture.source import ROOT
 
 TESTS = """
@@ -28,6 +30,7 @@ def test_with_a_fixture_nothing_else_is_rewritten(etcd_client):
 """
 
 
+@pytest.mark.slow
 def test_pytest_imports_little_and_rewrites_no_asserts_of_ours(tmp_path):
     (tmp_path / "test_cost.py").write_text(TESTS)
     # Marks the package for rewriting, as pytest does with the file list of an installed wheel.
@@ -40,6 +43,7 @@ def test_pytest_imports_little_and_rewrites_no_asserts_of_ours(tmp_path):
     assert "2 passed" in done.stdout, done.stdout
 
 
+@pytest.mark.slow
 def test_a_checkout_without_symbolic_links_works(tmp_path):
     for folder in ("trioetcd", "wire", "actors"):
         shutil.copytree(ROOT / folder, tmp_path / folder, symlinks=True)

@@ -11,6 +11,7 @@ from trioetcd import NodeSettings, StartError, open_node
 from trioetcd.testing import open_cluster
 
 
+@pytest.mark.slow
 async def test_a_cluster_on_disk_keeps_its_data(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path, fsync=False)
     for number in range(2):

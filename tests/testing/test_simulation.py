@@ -69,6 +69,7 @@ def run(seed: int, *, is_fast: bool) -> tuple[NotLinearizable | None, list[str]]
     return None, lines
 
 
+@pytest.mark.slow
 def test_a_seed_finds_a_stale_read_and_finds_it_again():
     seed, error, lines = next(
         (seed, error, lines)
@@ -82,6 +83,7 @@ def test_a_seed_finds_a_stale_read_and_finds_it_again():
     assert run(seed, is_fast=False)[0] is None
 
 
+@pytest.mark.slow
 def test_trio_on_another_thread_does_not_change_a_run():
     """The blocking client has such a thread."""
 
@@ -100,6 +102,7 @@ def test_trio_on_another_thread_does_not_change_a_run():
     assert run_beside(lambda: trio.run(trio.sleep, 0)) == run_beside(lambda: None)
 
 
+@pytest.mark.slow
 def test_members_and_ways_fail_and_come_back():
     async def program(cluster: SimulatedCluster) -> None:
         async with cluster.client() as client:

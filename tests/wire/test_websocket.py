@@ -167,6 +167,7 @@ async def test_a_client_that_reads_nothing_blocks_the_sender_and_is_disconnected
             pass
 
 
+@pytest.mark.slow
 async def test_a_message_is_written_before_the_next_is_made_and_is_not_kept(autojump_clock):
     is_sent = trio.Event()
 

@@ -47,6 +47,7 @@ def without_raft(monkeypatch):
     )
 
 
+@pytest.mark.slow
 async def test_a_cancelled_wait_for_an_entry_is_forgotten(autojump_clock):
     """Clients can make up a token that will be valid at an index that never comes."""
     async with open_node(NodeSettings()) as node:
@@ -103,6 +104,7 @@ async def test_others_continue_while_a_long_entry_is_applied_and_see_nothing_of_
     assert last[1] in (0, keys)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("without_raft")
 async def test_the_old_state_is_served_while_a_leaders_is_read(autojump_clock):
     """Its index takes more than a second for a million keys."""
@@ -136,6 +138,7 @@ async def test_the_old_state_is_served_while_a_leaders_is_read(autojump_clock):
         assert store.revision == parse_row_key(newer[-1][0])[0]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("without_raft")
 async def test_a_step_applies_some_megabytes(autojump_clock):
     large = b"v" * (SLICE_BYTES // 4)

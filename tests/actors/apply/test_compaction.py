@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from trioetcd import open_node
@@ -25,6 +26,7 @@ async def test_a_compaction_that_comes_while_another_is_cleaned_up_is_cleaned_up
         assert store.finished_compaction == 20
 
 
+@pytest.mark.slow
 async def test_a_compaction_that_a_reader_held_back_continues_when_the_reader_is_done(
     autojump_clock,
 ):

@@ -16,6 +16,7 @@ def applied(state: ReplicatedState, name: str, request, index: int) -> None:
     state.applier.apply(data, index)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("password", ["secret", "ü" * 40, "with\0zero"])
 def test_they_are_hashed_alike_at_every_replay(password):
     rows = []

@@ -103,6 +103,7 @@ def exceeds(quota: quotapb.Quota, after: tuple[int, int]) -> bool:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", ["3.5.0", "3.6.0"])
 @pytest.mark.parametrize(("step_keys", "counted_keys"), [(1000, 1000), (1, 1000), (2, 2)])
 def test_exactly_the_writes_that_grow_beyond_a_limit_are_refused(

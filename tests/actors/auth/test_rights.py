@@ -68,6 +68,7 @@ def test_a_deleted_user_has_no_permissions():
         store.require_root(ghost)
 
 
+@pytest.mark.slow
 def test_permissions_follow_every_change_of_users_and_roles():
     """Compared with a model, in which a permission is a pair (user, key) that a role of the
     user grants.

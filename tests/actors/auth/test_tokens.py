@@ -252,6 +252,7 @@ def test_a_key_too_short_for_its_method_is_rejected_at_startup():
         JWTTokens(JWTSettings("PS512", private_key=pem), UnixClock())
 
 
+@pytest.mark.slow
 def test_keys_must_match_the_signing_method():
     clock = UnixClock()
     for settings, words in (
@@ -328,6 +329,7 @@ def test_a_hash_matches_its_password_only():
     assert not matches_hash("x", b"no hash")
 
 
+@pytest.mark.slow
 def test_a_hash_made_by_etcd_is_accepted():
     """The hash was made by etcd 3.5.1 at its default cost."""
     hashed = b"$2a$10$IhOaVy/dgpzMLqfq8gPjp.Gjwipihzz5WtlgEz8LvXvFtWjLT/GkW"

@@ -103,6 +103,7 @@ class Freed(bytes):
         Freed.count += 1
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.implementation.name == "pypy", reason="PyPy counts no references")
 async def test_rows_of_a_large_commit_are_freed_in_slices():
     """Freeing a million rows in one step would stop the event loop for a tenth of a second."""

@@ -100,6 +100,7 @@ def test_a_defragmentation_uses_a_smaller_map_if_address_space_is_short(tmp_path
     assert run(DEFRAGMENT, tmp_path, 300) == ["done", "done", "['db.lmdb', 'db.lmdb-lock']"]
 
 
+@pytest.mark.slow
 def test_a_defragmentation_without_address_space_is_refused_without_effect(tmp_path: Path):
     refusal, again, files = run(DEFRAGMENT, tmp_path, 30)
     assert "cannot copy" in refusal
@@ -108,6 +109,7 @@ def test_a_defragmentation_without_address_space_is_refused_without_effect(tmp_p
     assert files == "['db.lmdb', 'db.lmdb-lock']"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("free_mib", [600, 20_000])
 def test_a_member_starts_and_receives_a_snapshot_with_little_address_space(
     tmp_path: Path, free_mib: int
@@ -115,10 +117,12 @@ def test_a_member_starts_and_receives_a_snapshot_with_little_address_space(
     assert run(START, tmp_path, free_mib) == ["done"]
 
 
+@pytest.mark.slow
 def test_a_map_grows_by_the_address_space_that_is_left(tmp_path: Path):
     assert run(GROW, tmp_path, 200) == ["done"]
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(
     sys.implementation.name == "pypy", reason="PyPy itself needs more address space than is left"
 )

@@ -99,6 +99,7 @@ def test_the_index_is_committed_with_the_rows_it_belongs_to(engine: Engine):
     assert Backend(engine).applied_index == 7
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     st.lists(

@@ -115,6 +115,7 @@ def test_no_later_change_hides_damage(tmp_path, change, detector):
             DETECTORS[detector](engine)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("kind", ["lmdb", "memory"])
 def test_changes_between_the_steps_of_a_scrub_raise_no_false_alarm(tmp_path, kind, seed):
@@ -156,6 +157,7 @@ def test_a_scrub_ends_although_rows_are_appended_faster_than_it_reads(tmp_path):
     pytest.fail("the pass did not end")
 
 
+@pytest.mark.slow
 def test_any_flipped_bit_is_either_reported_or_without_effect(tmp_path):
     """Without effect: LMDB finds every row, also after it has reused all free pages."""
     with closing(filled(tmp_path)) as engine:
@@ -228,6 +230,7 @@ def test_a_database_gains_checksums_again_after_an_earlier_release(tmp_path, use
 # -- Setting aside
 
 
+@pytest.mark.slow
 def test_a_database_that_was_set_aside_stays_damaged_until_another_is_adopted(tmp_path):
     filled(tmp_path).close()
     flip(tmp_path, PLACES["value"])

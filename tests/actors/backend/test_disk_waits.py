@@ -42,6 +42,7 @@ def waits() -> int:
     return resource.getrusage(RUSAGE_THREAD).ru_majflt
 
 
+@pytest.mark.slow
 def test_uncached_rows_are_read_many_pages_at_a_time(tmp_path: Path):
     filled(tmp_path).close()
     engine = LMDBEngine(tmp_path)
@@ -53,6 +54,7 @@ def test_uncached_rows_are_read_many_pages_at_a_time(tmp_path: Path):
     engine.close()
 
 
+@pytest.mark.slow
 async def test_a_snapshot_is_read_from_the_disk_by_the_worker(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):

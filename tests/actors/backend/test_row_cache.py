@@ -138,6 +138,7 @@ def test_a_full_cache_is_cleared(limit: str, monkeypatch: pytest.MonkeyPatch):
     assert read == first + second + first
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.integers(1, 40), min_size=1, max_size=20),
     st.lists(st.sets(st.integers(0, 19), min_size=1), max_size=6),

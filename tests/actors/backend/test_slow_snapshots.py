@@ -107,6 +107,7 @@ async def test_a_snapshot_releases_its_pages_at_once_near_the_quota(
         snapshot.close()
 
 
+@pytest.mark.slow
 async def test_writes_during_a_slow_snapshot_reuse_pages(tmp_path: Path, autojump_clock):
     engine = LMDBEngine(tmp_path, fsync=False)
     async with running(engine) as handle:
@@ -129,6 +130,7 @@ async def test_writes_during_a_slow_snapshot_reuse_pages(tmp_path: Path, autojum
         snapshot.close()
 
 
+@pytest.mark.slow
 async def test_several_slow_snapshots_are_all_copied(tmp_path: Path, autojump_clock):
     engine = LMDBEngine(tmp_path, fsync=False)
     async with running(engine) as handle:
@@ -147,6 +149,7 @@ async def test_several_slow_snapshots_are_all_copied(tmp_path: Path, autojump_cl
             snapshot.close()
 
 
+@pytest.mark.slow
 async def test_a_copy_is_removed_when_its_snapshot_is_closed(tmp_path: Path, autojump_clock):
     """This needs no further write, and applies to complete and unfinished copies."""
     engine = LMDBEngine(tmp_path, fsync=False)
@@ -179,6 +182,7 @@ class Disk:
         self.f_bavail, self.f_bfree, self.f_blocks, self.f_frsize = free, free, 1 << 40, 1
 
 
+@pytest.mark.slow
 async def test_without_disk_space_for_a_copy_a_snapshot_keeps_pages_until_half_of_it_is_used(
     tmp_path: Path, autojump_clock, monkeypatch: pytest.MonkeyPatch
 ):
@@ -241,6 +245,7 @@ async def test_a_file_system_without_copy_file_range_is_supported(
         snapshot.close()
 
 
+@pytest.mark.slow
 async def test_snapshots_survive_the_growth_of_the_map(tmp_path: Path, autojump_clock):
     engine = LMDBEngine(tmp_path, fsync=False, map_bytes=MIB)
     async with running(engine) as handle:
@@ -262,6 +267,7 @@ async def test_snapshots_survive_the_growth_of_the_map(tmp_path: Path, autojump_
         assert engine.get("lease", b"0001") == b"%08d" % 4 * (VALUE_BYTES // 8)
 
 
+@pytest.mark.slow
 async def test_a_defragmentation_during_a_copy_leaves_the_snapshot_intact(
     tmp_path: Path, autojump_clock
 ):
@@ -294,6 +300,7 @@ os.kill(os.getpid(), 9)
 """
 
 
+@pytest.mark.slow
 async def test_the_reader_of_a_killed_process_keeps_no_pages(tmp_path: Path, autojump_clock):
     engine = LMDBEngine(tmp_path, fsync=False)
     async with running(engine) as handle:

@@ -56,6 +56,7 @@ async def cause_faults(world: World, rounds: int) -> None:
             world.worker.finish_late_calls()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_every_revision_is_restored_after_leader_changes_and_outages(world, seed, monkeypatch):
     monkeypatch.setattr(access, "CHECK_INTERVAL", 5.0)  # so that files are merged
@@ -80,6 +81,7 @@ def test_every_revision_is_restored_after_leader_changes_and_outages(world, seed
     world.check()
 
 
+@pytest.mark.slow
 def test_a_write_is_archived_within_a_second(world):
     async def play(world):
         async with world.client() as client:
@@ -91,6 +93,7 @@ def test_a_write_is_archived_within_a_second(world):
     world.run(1, play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["kill", "stop"])
 def test_a_lone_member_continues_without_a_gap_after_a_restart(world, end):
     async def play(world):
@@ -143,6 +146,7 @@ def test_replay_follows_the_alarms_permissions_and_version_that_entries_met(worl
     world.check()
 
 
+@pytest.mark.slow
 def test_an_idle_cluster_writes_only_coverage_files_and_is_not_behind(world):
     async def play(world):
         await world.write(3)
@@ -170,6 +174,7 @@ def test_an_idle_leader_notices_that_the_destination_is_gone(world):
     world.run(3, play, members=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("state", ["down", "hanging"])
 def test_a_gap_is_recorded_when_the_log_has_moved_on(world, state, monkeypatch):
     monkeypatch.setattr(backlog, "MAX_BYTES", 20_000)
@@ -200,6 +205,7 @@ def test_a_gap_is_recorded_when_the_log_has_moved_on(world, state, monkeypatch):
     world.check()
 
 
+@pytest.mark.slow
 def test_a_full_backlog_is_read_from_the_log(world, monkeypatch):
     monkeypatch.setattr(backlog, "MAX_BYTES", 3000)
     world.run(5, lambda world: world.write(100), members=1)
@@ -219,6 +225,7 @@ def test_a_hanging_destination_does_not_keep_a_member_from_stopping(world):
     world.run(6, play, members=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", ["*", "*.db", "*.log"])
 def test_a_leader_repairs_an_archive_that_has_lost_files(world, lost):
     async def play(world):
@@ -231,6 +238,7 @@ def test_a_leader_repairs_an_archive_that_has_lost_files(world, lost):
     assert world.state_at(None) == (5, world.states[5])
 
 
+@pytest.mark.slow
 def test_retention_keeps_every_point_of_its_period_and_merges_files(world):
     async def play(world):
         async with world.client() as client:
@@ -250,6 +258,7 @@ def test_retention_keeps_every_point_of_its_period_and_merges_files(world):
         world.state_at(first - 5)
 
 
+@pytest.mark.slow
 def test_a_merge_that_is_interrupted_at_any_step_loses_nothing(world, monkeypatch):
     run, checked = world.worker.run, []
 
@@ -270,6 +279,7 @@ def test_a_merge_that_is_interrupted_at_any_step_loses_nothing(world, monkeypatc
     assert count(world, LOG) == 2
 
 
+@pytest.mark.slow
 def test_a_second_cluster_with_the_same_ids_and_requests_gets_its_own_history(world):
     world.run(10, lambda world: world.write(5), members=1)
     [first], states = world.archive.chains(), world.states
@@ -288,6 +298,7 @@ def test_a_second_cluster_with_the_same_ids_and_requests_gets_its_own_history(wo
     assert world.state_at(4, first.history.id) == (4, states[4])
 
 
+@pytest.mark.slow
 def test_a_second_cluster_whose_log_has_moved_on_neither_removes_nor_hides_the_first(world):
     world.run(10, lambda world: world.write(5), members=1)
     contents = {path: path.read_bytes() for path in world.files}
@@ -304,6 +315,7 @@ def test_a_second_cluster_whose_log_has_moved_on_neither_removes_nor_hides_the_f
         world.state_at(None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("members", [1, 3])
 def test_a_leader_that_begins_during_a_long_outage_continues_the_history(world, members):
     async def play(world):
@@ -352,6 +364,7 @@ def test_a_member_without_the_key_writes_nothing_next_to_an_encrypted_archive(tm
     world.check()
 
 
+@pytest.mark.slow
 def test_directories_that_are_local_to_each_member_hold_restorable_archives(world, tmp_path):
     async def play(world):
         for member in world.cluster.members:
@@ -390,6 +403,7 @@ def test_a_time_restores_changes_that_have_no_revision(world):
     assert [len(world.state_at(At(time))[1][1][1]) for time in times] == [1, 2, 3]
 
 
+@pytest.mark.slow
 def test_a_clock_that_is_a_day_ahead_for_three_seconds_harms_neither_times_nor_files(
     world, monkeypatch
 ):
@@ -406,6 +420,7 @@ def test_a_clock_that_is_a_day_ahead_for_three_seconds_harms_neither_times_nor_f
     assert {time: world.state_at(At(time))[0] for time in revisions} == revisions
 
 
+@pytest.mark.slow
 def test_a_restore_follows_files_that_are_merged_meanwhile(world, tmp_path):
     async def play(world):
         await world.write(12, pause=0.6)
@@ -447,6 +462,7 @@ def test_an_archive_has_no_login_token(world):
     assert world.verify().faults == []
 
 
+@pytest.mark.slow
 def test_a_longer_interval_makes_fewer_files_and_a_stop_loses_nothing(world):
     async def play(world):
         await world.write(100, pause=1)
@@ -482,6 +498,7 @@ async def restart(world: World, member) -> None:
     await world.cluster.until_serving(10)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("members", [1, 3])
 @pytest.mark.parametrize("fault", ["down", "hanging", "full"])
 def test_the_lag_survives_a_change_of_leader(world, members, fault, monkeypatch):
@@ -503,6 +520,7 @@ def test_the_lag_survives_a_change_of_leader(world, members, fault, monkeypatch)
     world.run(20, play, members=members, heartbeat_interval=0.5, election_timeout=2.5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("restarts", [False, True])
 def test_retention_makes_space_in_a_full_destination(world, restarts, monkeypatch):
     async def play(world):
@@ -523,6 +541,7 @@ def test_retention_makes_space_in_a_full_destination(world, restarts, monkeypatc
     world.check(3)
 
 
+@pytest.mark.slow
 def test_entries_that_never_fit_give_way_to_a_snapshot(world, monkeypatch):
     async def play(world):
         await world.write(1)
@@ -539,6 +558,7 @@ def test_entries_that_never_fit_give_way_to_a_snapshot(world, monkeypatch):
     world.run(22, play, members=1, backup_retention=20.0)
 
 
+@pytest.mark.slow
 def test_retention_does_not_rely_on_a_damaged_snapshot(world):
     async def play(world):
         await world.write(13, pause=1)
@@ -550,6 +570,7 @@ def test_retention_does_not_rely_on_a_damaged_snapshot(world):
     assert world.state_at(19) == (19, world.states[19])
 
 
+@pytest.mark.slow
 def test_locked_files_are_no_failure(world, monkeypatch):
     def locked(self, path):
         raise FileLocked(path)
@@ -564,6 +585,7 @@ def test_locked_files_are_no_failure(world, monkeypatch):
     world.check(3)
 
 
+@pytest.mark.slow
 def test_clocks_that_are_a_month_ahead_at_startup_remove_nothing(world, monkeypatch):
     """The destination is a local directory, so its clock is wrong, too."""
 

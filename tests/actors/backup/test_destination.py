@@ -28,6 +28,7 @@ def url(request, tmp_path):
             yield f"{bucket}/some prefix/a+b/"
 
 
+@pytest.mark.slow
 def test_files_appear_whole_and_can_be_removed(url):
     destination = open_archive(url, None).destination
     destination.prepare()

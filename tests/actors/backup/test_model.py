@@ -7,6 +7,7 @@ import pytest
 from tests.actors.backup.model import BadDays
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("members", "seeds"), [(1, (1, 3, 4)), (3, (5,))])
 def test_commands_give_the_state_at_a_time_or_refuse(members, seeds, tmp_path_factory):
     outcomes = Counter()

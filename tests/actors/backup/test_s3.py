@@ -58,6 +58,7 @@ def fail(store, faults):
     store.fault = fault
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("megabytes", [(), (8,), (6, 7, 1), (1, 17), (9, 7, 0)])
 def test_an_upload_is_accepted_whatever_the_sizes_of_its_writes(store, megabytes):
     upload = of_member(store).begin("a/large")
@@ -96,6 +97,7 @@ def test_a_locked_file_can_be_stored_again_but_not_removed(store, code):
     assert (len(store.objects), store.uploads) == (2, {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fault",
     [Refusal(503, "SlowDown"), Refusal(429, "TooManyRequests"), Refusal(400, "RequestTimeout"), 3],
@@ -120,6 +122,7 @@ def test_a_member_gives_up_at_once_and_a_command_after_two_minutes(store, pauses
         assert round(sum(pauses)) == seconds
 
 
+@pytest.mark.slow
 def test_a_download_that_breaks_again_and_again_continues_where_it_stopped(store):
     bucket = of_command(store)
     bucket.put("a/b", DATA * 3)
@@ -150,6 +153,7 @@ def test_two_versions_of_a_file_are_never_joined(store):
         list(pieces)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["file", "process"])
 def test_renewed_credentials_are_used_without_a_failure(store, source, monkeypatch, tmp_path):
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")

@@ -34,6 +34,7 @@ def test_a_checksum_is_fnv_1a():
     assert fnv1a(b"foobar") == 0x85944171F73967E8
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(
     st.dictionaries(
@@ -191,6 +192,7 @@ def test_a_file_cut_short_is_refused(cut: int):
         read(write({b"key": many(500)})[:cut])
 
 
+@pytest.mark.slow
 def test_a_file_with_flipped_bits_is_read_or_refused():
     """The reader raises no other exception, and always ends."""
     rng = random.Random(7)

@@ -51,6 +51,7 @@ def flipped(content: bytes, rng: random.Random) -> bytes:
     return bytes(changed)
 
 
+@pytest.mark.slow
 def test_every_flipped_bit_is_found_by_the_digest():
     rng = random.Random(11)
     whole = signed(snapshot()).content
@@ -59,6 +60,7 @@ def test_every_flipped_bit_is_found_by_the_digest():
             check_digest(Bytes(flipped(whole, rng)))
 
 
+@pytest.mark.slow
 def test_a_flipped_bit_with_a_right_digest_is_read_or_refused_with_a_message():
     rng = random.Random(12)
     whole = snapshot(300)  # few rows: the file is mostly what holds them together

@@ -193,6 +193,7 @@ async def test_a_renewal_restarts_the_ttl(log, autojump_clock):
         assert log.revoked() == [(16.0, 7)]
 
 
+@pytest.mark.slow
 async def test_a_lease_that_is_kept_alive_does_not_expire(log, autojump_clock):
     async with log.running() as lessor:
         log.grant(7, 10)
@@ -273,6 +274,7 @@ async def test_revokes_in_flight_are_limited_and_all_leases_are_revoked(log, aut
         assert len(log.table) == 0
 
 
+@pytest.mark.slow
 async def test_two_thousand_leases_are_revoked_at_a_thousand_a_second(log, autojump_clock):
     async with log.running():
         for lease_id in range(1, 2001):

@@ -78,6 +78,7 @@ class Run:
         self.log.refusal = None if self.log.refusal else RequestTimeout()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(30))
 def test_in_the_end_no_renewal_waits_and_no_lease_is_left(seed):
     run = Run(seed)

@@ -128,6 +128,7 @@ def any_txn(rng: random.Random, depth: int) -> Txn:
     return txn([one() for _ in range(rng.randrange(4))], [one() for _ in range(rng.randrange(3))])
 
 
+@pytest.mark.slow
 def test_duplicate_keys_are_those_that_etcd_finds():
     rng, found = random.Random(1), [0, 0]
     for _ in range(3000):
@@ -156,6 +157,7 @@ def some_of_each(number: int) -> Request:
     return Delete(key=b"%05d-" % number) if number % 2 else Put(key=b"%05d" % number)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", [txn, wide, deep])
 @pytest.mark.parametrize("kind", [lambda number: Put(key=b"%d" % number), some_of_each])
 def test_many_operations_are_checked_in_slices(shape, kind):

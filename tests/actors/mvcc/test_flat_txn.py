@@ -103,6 +103,7 @@ def state_after(store: Store, run: Callable[[], object]) -> tuple[object, ...]:
     )
 
 
+@pytest.mark.slow
 @given(txns)
 def test_a_flat_transaction_does_what_the_general_code_does(txn: Txn):
     flat = decode_txn(txn.SerializeToString())
@@ -138,6 +139,7 @@ def outcome(check: Callable[[], TxnFacts | None]) -> TxnFacts | type[EtcdError] 
         return type(refusal)
 
 
+@pytest.mark.slow
 @given(txns, st.integers(0, 5))
 def test_a_flat_transaction_is_checked_as_by_the_general_code(txn: Txn, max_ops: int):
     flat = decode_txn(txn.SerializeToString())
@@ -213,6 +215,7 @@ PAYLOADS = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("payload", [txn.SerializeToString() for txn in PAYLOADS])
 def test_other_bytes_are_decoded_only_if_they_mean_the_same(payload: bytes):
     """Each byte is changed to every other one and to longer numbers; the payload is cut."""

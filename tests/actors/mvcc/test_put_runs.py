@@ -91,6 +91,7 @@ def state_of(store: Store) -> object:
     return store.revision, records, rows, store.leases.by_key, store.feed.events, store.counts
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(st.lists(st.tuples(KEYS, VALUES), min_size=1, max_size=12), st.booleans())
 def test_a_run_does_what_the_general_code_does(puts: list[tuple[bytes, bytes]], is_watched: bool):

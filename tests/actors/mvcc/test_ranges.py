@@ -87,6 +87,7 @@ def test_keys_only_sorts_by_the_value_it_leaves_out():
     assert [(kv.key, kv.value, kv.lease) for kv in response.kvs] == [(b"b", b"", 0), (b"a", b"", 7)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_answers_from_the_index_equal_those_from_rows(seed: int, monkeypatch):
     """A later change of a key makes the cursor read the rows of its slice."""

@@ -14,6 +14,7 @@ from trioetcd.wire.pb import etcdserverpb
 KEYS = 30_000
 
 
+@pytest.mark.slow
 def test_no_step_of_a_restore_reads_or_sorts_many_keys(monkeypatch: pytest.MonkeyPatch):
     """A heartbeat that comes in between waits for one step."""
     store = new_store()

@@ -128,6 +128,7 @@ def test_a_clock_that_was_wrong_for_a_while_changes_nothing(error, seconds):
         assert archive.ago(50 * DAY + cluster.index - second - 0.5).revision == second
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [DAY, -DAY, 30, -30])
 def test_a_clock_that_is_still_wrong_gives_no_wrong_result(error):
     cluster = Cluster(0)
@@ -250,6 +251,7 @@ def test_changes_that_a_member_has_received_late_are_a_gap():
         assert [record.at(START + at).revision for at in (10, 30, 32)] == [10, 25, 27]
 
 
+@pytest.mark.slow
 def test_the_number_of_marks_is_bounded_and_they_stay_right():
     rng, cluster = random.Random(1), Cluster(0)
     (times,), truth = cluster.members, [START]

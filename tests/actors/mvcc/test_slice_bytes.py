@@ -83,6 +83,7 @@ def steps(engine: CountingEngine, step: Callable[[], bool]) -> list[int]:
 ALL = {"key": b"k", "range_end": b"l"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("immediate_keys", [-1, 1000])
 @pytest.mark.parametrize(
     "options",
@@ -103,6 +104,7 @@ def test_a_step_of_a_range_reads_a_limited_number_of_bytes(
     assert len(answer.kvs) >= KEYS - 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("large_every", [1, 7, 30])
 def test_a_range_with_scattered_large_values_is_read_in_limited_steps(large_every: int):
     huge = b"v" * (1 << 20)

@@ -129,6 +129,7 @@ async def test_what_is_applied_can_be_compacted_in_the_same_step(autojump_clock)
         assert member.core.log.offset == member.committed_index
 
 
+@pytest.mark.slow
 async def test_questions_that_a_leader_never_answers_are_few(autojump_clock):
     """It can send but not receive: a connection may be cut in one direction for days."""
     member = Surroundings(ConfState(voters=(1, 2)))

@@ -189,6 +189,7 @@ def test_an_answer_from_before_a_restart_is_no_answer_to_a_read_after_it():
     assert second not in cluster.members[2].answered
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("pre_vote", "check_quorum"), [(True, True), (False, True), (True, False)])
 def test_a_removed_member_that_keeps_campaigning_disturbs_no_one(
     pre_vote: bool, check_quorum: bool

@@ -56,6 +56,7 @@ MESSAGES = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(MESSAGES)
 def test_a_message_is_the_same_on_the_other_side(message: Message):
     message.entries = message.entries or ()
@@ -68,6 +69,7 @@ def test_arbitrary_bytes_are_refused_as_malformed(data: bytes):
         decode(data)
 
 
+@pytest.mark.slow
 @given(MESSAGES, st.data())
 @settings(max_examples=300)
 def test_a_message_cut_short_or_with_something_after_it_is_refused(
@@ -81,6 +83,7 @@ def test_a_message_cut_short_or_with_something_after_it_is_refused(
         decode(whole + b"x")
 
 
+@pytest.mark.slow
 def test_flipped_bits_are_refused_or_make_another_message_but_nothing_else_happens():
     rng = random.Random(1)
     batch = [Entry(0, 5, i, b"x" * i) for i in range(1, 20)] + [Entry(1, 6, 20, b"conf")]

@@ -48,6 +48,7 @@ def quorums(config: Configuration) -> list[frozenset[int]]:
     ]
 
 
+@pytest.mark.slow
 @given(st.lists(CHANGES, max_size=12))
 def test_quorums_of_neighbouring_configurations_overlap(changes: list[ConfChange | ConfChangeV2]):
     config = configuration(1, 2, 3)
@@ -61,6 +62,7 @@ def test_quorums_of_neighbouring_configurations_overlap(changes: list[ConfChange
         config = after
 
 
+@pytest.mark.slow
 @given(st.lists(CHANGES, max_size=12))
 def test_the_invariants_of_a_configuration_hold_after_any_changes(
     changes: list[ConfChange | ConfChangeV2],

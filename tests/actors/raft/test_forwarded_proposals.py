@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from trioetcd.actors.apply.operation import header_field, request_id, tag_of, wrap
 from trioetcd.actors.kernel import Reply
 from trioetcd.actors.raft.proposals import (
@@ -112,6 +114,7 @@ async def test_waiting_callers_are_refused_when_the_state_is_replaced():
     assert not proposals.groups
 
 
+@pytest.mark.slow
 def test_the_oldest_are_forgotten_beyond_the_limit():
     proposals = ForwardedProposals(request_id)
     sent(proposals, MAX_GROUPS + 9, now=-FORGOTTEN_SECONDS)

@@ -179,6 +179,7 @@ def test_transfers_alone_fail_nothing_and_repeat_nothing(seed: int):
     assert all(waiting.heard for waiting in network.proposed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_nothing_is_applied_twice_whatever_is_lost(seed: int):
     network = Network(3 + 2 * (seed % 2), seed)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -18,6 +19,7 @@ REACHED = st.dictionaries(st.integers(1, 9), st.integers(0, 20))
 VOTES = st.dictionaries(st.integers(1, 9), st.booleans())
 
 
+@pytest.mark.slow
 @given(VOTERS, REACHED)
 def test_the_agreed_index_is_the_highest_that_a_majority_has_reached(
     voters: frozenset[int], reached: dict[int, int]
@@ -28,6 +30,7 @@ def test_the_agreed_index_is_the_highest_that_a_majority_has_reached(
     assert agreed_index(voters, reached) == max(i for i in range(21) if majority_at(i))
 
 
+@pytest.mark.slow
 @given(VOTERS, VOTES)
 def test_a_vote_is_won_or_lost_when_the_outstanding_cannot_change_it(
     voters: frozenset[int], votes: dict[int, bool]

@@ -617,6 +617,7 @@ def test_messages_for_others_and_of_strangers_are_ignored():
     assert not cluster.network
 
 
+@pytest.mark.slow
 def test_any_message_in_any_role_is_survived():
     """What a confused peer may send must not end the member, as long as it claims no commit."""
     rng = random.Random(3)

@@ -154,6 +154,7 @@ def test_former_voters_give_no_read_index():
     assert cluster.members[REPLICA].answered[token] == index > known
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("voters", [1, 3, 5])
 def test_every_promise_holds_in_random_schedules_with_replicas(voters: int):
     for seed in range(25):

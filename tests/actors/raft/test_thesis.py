@@ -90,6 +90,7 @@ def test_a_member_starts_as_a_follower_of_no_one():
     assert (raft.role, raft.leader, raft.term) == (Role.FOLLOWER, 0, 0)
 
 
+@pytest.mark.slow
 def test_a_follower_stays_one_while_it_hears_from_a_leader():
     """§3.4: a server remains in follower state as long as it receives valid RPCs."""
     cluster = Cluster(3)

@@ -181,6 +181,7 @@ def test_a_single_voter_does_not_answer_reads_from_an_old_commit_index_either():
 # 9.6 Pre-vote
 
 
+@pytest.mark.slow
 def test_a_member_that_was_cut_off_does_not_raise_the_term():
     """§9.6: a partitioned server's term does not grow."""
     cluster = Cluster(3)
@@ -239,6 +240,7 @@ def test_a_leader_sends_ahead_of_the_answers():
     assert [m.index for m in appends] == [1, 2, 3, 4, 5]
 
 
+@pytest.mark.slow
 def test_a_follower_copes_with_appends_in_any_order():
     """§10.2.1: reordered appends are refused and sent again."""
     for seed in range(20):

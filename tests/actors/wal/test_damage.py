@@ -59,6 +59,7 @@ def test_a_record_that_lacks_any_of_its_sectors_is_cut_off(disk: SimulatedDisk):
         assert read(disk).entries[2:] == [entry(3, 1, b"again")]
 
 
+@pytest.mark.slow
 def test_a_file_cut_short_anywhere_in_the_last_record_is_repaired(disk: SimulatedDisk):
     path, start, end = three_entries(disk)
     whole = disk.peek(path)
@@ -71,6 +72,7 @@ def test_a_file_cut_short_anywhere_in_the_last_record_is_repaired(disk: Simulate
         assert read(disk).entries[2].data == b"again"
 
 
+@pytest.mark.slow
 def test_a_partly_zeroed_last_record_never_yields_a_wrong_entry(disk: SimulatedDisk):
     """No disk stops inside a sector; if one did, it is repaired or refused, never misread."""
     path, start, end = three_entries(disk)
@@ -119,6 +121,7 @@ def test_a_segment_that_lost_whole_records_is_refused(disk: SimulatedDisk):
                 read(disk)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_last_segment", [False, True])
 def test_every_flipped_bit_that_changes_the_contents_is_rejected(
     disk: SimulatedDisk, in_last_segment: bool

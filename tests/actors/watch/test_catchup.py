@@ -317,6 +317,7 @@ def test_a_revision_of_many_changes_is_matched_and_read_a_piece_at_a_time(world,
 # Clients take turns
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [b"", b"l"], ids=["found in the index", "read in a round"])
 def test_a_watch_catches_up_before_thousands_of_another_client(world, end):
     for number in range(12):

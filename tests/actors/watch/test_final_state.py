@@ -211,6 +211,7 @@ class Run:
             self.hub.close(reader.stream)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_in_the_end_every_watch_has_received_everything(seed, monkeypatch):
     run = Run(seed, monkeypatch)

@@ -388,6 +388,7 @@ def test_the_feed_keeps_nothing_without_watchers():
     assert new_store().revision == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("changes", [10, 100])  # looked up by key, or read with all others
 @pytest.mark.parametrize("limit", [1, 1000])  # responses that the client takes at a time
 def test_large_events_of_several_revisions_come_in_several_responses(world, changes, limit):

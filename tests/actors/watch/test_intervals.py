@@ -67,6 +67,7 @@ def test_removing_an_unknown_range_is_an_error():
         IntervalTree().remove(b"a", b"b")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_it_agrees_with_a_plain_search(seed):
     rng = random.Random(seed)

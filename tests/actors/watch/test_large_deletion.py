@@ -52,6 +52,7 @@ def test_a_watch_on_other_keys_does_not_read_them(world, monkeypatch):
     assert reads.total == 0
 
 
+@pytest.mark.slow
 def test_a_watch_on_the_deleted_keys_reads_each_once_in_small_steps(world, monkeypatch):
     streams = [world.client() for _ in range(3)]
     for stream in streams:
@@ -67,6 +68,7 @@ def test_a_watch_on_the_deleted_keys_reads_each_once_in_small_steps(world, monke
     assert reads.largest <= 1000
 
 
+@pytest.mark.slow
 def test_thousands_of_watches_that_missed_a_deletion_take_many_steps(world, monkeypatch):
     monkeypatch.setattr("trioetcd.actors.watch.hub.PLACED_PER_TURN", 100)
     stream = world.client(limit=5000)

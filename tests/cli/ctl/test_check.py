@@ -27,6 +27,7 @@ def few_writes(monkeypatch):
     monkeypatch.setitem(check.PERFORMANCE, "s", check.Model(10, 5))
 
 
+@pytest.mark.slow
 async def test_a_cluster_that_keeps_up_passes_and_is_left_clean(few_writes, autojump_clock):
     async with open_terminal() as terminal:
         done = await terminal.run("check", "perf")
@@ -37,6 +38,7 @@ async def test_a_cluster_that_keeps_up_passes_and_is_left_clean(few_writes, auto
         assert (await terminal.run("get", "", "--prefix")).out == ""
 
 
+@pytest.mark.slow
 async def test_it_compacts_and_defragments_afterwards_if_told_to(few_writes, autojump_clock):
     async with open_terminal() as terminal:
         done = await terminal.run("check", "perf", "--auto-compact", "--auto-defrag")
@@ -62,6 +64,7 @@ async def test_datascale_reports_the_members_memory(monkeypatch):
         assert re.search(r"\nPASS: Approximate system memory used : -?\d+\.\d\d MB\.\n$", done.out)
 
 
+@pytest.mark.slow
 async def test_a_terminal_is_shown_how_far_it_is(few_writes, autojump_clock):
     async with open_terminal(is_terminal=True) as terminal:
         done = await terminal.run("check", "perf")
@@ -95,6 +98,7 @@ async def test_what_cannot_be_checked_is_reported(words, status: int, err: str, 
         assert (await terminal.run("get", "a/1")).out == "a/1\nmine\n"
 
 
+@pytest.mark.slow
 async def test_a_scale_check_reads_the_members_memory(monkeypatch, autojump_clock):
     monkeypatch.setitem(check.SCALE, "s", check.Model(500, 10))
     async with open_terminal() as terminal:
@@ -149,6 +153,7 @@ async def test_a_stopped_load_reports_its_writes_so_far(autojump_clock):
     assert len(report.seconds) == 21
 
 
+@pytest.mark.slow
 async def test_one_writer_that_cannot_connect_aborts_the_load():
     """Each has a task: were they opened one in the other, Trio would break at so many scopes."""
     opened = 0

@@ -52,6 +52,7 @@ async def test_json_has_the_endpoint_otherwise_as_it_was_typed(terminal, typed, 
     assert [one["Endpoint"] for one in json.loads(done.out)] == [shown]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line",
     [

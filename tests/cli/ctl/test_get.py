@@ -7,6 +7,7 @@ import pytest
 from tests.cli.ctl.terminal import open_terminal
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", ["simple", "json", "fields", "protobuf"])
 async def test_a_stream_of_answers_is_shown_as_one(shape: str):
     async with open_terminal() as terminal:

@@ -23,6 +23,7 @@ async def served():
         yield node, Terminal(network)
 
 
+@pytest.mark.slow
 async def test_a_throttled_client_is_listed_first_and_named(served):
     node, terminal = served
     now = trio.current_time()
@@ -36,6 +37,7 @@ async def test_a_throttled_client_is_listed_first_and_named(served):
     assert found.count("throttled") == 1
 
 
+@pytest.mark.slow
 async def test_only_root_may_list_clients(served):
     _, terminal = served
     for words in (("user", "add", "root:r"), ("user", "add", "ann:a"), ("auth", "enable")):
@@ -49,6 +51,7 @@ async def test_only_root_may_list_clients(served):
     assert "ann" not in refused.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("user", [(), ("--user=root:r",)])
 async def test_the_probes_of_monitors_are_not_listed(served, user):
     _, terminal = served

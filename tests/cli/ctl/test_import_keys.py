@@ -130,6 +130,7 @@ async def test_batches_fit_a_server_with_lower_limits(limit, export):
         assert await keys(terminal) == "a=1"
 
 
+@pytest.mark.slow
 async def test_the_largest_value_that_a_put_accepts_is_imported(export):
     async with open_terminal(max_request_bytes=4000) as terminal:
         size = 4000

@@ -35,6 +35,7 @@ async def fill(terminal: Terminal) -> None:
 # -- history and diff
 
 
+@pytest.mark.slow
 async def test_every_version_of_a_key_is_shown(terminal):
     await fill(terminal)
     rows = [line.split() for line in (await say(terminal, "history", "a")).splitlines()]
@@ -110,6 +111,7 @@ async def test_large_ranges_differ_in_pages(terminal):
 # -- export and import
 
 
+@pytest.mark.slow
 async def test_what_was_exported_can_be_imported_and_followed(terminal, tmp_path):
     await fill(terminal)
     lease = (await say(terminal, "lease", "grant", "500")).split()[1]
@@ -148,6 +150,7 @@ async def test_what_was_exported_can_be_imported_and_followed(terminal, tmp_path
         assert kept["kvs"][0]["version"] == 1
 
 
+@pytest.mark.slow
 async def test_a_file_that_is_not_whole_changes_nothing(terminal, tmp_path):
     await fill(terminal)
     lines = (await say(terminal, "export")).splitlines(keepends=True)
@@ -202,6 +205,7 @@ def test_lines_are_read_as_they_were_written():
 # -- get --at
 
 
+@pytest.mark.slow
 async def test_a_key_is_shown_as_it_was_some_time_ago(terminal, autojump_clock):
     await say(terminal, "put", "a", "old")
     await trio.sleep(600)
@@ -296,6 +300,7 @@ async def test_pages_are_read_through_a_unix_socket_too(tmp_path):
     ).status == 2
 
 
+@pytest.mark.slow
 async def test_members_are_shown_with_their_rates(terminal, autojump_clock):
     await fill(terminal)
     shown = json.loads(await say(terminal, "top", "--once", "-w", "json"))

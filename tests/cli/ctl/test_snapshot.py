@@ -14,6 +14,7 @@ from trioetcd.server.node.embedded_node import open_node_client
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
+@pytest.mark.slow
 async def test_what_is_saved_can_be_restored_and_served(tmp_path: Path):
     saved, data_dir = tmp_path / "saved", tmp_path / "restored"
     async with open_terminal() as terminal:
@@ -65,6 +66,7 @@ async def test_a_saving_may_have_a_limit(tmp_path: Path, autojump_clock):
     assert not os.listdir(tmp_path)
 
 
+@pytest.mark.slow
 async def test_a_directory_is_defragmented_unless_a_member_runs_on_it(tmp_path: Path):
     terminal, directory = Terminal(MemoryNetwork()), f"--data-dir={tmp_path}"
     async with open_node(NodeSettings(data_dir=tmp_path)) as node, open_node_client(node) as client:

@@ -116,6 +116,7 @@ async def test_only_a_terminal_gets_a_summary_of_a_large_change(is_terminal):
         assert (summary in done.out) == is_terminal
 
 
+@pytest.mark.slow
 async def test_many_keys_and_large_values_fit_small_limits(monkeypatch):
     monkeypatch.setattr(plan, "SPOOL_BYTES", 1000)
     async with opened(max_txn_ops=10, max_request_bytes=100_000) as (terminal, client):
@@ -150,6 +151,7 @@ async def test_keys_that_change_after_the_question_are_reported_and_kept(monkeyp
         assert await contents(client) == {**theirs, b"d": b"old", b"e": b"old"}
 
 
+@pytest.mark.slow
 async def test_an_interrupted_undo_is_repeated_and_lost_responses_do_no_harm(
     monkeypatch, autojump_clock
 ):
@@ -250,6 +252,7 @@ async def test_a_lease_is_not_trusted_while_an_endpoint_cannot_be_asked(autojump
         assert (await client.get("leased")).lease_id == 1
 
 
+@pytest.mark.slow
 def test_the_old_keys_are_read_from_an_archive(tmp_path):
     async def play(world):
         async with world.client() as client:
@@ -288,6 +291,7 @@ def test_the_latest_ended_leases_are_remembered():
     assert MAX_LEASES // 2 <= len(ended.after(0)) <= MAX_LEASES
 
 
+@pytest.mark.slow
 async def test_deletions_make_room_under_a_quota_and_the_rest_is_reported(monkeypatch):
     async with opened() as (terminal, client):
         revision = await fill(client, {f"q/a{n:03}": "v" for n in range(120)})

@@ -37,6 +37,7 @@ def test_an_oversized_request_gets_its_status(server, path, headers, size, statu
         assert connection.getresponse().status == status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("greeting", [b"PING\r\n", b"*1\r\n$4\r\nPING\r\n", b"SSH-2.0-x\r\n"])
 def test_a_client_of_another_protocol_is_disconnected(server, greeting: bytes):
     with socket.create_connection(("127.0.0.1", server.client_port), DEADLINE) as connection:

@@ -80,6 +80,7 @@ def flip(path: Path) -> None:
     path.write_bytes(data)
 
 
+@pytest.mark.slow
 def test_list_shows_ranges_whose_ends_can_be_restored(run, world, restore):
     (world.directory / "notes.txt").touch()
     (world.directory / "lost+found").mkdir()
@@ -118,6 +119,7 @@ def test_verify_notices_a_snapshot_that_the_entries_do_not_lead_to(run, world, m
     assert "lead to other keys" in run("backup", "verify", world.directory).err
 
 
+@pytest.mark.slow
 async def test_a_restored_member_has_a_later_revision_and_no_history(run, world, tmp_path):
     done = run("backup", "restore", world.directory, f"--data-dir={tmp_path}/data")
     assert f"restored revision {LAST} " in done.out
@@ -131,6 +133,7 @@ async def test_a_restored_member_has_a_later_revision_and_no_history(run, world,
             await client.get("t/2", revision=LAST)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flag", ["--bump-revision=0", "--mark-compacted=false"])
 async def test_without_a_bump_a_restored_member_has_the_hash_of_the_original(
     run, world, tmp_path, flag
@@ -140,6 +143,7 @@ async def test_without_a_bump_a_restored_member_has_the_hash_of_the_original(
         assert (await client.maintenance.hash_keys()).hash == world.states[9][0].value
 
 
+@pytest.mark.slow
 def test_etcd_restores_the_output_and_the_snapshots_of_an_archive(world, restore, tmp_path):
     etcdctl = program("3.4", "etcdctl")
     assert restore("--revision=5") == 5
@@ -189,6 +193,7 @@ def test_a_missing_first_snapshot_is_named_for_the_points_that_need_it(world, re
     assert restore() == LAST
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("with_logs", [False, True])
 @pytest.mark.parametrize("has_expired", [False, True])
 def test_verify_misses_the_oldest_snapshot_that_retention_keeps(
@@ -305,6 +310,7 @@ def test_a_data_directory_in_use_is_refused_before_the_replay(run, world):
     assert done.err == f'Error: data-dir "{world.directory}" not empty or could not be read\n'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "number"),
     [
@@ -337,6 +343,7 @@ def test_places_without_an_archive_are_named(run, world, tmp_path):
     assert run("backup", "list", world.directory, f"--history={world.files[-1].parent.name}").out
 
 
+@pytest.mark.slow
 def test_an_encrypted_archive_needs_its_key(run, tmp_path):
     for name in ("key", "wrong"):
         (tmp_path / name).write_text(name * 20)
@@ -369,6 +376,7 @@ def begins(done) -> int:
     return int(done.out.split()[-1])
 
 
+@pytest.mark.slow
 async def test_a_restored_cluster_succeeds_the_original(run, world, restore, tmp_path):
     words = ("backup", "restore", world.directory)
     first = begins(run(*words, f"--data-dir={tmp_path}/data", "--revision=5"))
@@ -382,6 +390,7 @@ async def test_a_restored_cluster_succeeds_the_original(run, world, restore, tmp
     assert (done.status, "raise --bump-revision" in done.err) == (1, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_archived", [True, False])
 async def test_a_second_restore_begins_above_the_first(run, world, restore, tmp_path, is_archived):
     seen = LAST
@@ -395,6 +404,7 @@ async def test_a_second_restore_begins_above_the_first(run, world, restore, tmp_
     assert restore() == (seen if is_archived else LAST)
 
 
+@pytest.mark.slow
 async def test_members_that_restore_separately_get_one_state_or_a_refusal(run, world, tmp_path):
     peers = {name: f"http://127.0.0.1:{port}" for name, port in zip("abc", (1, 2, 3), strict=True)}
     cluster = ",".join(map("=".join, peers.items()))
@@ -425,6 +435,7 @@ async def test_members_that_restore_separately_get_one_state_or_a_refusal(run, w
     assert begins(restore("c", "--revision=5", "--initial-cluster-token=new")) == 5 + 2 * 10**9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", ["archive", "snapshot"])
 async def test_a_restored_member_has_the_quotas_but_not_the_alarms(run, tmp_path, source):
     async def play(world):
@@ -463,6 +474,7 @@ async def test_a_cluster_that_has_started_without_data_does_not_hide_the_backup(
     assert len(json.loads(run("backup", "list", world.directory, "-w=json").out)["histories"]) == 2
 
 
+@pytest.mark.slow
 async def test_a_data_directory_that_is_copied_back_begins_a_history(tmp_path):
     """It reaches the archive's index in the same term, with the same keys and values."""
     data, copy, world = tmp_path / "data", tmp_path / "copy", World(tmp_path / "archive")
@@ -475,6 +487,7 @@ async def test_a_data_directory_that_is_copied_back_begins_a_history(tmp_path):
     assert sorted(chain.head.revision for chain in world.archive.chains()) == [5, 9]
 
 
+@pytest.mark.slow
 async def test_a_cluster_from_another_source_is_no_successor(run, world, restore, tmp_path):
     old, data = world.chain.history.id, tmp_path / "data"
     snapshot = path_of(world, world.chain.snapshots[0])
@@ -489,6 +502,7 @@ async def test_a_cluster_from_another_source_is_no_successor(run, world, restore
     assert "every history" in run(*verify, f"--retired={old},{new}").err
 
 
+@pytest.mark.slow
 async def test_the_first_moment_of_a_restored_cluster_is_restored(run, world, restore, tmp_path):
     data = tmp_path / "data"
     first = begins(run("backup", "restore", world.directory, f"--data-dir={data}"))

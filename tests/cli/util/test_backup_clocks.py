@@ -55,6 +55,7 @@ def world(original, tmp_path) -> World:
     return World(shutil.copytree(original.directory, tmp_path / "archive"))
 
 
+@pytest.mark.slow
 def test_a_clock_before_the_end_of_the_archive_is_not_used(run, world, monkeypatch, tmp_path):
     set_clock(monkeypatch, world, -8)
     restore, output = ("backup", "restore", world.directory), f"--output={tmp_path}/out.db"
@@ -92,6 +93,7 @@ async def test_undo_compares_the_clock_with_the_members_if_the_backup_has_stoppe
     assert (done.status, "set the clock" in done.err) == (1, True), done.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [MONTH, -MONTH])
 def test_times_are_shown_without_the_error_of_a_leader(run, monkeypatch, tmp_path, error):
     def wrong_clock(*parts, **named):

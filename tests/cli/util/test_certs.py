@@ -40,6 +40,7 @@ def openssl(*words: object) -> str:
     return done.stdout
 
 
+@pytest.mark.slow
 def test_openssl_verifies_the_certificates(certs):
     folder = certs.folder
     for name in ("infra0", "root"):
@@ -76,6 +77,7 @@ def test_check_warns_of_a_certificate_that_etcd_36_rejects(run, tmp_path):
         assert warning.endswith("old: the signature is made with SHA-1, which etcd 3.6 rejects")
 
 
+@pytest.mark.slow
 def test_certificates_are_shown_checked_and_renewed(certs):
     rows = {row["name"]: row for row in certs("show", "-w", "json").json}
     assert rows["ca"]["ca"] is True

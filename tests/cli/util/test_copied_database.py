@@ -18,6 +18,7 @@ def member(tmp_path):
     return shutil.copy(tmp_path / "member/member/snap/db.lmdb", tmp_path / "copy"), revision, hashed
 
 
+@pytest.mark.slow
 def test_the_copy_is_restored_with_keys_leases_and_users(member, run, tmp_path):
     copy, revision, hashed = member
     before = copy.read_bytes()
@@ -38,12 +39,14 @@ def test_the_copy_is_restored_with_keys_leases_and_users(member, run, tmp_path):
     trio.run(check)
 
 
+@pytest.mark.slow
 def test_the_copy_needs_skip_hash_check(member, run, tmp_path):
     done = run("snapshot", "restore", member[0], "--data-dir", tmp_path / "new")
     assert done.err.endswith("Error: snapshot missing hash but --skip-hash-check=false\n")
     assert not (tmp_path / "new").exists()
 
 
+@pytest.mark.slow
 def test_status_and_hashkv_read_the_copy_and_etcds_path(member, run, tmp_path):
     copy, revision, _ = member
     for path in (copy, tmp_path / "member/member/snap/db"):

@@ -30,6 +30,7 @@ def etcdutl(*words: object) -> subprocess.CompletedProcess[str]:
     )
 
 
+@pytest.mark.slow
 async def test_a_defragmented_directory_can_be_started(run, life):
     data_dir, revision, _ = life
     done = run("defrag", "--data-dir", data_dir)
@@ -42,6 +43,7 @@ async def test_a_defragmented_directory_can_be_started(run, life):
     assert run("defrag").err == 'Error: required flag(s) "data-dir" not set\n'
 
 
+@pytest.mark.slow
 async def test_what_root_does_keeps_no_member_out(run, life):
     """Also where a backup lacks the lock files."""
     if os.geteuid() != 0:
@@ -58,6 +60,7 @@ async def test_what_root_does_keeps_no_member_out(run, life):
     assert any(path.name == "lock" for path in data_dir.rglob("*"))
 
 
+@pytest.mark.slow
 async def test_keys_are_hashed_as_the_member_hashes_them(run, life, tmp_path):
     data_dir, _, hashed = life
     done = run("hashkv", "--data-dir", data_dir, "-w", "json")
@@ -144,6 +147,7 @@ async def test_nothing_need_be_done_between_releases(run, life):
 # -- The log
 
 
+@pytest.mark.slow
 async def test_a_log_is_shown_without_values_and_secrets(run, life):
     data_dir = life[0]
     done = run("wal", "dump", data_dir)
@@ -187,6 +191,7 @@ def test_logs_of_go_are_shown_too(run, tmp_path):
     assert "lease_grant" in done.out
 
 
+@pytest.mark.slow
 async def test_a_broken_record_is_named_and_a_torn_end_is_none(run, life, tmp_path):
     [segment] = (life[0] / "member" / "wal").glob("*.wal")
     whole = segment.read_bytes()

@@ -44,6 +44,7 @@ def settings_of(data_dir) -> NodeSettings:
     return NodeSettings(data_dir=data_dir, bcrypt_cost=4)
 
 
+@pytest.mark.slow
 async def test_they_survive_commits_and_restarts_and_can_be_removed(run, tmp_path):
     settings = settings_of(tmp_path / "data")
     async with open_node(settings) as node, node.client() as client:
@@ -62,6 +63,7 @@ async def test_they_survive_commits_and_restarts_and_can_be_removed(run, tmp_pat
     assert (done.status, done.err) == (0, "")
 
 
+@pytest.mark.slow
 async def test_backups_hold_them_under_etcds_keys(run, tmp_path):
     async with open_node(settings_of(tmp_path / "data")) as node, node.client() as client:
         await fill(client)

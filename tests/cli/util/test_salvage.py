@@ -99,6 +99,7 @@ def set_aside(data_dir: Path) -> None:
     (data_dir / DATABASE).rename(data_dir / f"{DATABASE}.damaged")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "damage"),
     [
@@ -139,6 +140,7 @@ def stale_database(data_dir: Path) -> None:
     (scratch / DATABASE).replace(data_dir / DATABASE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["zeroed", "junk", "flipped", "cut", "head and end"])
 def test_entries_around_the_damage_of_a_log_are_saved(salvage, kind: str, tmp_path: Path):
     def damage(data_dir: Path) -> None:
@@ -188,6 +190,7 @@ def test_the_term_is_shown_since_a_deposed_leader_may_have_the_longest_log(run, 
     assert " of term 3, as " in done.out  # the member has run twice
 
 
+@pytest.mark.slow
 def test_an_entry_that_a_lost_record_may_have_replaced_is_in_doubt(run, tmp_path: Path):
     def entry(term: int, index: int, value: bytes) -> Entry:
         request = etcdserverpb.InternalRaftRequest(put={"key": b"k", "value": value})
@@ -208,6 +211,7 @@ def test_an_entry_that_a_lost_record_may_have_replaced_is_in_doubt(run, tmp_path
     assert "may have been replaced" in run("salvage", tmp_path, "--output", tmp_path / "db").out
 
 
+@pytest.mark.slow
 async def test_a_member_runs_on_what_was_saved(salvage, run, tmp_path: Path):
     salvage("restored", flip)
     new = tmp_path / "new"
@@ -219,6 +223,7 @@ async def test_a_member_runs_on_what_was_saved(salvage, run, tmp_path: Path):
         assert "stop the member first" in done.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(int(os.environ.get("SALVAGE_SEEDS", "25"))))
 def test_no_random_damage_goes_unreported_or_loses_the_other_pages(salvage, seed: int, tmp_path):
     rng = random.Random(seed)

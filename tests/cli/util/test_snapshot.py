@@ -81,6 +81,7 @@ def write_file(path: Path, rows: list[tuple[bytes, bytes]]) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_a_long_restore_shows_its_progress_on_a_terminal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -128,6 +129,7 @@ def test_a_broken_row_leaves_nothing_of_a_restore(
     assert not exists or not list(data.iterdir())
 
 
+@pytest.mark.slow
 async def test_the_store_continues_from_a_bumped_revision(snapshot: Path, tmp_path: Path):
     data = tmp_path / "data"
     words = ["util", "snapshot", "restore", str(snapshot), f"--data-dir={data}"]
@@ -224,6 +226,7 @@ async def test_help_shows_the_flags(capsys: pytest.CaptureFixture[str]):
     assert "snapshot restore" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_a_restored_database_holds_what_was_in_the_file(tmp_path: Path):
     """Also rows in several transactions."""
     directory = tmp_path / "first"

@@ -45,6 +45,7 @@ async def longer(tmp_path):
     return tmp_path / "data"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("style", ["simple", "json"])
 async def test_a_flipped_bit_in_an_old_value_is_found(run, longer, style):
     path = longer / "member/snap/db.lmdb"
@@ -55,6 +56,7 @@ async def test_a_flipped_bit_in_an_old_value_is_found(run, longer, style):
     assert ('"ok": false' in done.out) == (style == "json")
 
 
+@pytest.mark.slow
 async def test_a_directory_verifies_after_a_clean_stop(run, data_dir):
     done = run("verify", data_dir)
     assert (done.status, done.err) == (0, "")
@@ -64,6 +66,7 @@ async def test_a_directory_verifies_after_a_clean_stop(run, data_dir):
     assert run("verify", data_dir, "-w", "table").status == 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [[], ["--since-snapshot"]])
 async def test_a_directory_verifies_after_snapshots(run, longer, flags):
     done = run("verify", longer, *flags)
@@ -124,6 +127,7 @@ def invent(rows):
     return [(b"\0" * 7 + b"\xee_" + b"\0" * 8, rows[-1][1])]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [drop_last, flip_value, flip_version, garble, invent])
 async def test_a_changed_row_is_found_and_named(run, data_dir, change):
     edit(data_dir, KEY, change)
@@ -140,6 +144,7 @@ def fill_tombstone(rows):
     return [(key, kv.SerializeToString())]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [flip_value, fill_tombstone])
 async def test_a_row_that_differs_in_what_is_not_shown_is_not_said_to_equal_itself(
     run, data_dir, change
@@ -150,6 +155,7 @@ async def test_a_row_that_differs_in_what_is_not_shown_is_not_said_to_equal_itse
     assert line.endswith("is not what the log says")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [drop_last, flip_value, flip_version, garble])
 async def test_so_it_is_since_a_snapshot(run, longer, change):
     edit(longer, KEY, lambda rows: change(rows[-20:]))
@@ -158,6 +164,7 @@ async def test_so_it_is_since_a_snapshot(run, longer, change):
     assert "not replayed" not in done.out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bucket", [LEASE, AUTH_USERS, MEMBERS])
 async def test_a_lost_row_of_any_bucket_is_found(run, data_dir, bucket):
     edit(data_dir, bucket, drop_last)
@@ -167,6 +174,7 @@ async def test_a_lost_row_of_any_bucket_is_found(run, data_dir, bucket):
     assert "secret" not in done.err
 
 
+@pytest.mark.slow
 async def test_what_is_in_the_database_was_committed(run, data_dir):
     """Also if the log has not noted it yet."""
     [log] = [line for line in run("verify", data_dir).out.splitlines() if line.startswith("log: ")]
@@ -177,6 +185,7 @@ async def test_what_is_in_the_database_was_committed(run, data_dir):
     assert int(numbers[2]) >= int(numbers[3])
 
 
+@pytest.mark.slow
 async def test_a_damaged_log_is_named_by_file_and_offset(run, data_dir):
     [segment] = sorted((data_dir / "member" / "wal").glob("*.wal"))
     data = bytearray(segment.read_bytes())
@@ -188,6 +197,7 @@ async def test_a_damaged_log_is_named_by_file_and_offset(run, data_dir):
     assert "at offset" in done.err
 
 
+@pytest.mark.slow
 async def test_a_database_that_is_ahead_of_its_log_is_found(run, data_dir, tmp_path):
     await live(tmp_path / "other", rounds=2)
     snap = "member/snap/db.lmdb"
@@ -212,6 +222,7 @@ async def test_a_running_member_is_left_alone(run, tmp_path):
         assert "stop the member first" in run("verify", tmp_path / "data").err
 
 
+@pytest.mark.slow
 async def test_a_restored_member_verifies_before_and_after_its_first_run(run, data_dir, tmp_path):
     """Its keys stand in no entry of its log."""
     file, restored = tmp_path / "backup.db", tmp_path / "restored"

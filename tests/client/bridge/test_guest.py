@@ -173,6 +173,7 @@ def program(url: str, text: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=60)
 
 
+@pytest.mark.slow
 def test_asyncio_stays_as_it_is(url):
     ended = program(url, "assert asyncio.run.__module__ == 'asyncio.runners'; asyncio.run(use())")
     assert (ended.returncode, ended.stderr) == (0, "")
@@ -193,12 +194,14 @@ thread.join()
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", FORGOTTEN)
 def test_an_unclosed_client_does_not_affect_later_ones(url, how):
     ended = program(url, f"{FORGOTTEN[how]}\nasyncio.run(use())\nprint('ended')")
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "ended\n", "")
 
 
+@pytest.mark.slow
 def test_a_child_process_has_its_own(url):
     ended = program(
         url,
@@ -275,6 +278,7 @@ for number in range(20):
     assert ended.stdout.split() == [str(number) for number in range(20)], ended.stderr
 
 
+@pytest.mark.slow
 def test_a_fixture_of_pytest_asyncio_opens_a_client(pytester: pytest.Pytester, url):
     pytester.makepyfile(
         f"""

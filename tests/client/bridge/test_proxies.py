@@ -107,6 +107,7 @@ async def pass_on(source, target, is_lost) -> None:
                 await target.send_all(data)
 
 
+@pytest.mark.slow
 async def test_a_connection_that_works_one_way_is_replaced(autojump_clock):
     """Its watch events go on, on a way that takes nothing from us any more, and tells nobody."""
     network, deaf = MemoryNetwork(), []

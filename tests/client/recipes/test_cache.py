@@ -181,6 +181,7 @@ async def test_a_store_that_was_restored_from_a_backup_is_read_anew(autojump_clo
                 await cache.wait_revision(written.revision)
 
 
+@pytest.mark.slow
 async def test_a_member_that_is_behind_is_not_taken_for_a_backup(autojump_clock):
     """What is watched has not changed: there is no second listing."""
     async with open_cluster(3) as cluster, cluster.client() as client:

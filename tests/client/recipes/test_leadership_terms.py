@@ -12,6 +12,7 @@ from trioetcd import errors, open_client, open_node
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [1, 30, 600])
 async def test_an_outage_of_any_length_ends_a_term_at_most(seconds, autojump_clock):
     """The block writes, as a scheduler does, and never looks for errors."""
@@ -108,6 +109,7 @@ async def test_trouble_in_a_nursery_of_the_block_is_trouble(autojump_clock):
     assert terms == 4
 
 
+@pytest.mark.slow
 async def test_a_block_that_always_fails_does_not_hammer_the_server(autojump_clock):
     terms = 0
 

@@ -40,6 +40,7 @@ async def test_it_is_there_while_the_block_runs(kind, tmp_path):
         assert await client.leases() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seconds", [1, 9, 30, 1000])
 async def test_an_outage_of_any_length_is_survived(seconds, autojump_clock):
     async with cut_off() as (direct, client, served), Outlet() as outlet:
@@ -83,6 +84,7 @@ async def test_a_program_may_end_while_no_server_answers(autojump_clock):
         assert await direct.get(WEB) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_leased", [True, False])
 async def test_the_latest_presence_keeps_a_shared_key(is_leased, autojump_clock):
     """As after a crash: the dead program's key is taken over at once, with its address."""
@@ -111,6 +113,7 @@ async def test_what_an_operator_writes_there_stays_until_it_is_deleted(autojump_
         assert await client.text(WEB) == "drained"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("writes", [0, 5, 500])
 async def test_it_is_put_again_at_a_server_that_was_restored(writes, autojump_clock):
     """Its lease is unknown there, and revisions begin anew, below or above those it knows."""
@@ -125,6 +128,7 @@ async def test_it_is_put_again_at_a_server_that_was_restored(writes, autojump_cl
         assert await direct.get(WEB) is None
 
 
+@pytest.mark.slow
 async def test_a_backup_that_knows_the_lease_and_an_older_value(autojump_clock):
     async with (
         restored_store() as (_, direct, client, restore),
@@ -137,6 +141,7 @@ async def test_a_backup_that_knows_the_lease_and_an_older_value(autojump_clock):
         await becomes(direct, "new")
 
 
+@pytest.mark.slow
 async def test_a_lost_token_is_requested_again(autojump_clock):
     async with open_node(password_worker=InlineWorker()) as node, node.client() as root:
         await root.auth.add_user("root", "r")
@@ -167,6 +172,7 @@ async def test_a_lost_token_is_requested_again(autojump_clock):
             assert presence.error is None
 
 
+@pytest.mark.slow
 async def test_a_store_that_is_full_does_not_take_the_key_away(autojump_clock):
     request = etcdserverpb.AlarmRequest(
         action=etcdserverpb.AlarmRequest.ACTIVATE, alarm=etcdserverpb.NOSPACE
@@ -185,6 +191,7 @@ async def test_a_store_that_is_full_does_not_take_the_key_away(autojump_clock):
         assert await client.text(WEB) == "a:2"
 
 
+@pytest.mark.slow
 async def test_many_of_one_client_have_a_lease_each(autojump_clock):
     async with open_node() as node, node.client() as client:
         async with trio.open_nursery() as nursery:

@@ -25,6 +25,7 @@ async def test_each_item_is_got_once_and_in_order(client):
     assert await client.count("jobs/") == 0
 
 
+@pytest.mark.slow
 async def test_concurrent_consumers_share_the_items(client):
     got: Counter[bytes] = Counter()
 
@@ -129,6 +130,7 @@ async def test_a_waiting_worker_gets_what_another_gives_up(client):
     assert got.is_set()
 
 
+@pytest.mark.slow
 async def test_workers_share_what_there_is(client):
     queue = client.queue("jobs")
     done: Counter[str] = Counter()
@@ -149,6 +151,7 @@ async def test_workers_share_what_there_is(client):
     assert done == Counter(str(number) for number in range(ITEMS))
 
 
+@pytest.mark.slow
 async def test_a_waiting_worker_gets_the_servers_refusal_unwrapped():
     """Both of its watches are refused; that is one error, and no group."""
     url, network, refused = "http://node:2379", MemoryNetwork(), trio.Event()

@@ -54,6 +54,7 @@ async def crash(queue):
     return job
 
 
+@pytest.mark.slow
 async def test_a_failing_item_becomes_a_dead_letter_and_can_be_requeued(client):
     for make in (client.queue, client.namespace("app/").priority_queue):
         queue = make("jobs", max_attempts=3, retry_delay=0)
@@ -73,6 +74,7 @@ async def test_a_failing_item_becomes_a_dead_letter_and_can_be_requeued(client):
     assert [kv.key for kv in await client.get_prefix("")] == [b"app/__jobs/00000"]
 
 
+@pytest.mark.slow
 @both_kinds
 @pytest.mark.parametrize("end", [fail, cancel, crash])
 async def test_the_delay_doubles_up_to_its_limit_and_nothing_is_dropped(
@@ -142,6 +144,7 @@ async def test_a_due_retry_is_found_behind_more_urgent_ones_that_are_not_due(loc
     assert [await queue.get(wait=0) for _ in range(3)] == [b"first", b"due", b"last"]
 
 
+@pytest.mark.slow
 async def test_competing_workers_make_each_attempt_once(local, autojump_clock):
     queue, seen = local.queue("jobs", max_attempts=3), []
 

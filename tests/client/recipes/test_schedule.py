@@ -49,6 +49,7 @@ async def test_the_last_run_is_kept_in_the_store(client):
     assert await client.leases() == []
 
 
+@pytest.mark.slow
 async def test_each_period_goes_to_one_worker(local, autojump_clock):
     runs = []
     async with background_tasks(*[lambda: work(local, runs)] * 4):
@@ -73,6 +74,7 @@ async def test_a_run_that_raises_is_not_repeated(local, autojump_clock):
     assert (await one_run(local)).previous_finished
 
 
+@pytest.mark.slow
 async def test_a_worker_that_is_cut_off_is_cancelled_and_continues(autojump_clock, caplog):
     runs = []
     async with cut_off() as (direct, client, served), background_tasks() as nursery:
@@ -161,6 +163,7 @@ def test_the_three_clients_share_a_schedule():
         assert (first.due, second.due, second.missed, second.previous_finished) == (0, 200, 1, True)
 
 
+@pytest.mark.slow
 def test_faults_of_the_cluster_run_no_period_twice():
     async def program(cluster):
         runs = []

@@ -14,6 +14,7 @@ ACCOUNTS = [f"account/{number}" for number in range(4)]
 TASKS, TRANSFERS = 10, 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("isolation", ["serializable-snapshot", "serializable", "repeatable-reads"])
 async def test_money_is_neither_made_nor_lost(client, isolation):
     for account in ACCOUNTS:
@@ -38,6 +39,7 @@ async def test_money_is_neither_made_nor_lost(client, isolation):
     assert max(kv.mod_revision for kv in found.items) == 1 + len(ACCOUNTS) + TASKS * TRANSFERS
 
 
+@pytest.mark.slow
 async def test_a_crowd_is_served_in_turn(client):
     """Fifty at one key: nobody gives up, and none is passed by the others again and again."""
     runs = Counter()

@@ -34,12 +34,14 @@ def times_on(day, zone, cron):
     return [one.isoformat()[11:] for one in local if str(one.date()) == day]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("zone", "day"), CHANGES)
 @pytest.mark.parametrize("time", ["0 0", "45 1", "0 2", "30 2", "0 3", "10 30 2"])
 def test_a_daily_job_runs_once_when_the_clocks_change(zone, day, time):
     assert len(times_on(day, zone, f"{time} * * *")) == 1
 
 
+@pytest.mark.slow
 def test_a_skipped_time_runs_after_the_gap_and_a_repeated_one_the_first_time():
     assert times_on("2027-03-28", "Europe/Berlin", "30 2 * * *") == ["03:00:00+02:00"]
     assert times_on("2027-10-31", "Europe/Berlin", "30 2 * * *") == ["02:30:00+02:00"]

@@ -42,6 +42,7 @@ def asked(node, method: bytes) -> int:
     return node.registry.methods[method].counts.started
 
 
+@pytest.mark.slow
 async def test_calls_take_turns_among_the_servers(autojump_clock):
     async with open_cluster(3) as cluster, cluster.client() as client:
         for number in range(30):
@@ -92,6 +93,7 @@ class Freezing(MemoryNetwork):
             stream.is_frozen = True
 
 
+@pytest.mark.slow
 async def test_a_frozen_server_blocks_no_call_for_long(autojump_clock):
     """Not those who wait for its answer, nor its watches; and no lease ends for it."""
     network, names = Freezing(), ("a:1", "b:1", "c:1")
@@ -146,6 +148,7 @@ async def test_servers_that_all_hang_are_given_up_in_time(count, autojump_clock)
     del listening
 
 
+@pytest.mark.slow
 async def test_the_death_of_a_leader_is_survived(autojump_clock):
     """Every value is unique, so a put that was repeated would show."""
     done, unknown = [], []
@@ -186,6 +189,7 @@ async def at(client, revision: int):
     return await client.get("k", revision=revision)
 
 
+@pytest.mark.slow
 async def test_locks_and_leases_survive_it_too(autojump_clock):
     async with (
         open_cluster(3) as cluster,
@@ -199,6 +203,7 @@ async def test_locks_and_leases_survive_it_too(autojump_clock):
         await term.proclaim("still me")
 
 
+@pytest.mark.slow
 async def test_without_a_majority_a_lock_is_lost_in_time(autojump_clock):
     async def hold(client, cluster) -> None:
         async with client.lock("l", ttl=20):
@@ -225,6 +230,7 @@ async def test_a_write_that_no_server_has_seen_is_not_applied(autojump_clock):
         assert not isinstance(refused.value, NotApplied | MaybeApplied)
 
 
+@pytest.mark.slow
 async def test_a_write_that_may_be_applied_is_reported_and_not_repeated(autojump_clock):
     network = MemoryNetwork()
     async with open_cluster(3) as cluster, open_client(INSIDE, network=network) as client:
@@ -291,6 +297,7 @@ async def test_an_unanswered_grant_is_repeated(monkeypatch, autojump_clock):
             await trio.sleep(30)
 
 
+@pytest.mark.slow
 async def test_a_watch_waits_for_servers_as_long_as_it_is_waited_for(autojump_clock):
     async with cut_off() as (direct, client, served), AsyncExitStack() as watching:
         async with served():
@@ -305,6 +312,7 @@ async def test_a_watch_waits_for_servers_as_long_as_it_is_waited_for(autojump_cl
                 assert (await anext(watch)).events[0].value == b"1"
 
 
+@pytest.mark.slow
 async def test_a_member_without_a_leader_blocks_no_call(autojump_clock):
     """One that is cut off from the others; here those are a member of their own."""
     network = MemoryNetwork()
@@ -325,6 +333,7 @@ async def test_a_member_without_a_leader_blocks_no_call(autojump_clock):
                 await client.get("a")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 async def test_a_write_waits_for_an_election_though_a_removed_member_refuses_it(
     seed: int, autojump_clock
@@ -357,6 +366,7 @@ async def unheard_for(seconds: float, client, monkeypatch) -> None:
     monkeypatch.setattr(client._endpoints, "call", unheard)
 
 
+@pytest.mark.slow
 async def test_a_watch_lists_again_as_soon_as_it_can(monkeypatch, autojump_clock):
     """The servers have said that events are compacted, and are gone again."""
     async with cut_off() as (direct, client, served), AsyncExitStack() as watching:
@@ -371,6 +381,7 @@ async def test_a_watch_lists_again_as_soon_as_it_can(monkeypatch, autojump_clock
             assert (await anext(watch)).listing.items[0].value == b"2"
 
 
+@pytest.mark.slow
 async def test_observing_leaders_waits_through_an_outage(monkeypatch, autojump_clock):
     async with (
         open_node() as node,
@@ -414,6 +425,7 @@ async def test_a_watch_that_no_server_takes_does_not_begin(autojump_clock):
                 await client.watch("a", start_revision=revision).__aenter__()
 
 
+@pytest.mark.slow
 async def test_a_slow_reader_makes_its_own_watch_wait_and_no_other(autojump_clock):
     value, count = bytes(100_000), 300  # 30 MB
     async with (
@@ -437,6 +449,7 @@ async def test_a_slow_reader_makes_its_own_watch_wait_and_no_other(autojump_cloc
         assert seen == [b"k%d" % number for number in range(count)]
 
 
+@pytest.mark.slow
 async def test_the_deadline_is_sent_to_the_server(autojump_clock):
     async with open_cluster(3) as cluster, cluster.client() as client:
         await client.put("a", "1")
@@ -453,6 +466,7 @@ def authority(tmp_path):
     return Authority(tmp_path)
 
 
+@pytest.mark.slow
 async def test_mutual_tls_authenticates_both_sides(authority):
     server = authority.issue("server")
     client_pair = authority.issue("client", common_name="me")

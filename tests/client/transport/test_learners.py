@@ -74,6 +74,7 @@ async def make_all_calls(client) -> None:
         await cache.wait_revision(written.revision)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 async def test_every_call_finds_the_voter(seed, autojump_clock):
     async with open_both() as (_, network):
@@ -87,6 +88,7 @@ async def test_every_call_finds_the_voter(seed, autojump_clock):
             await make_all_calls(client)
 
 
+@pytest.mark.slow
 async def test_a_learner_is_asked_once_in_a_while(autojump_clock):
     """And again after some time, since it may have become a voter."""
     async with (
@@ -112,6 +114,7 @@ async def test_a_learner_alone_says_what_it_is(autojump_clock):
         await client.get("k", serializable=True)
 
 
+@pytest.mark.slow
 async def test_a_voter_that_is_gone_is_not_answered_for_by_the_learner(autojump_clock):
     async with (
         open_both() as (_, network),

@@ -42,6 +42,7 @@ async def test_every_call_that_finds_no_server_says_so(call, autojump_clock):
             await call(client)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["get", "put", "grant", "lock", "cache"])
 async def test_so_does_one_that_finds_no_quorum(name, autojump_clock):
     async with open_cluster(3) as cluster, cluster.client() as client:
@@ -52,6 +53,7 @@ async def test_so_does_one_that_finds_no_quorum(name, autojump_clock):
             await CALLS[name](client)
 
 
+@pytest.mark.slow
 async def test_a_lock_gives_up_no_later_than_a_read(autojump_clock):
     """Its lease may be asked for again and again, but not for longer."""
     took = {}

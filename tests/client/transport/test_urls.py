@@ -99,6 +99,7 @@ def test_only_the_password_of_a_url_is_hidden(url, shown):
     assert without_password(url) == shown
 
 
+@pytest.mark.slow
 async def test_a_client_logs_in_as_the_url_says():
     async with (
         open_node(listen=["http://127.0.0.1:0"], password_worker=InlineWorker()) as node,
@@ -143,6 +144,7 @@ async def test_an_error_says_what_may_help(tmp_path, autojump_clock):
     assert "is a server running" in await note_of(f"unix://{tmp_path}/none")
 
 
+@pytest.mark.slow
 async def test_a_client_without_a_user_gets_a_hint():
     async with open_node(password_worker=InlineWorker()) as node, node.client() as root:
         await root.auth.add_user("root", "r")

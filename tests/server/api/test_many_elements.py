@@ -89,12 +89,14 @@ async def test_json_is_refused_in_short_steps(kind):
     assert words in json.loads(response.body)["message"]
 
 
+@pytest.mark.slow
 async def test_a_body_of_many_requests_is_read_in_short_steps():
     with short_steps():
         request = HTTPRequest("POST", "/v3/watch", (), b"{}" * (MANY // 5))
         assert (await gateway_of(Service().registry).handle(request)).stream_body
 
 
+@pytest.mark.slow
 async def test_a_long_document_in_websocket_messages_is_read_in_short_steps():
     async with connected(Service()) as client:
         with short_steps():

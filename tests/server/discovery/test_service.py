@@ -145,6 +145,7 @@ def test_three_processes_find_each_other(tmp_path: Path):
             assert "discovery joined cluster successfully" in messages
 
 
+@pytest.mark.slow
 def test_a_token_without_a_size_is_rejected(tmp_path: Path):
     port = free_port()
     with serving(*flags(tmp_path / "service", port, free_port())):

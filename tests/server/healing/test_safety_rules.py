@@ -32,6 +32,7 @@ def introduction(sender: Node, to: Node, **changes: object) -> Introduction:
     return Introduction(*ids, standing=standing.encode())
 
 
+@pytest.mark.slow
 async def test_all_members_refuse_the_earlier_process_of_a_healed_member(nodes, autojump_clock):
     leader, follower, healed = nodes
     others, committed = (leader, follower), leader.parts.core.log.committed
@@ -48,6 +49,7 @@ async def test_all_members_refuse_the_earlier_process_of_a_healed_member(nodes, 
             check_earlier()
 
 
+@pytest.mark.slow
 async def test_a_member_abstains_if_its_log_is_older_than_its_last_healing(nodes, autojump_clock):
     parts = nodes[1].parts
     for ahead in (0, 1):
@@ -56,6 +58,7 @@ async def test_a_member_abstains_if_its_log_is_older_than_its_last_healing(nodes
         assert parts.healer.healings == ahead
 
 
+@pytest.mark.slow
 async def test_only_the_leader_heals_and_only_the_process_at_the_peer_url(nodes, autojump_clock):
     leader, follower, healthy = nodes
     for token in (0, 7):
@@ -87,6 +90,7 @@ async def test_streams_of_members_with_an_incomplete_or_foreign_log_are_refused(
         await peer_filter.require_same_history(introduction(caller, leader, origin=foreign))
 
 
+@pytest.mark.slow
 async def test_a_voter_refuses_a_replica_whose_entries_it_lacks(nodes, autojump_clock):
     voter = nodes[0]
     own = voter.parts.peer_filter.standing()

@@ -8,6 +8,7 @@ from fnmatch import fnmatch
 from pathlib import Path
 from typing import Any
 
+import pytest
 import trio
 import trio.testing
 
@@ -130,6 +131,7 @@ def test_absent_metrics_are_documented():
         assert any(fnmatch(name, pattern) for pattern in patterns), name
 
 
+@pytest.mark.slow
 async def test_members_of_a_cluster_show_their_traffic_by_member(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -151,6 +153,7 @@ async def test_members_of_a_cluster_show_their_traffic_by_member(autojump_clock)
         assert found.total("etcd_server_has_leader") == 1
 
 
+@pytest.mark.slow
 async def test_a_lost_member_shows_in_the_metrics_of_alerts(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -179,6 +182,7 @@ async def test_a_lost_member_shows_in_the_metrics_of_alerts(autojump_clock):
         assert found.total("etcd_server_proposals_pending") == 0
 
 
+@pytest.mark.slow
 async def test_the_remaining_members_count_a_leader_change(autojump_clock):
     changes = "etcd_server_leader_changes_seen_total"
     async with three_members() as cluster:
@@ -192,6 +196,7 @@ async def test_the_remaining_members_count_a_leader_change(autojump_clock):
         ]
 
 
+@pytest.mark.slow
 async def test_the_database_size_and_the_quota_are_reported(tmp_path: Path):
     """On disk: what the alerts of the database's size compare."""
     size, in_use = "etcd_mvcc_db_total_size_in_bytes", "etcd_mvcc_db_total_size_in_use_in_bytes"
@@ -227,6 +232,7 @@ STILL = {  # in a quiet cluster whose callers have no connections; other tests m
 }
 
 
+@pytest.mark.slow
 async def test_the_metrics_of_etcds_mixin_exist_and_change(autojump_clock):
     async with three_members(extensive_metrics=True) as cluster:
         leader = await cluster.leader()
@@ -329,6 +335,7 @@ async def test_feature_gates_are_shown_with_their_stage():
     assert found.total(enabled, 'name="FastLeaseKeepAlive"', 'stage="BETA"') == 1
 
 
+@pytest.mark.slow
 async def test_two_members_in_one_process_count_for_themselves():
     async with open_node(NodeSettings()) as one, open_node(NodeSettings()) as other:
         await Caller(one).put(b"a", b"1")
@@ -378,6 +385,7 @@ def request_counts(found: Scrape) -> dict[tuple[str, str], float]:
     return {(match[2], match[1]): value for match, value in matches if match}
 
 
+@pytest.mark.slow
 async def test_requests_and_ranges_are_timed_as_in_etcd_3_7(autojump_clock):
     async with open_node(NodeSettings()) as node:
         caller = Caller(node)
@@ -401,6 +409,7 @@ async def test_requests_and_ranges_are_timed_as_in_etcd_3_7(autojump_clock):
         assert found.types[f"process_network_{way}_bytes_total"] == "counter"
 
 
+@pytest.mark.slow
 async def test_requests_without_a_quorum_count_as_failed_with_their_wait(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()

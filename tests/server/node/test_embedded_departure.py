@@ -11,6 +11,7 @@ from tests.server.node.application import application, leave, stop
 from trioetcd import NodeStopped, StartError, errors
 
 
+@pytest.mark.slow
 async def test_the_block_of_a_removed_member_ends_and_it_does_not_start_again(autojump_clock):
     async with application() as app:
         await trio.sleep(6)
@@ -26,6 +27,7 @@ async def test_the_block_of_a_removed_member_ends_and_it_does_not_start_again(au
         assert "delete its data directory" in str(app.ends["c"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2, 3])
 @pytest.mark.parametrize("leads", [False, True])
 async def test_a_removed_member_ends_within_a_second(size: int, leads: bool, autojump_clock):
@@ -40,6 +42,7 @@ async def test_a_removed_member_ends_within_a_second(size: int, leads: bool, aut
             await client.put("a", "1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2, 3])
 @pytest.mark.parametrize("asks_leader", [False, True])
 async def test_a_removed_leader_hands_over_first(size: int, asks_leader: bool, autojump_clock):
@@ -58,6 +61,7 @@ async def test_a_removed_leader_hands_over_first(size: int, asks_leader: bool, a
         assert trio.current_time() - began < 0.5
 
 
+@pytest.mark.slow
 async def test_a_removed_leader_does_not_hand_over_to_a_member_that_is_down(autojump_clock):
     async with application("abcd") as app:
         await trio.sleep(6)
@@ -69,6 +73,7 @@ async def test_a_removed_leader_does_not_hand_over_to_a_member_that_is_down(auto
         assert app.nodes[app.leader] is not old
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 3])
 async def test_a_refused_removal_leaves_the_leadership_where_it_is(size: int, autojump_clock):
     async with application("abc"[:size]) as app:
@@ -83,6 +88,7 @@ async def test_a_refused_removal_leaves_the_leadership_where_it_is(size: int, au
         assert leader.parts.raft.status.leading_term == term
 
 
+@pytest.mark.slow
 async def test_a_call_that_fails_for_the_removal_is_reported_as_the_removal(autojump_clock):
     async def write(node):
         async with node.client() as client:
@@ -99,6 +105,7 @@ async def test_a_call_that_fails_for_the_removal_is_reported_as_the_removal(auto
         assert type(app.ends["c"]) is NodeStopped
 
 
+@pytest.mark.slow
 async def test_a_member_that_stays_away_is_a_warning(autojump_clock, caplog):
     async with application() as app:
         await app.stop("c")
@@ -106,6 +113,7 @@ async def test_a_member_that_stays_away_is_a_warning(autojump_clock, caplog):
     assert "has been unreachable" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [2, 3])
 async def test_starts_stops_and_departures_log_no_warning(size, autojump_clock, caplog):
     caplog.set_level(logging.WARNING)
@@ -124,6 +132,7 @@ async def test_starts_stops_and_departures_log_no_warning(size, autojump_clock, 
     assert caplog.text == ""
 
 
+@pytest.mark.slow
 async def test_a_block_that_continues_after_leaving_is_ended(autojump_clock):
     async def linger(node):
         await node.leave()
@@ -136,6 +145,7 @@ async def test_a_block_that_continues_after_leaving_is_ended(autojump_clock):
         assert repr(app.ends["a"]) == "NodeStopped('the member has left the cluster')"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("names", ["ab", "abc"])
 @pytest.mark.parametrize("pause", [0, 0.05, 0.1])
 async def test_of_members_that_all_leave_the_last_one_stays(names, pause, autojump_clock):
@@ -155,6 +165,7 @@ async def test_of_members_that_all_leave_the_last_one_stays(names, pause, autoju
         assert await app.names() == list(app.nodes)
 
 
+@pytest.mark.slow
 async def test_a_member_that_the_majority_needs_does_not_leave(autojump_clock):
     async with application() as app:
         app.end("c", stop)
@@ -167,6 +178,7 @@ async def test_a_member_that_the_majority_needs_does_not_leave(autojump_clock):
         assert await app.names() == ["a", "b", "c"]
 
 
+@pytest.mark.slow
 async def test_a_refused_departure_names_the_missing_members(autojump_clock):
     async with application() as app:
         await app.stop("c")
@@ -175,6 +187,7 @@ async def test_a_refused_departure_names_the_missing_members(autojump_clock):
         assert "not reach c" in str(app.ends["a"])
 
 
+@pytest.mark.slow
 async def test_the_last_founder_does_not_leave(autojump_clock):
     async with application("ab", started="abcd") as app:
         await app.stop("b", last=leave)
@@ -185,6 +198,7 @@ async def test_the_last_founder_does_not_leave(autojump_clock):
         assert await app.names() == ["a", "c", "d"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause", [0, 0.05])
 async def test_of_founders_that_leave_together_one_stays(pause, autojump_clock):
     async with application("ab", started="abcde") as app:
@@ -199,6 +213,7 @@ async def test_of_founders_that_leave_together_one_stays(pause, autojump_clock):
         assert len(await app.names()) == 4
 
 
+@pytest.mark.slow
 async def test_the_last_founder_is_not_told_to_just_delete_its_data(autojump_clock, caplog):
     async with application("a", started="abc") as app:
         await trio.sleep(6)

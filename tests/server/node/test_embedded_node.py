@@ -89,6 +89,7 @@ async def test_it_serves_with_a_certificate(tmp_path: Path):
             await works(client)
 
 
+@pytest.mark.slow
 async def test_three_members_are_one_cluster_in_one_program():
     async with (
         trioetcd.testing.open_cluster(3) as nodes,
@@ -203,6 +204,7 @@ async def test_a_snapshot_file_that_cannot_be_synced_ends_the_member(
     assert "snapshotter" in str(failed.value.exceptions[0])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("on_disk", [False, True])
 async def test_its_start_can_be_cancelled_at_every_step(on_disk: bool, tmp_path: Path):
     """And its end, which comes then: a member that is cancelled is gone soon, and its data good."""
@@ -241,6 +243,7 @@ def frozen_objects() -> int:
     return gc.get_freeze_count() if hasattr(gc, "freeze") else 0  # PyPy freezes none
 
 
+@pytest.mark.slow
 async def test_it_leaves_no_task_thread_or_file(tmp_path: Path):
     async with open_node(NodeSettings(data_dir=tmp_path / "first")):
         pass  # what is made once a process is made
@@ -286,6 +289,7 @@ trio.run(main)
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("program", [OTHER_CLIENT + OURS, OURS + OTHER_CLIENT])
 def test_other_messages_of_the_same_names_may_be_there(program: str):
     """As when the program also imports another client of etcd, before or after."""

@@ -63,6 +63,7 @@ async def test_the_tree_is_all_running():
         assert {"wal", "backend", "mvcc", "raft", "lessor", "watch-hub"} <= set(states)
 
 
+@pytest.mark.slow
 async def test_a_restarted_member_knows_everything(tmp_path: Path):
     settings = on_disk(tmp_path)
     async with open_node(settings) as node:
@@ -77,6 +78,7 @@ async def test_a_restarted_member_knows_everything(tmp_path: Path):
         assert (node.member_id, node.cluster_id) == (member, cluster)
 
 
+@pytest.mark.slow
 async def test_old_log_is_released_and_the_rest_is_enough(tmp_path: Path):
     from trioetcd.actors.snapshot.actor import Retention
 
@@ -93,6 +95,7 @@ async def test_old_log_is_released_and_the_rest_is_enough(tmp_path: Path):
         assert (await Caller(node).get(b"k")).kvs[0].version == written
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 async def test_a_crash_loses_nothing_that_was_acknowledged(seed: int, autojump_clock):
     """Power fails at a random moment; the disk keeps what was synced, and torn parts of the rest.
@@ -157,6 +160,7 @@ async def test_a_write_whose_fsync_fails_is_never_applied(
     assert [(kv.key, kv.value) for kv in found.kvs] == [(b"a", b"0")]
 
 
+@pytest.mark.slow
 async def test_what_is_read_after_a_failed_fsync_and_a_restart_stays(autojump_clock):
     async def run(disk: SimulatedDisk) -> None:
         async with trio.open_nursery(), open_node(NodeSettings(), disk=disk) as node:
@@ -222,6 +226,7 @@ async def test_a_member_that_loses_power_while_it_begins_begins_again(
             assert (await Caller(node).put(b"a")).header.revision == 2
 
 
+@pytest.mark.slow
 async def test_what_was_applied_by_half_is_not_kept(tmp_path: Path, monkeypatch):
     """The next start applies the entry anew, from its beginning."""
     settings = on_disk(tmp_path)
@@ -252,6 +257,7 @@ async def test_what_was_applied_by_half_is_not_kept(tmp_path: Path, monkeypatch)
         ]
 
 
+@pytest.mark.slow
 async def test_a_lease_runs_out_and_takes_its_keys_along(autojump_clock):
     async with open_node(NodeSettings()) as node:
         caller = Caller(node)

@@ -68,6 +68,7 @@ async def test_a_client_of_another_protocol_is_closed_at_once(line, autojump_clo
             assert await read_all(stream) == b""
 
 
+@pytest.mark.slow
 async def test_a_put_of_7_mb_at_the_gateway_gets_429(autojump_clock):
     body = json.dumps({"key": "YQ==", "value": base64.b64encode(bytes(7_000_000)).decode()})
     head = f"POST /v3/kv/put HTTP/1.1\r\nHost: node\r\nContent-Length: {len(body)}\r\n\r\n"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from tests.server.api.authentic import PASSWORDS, auth, done, enable, log_in, with_token
@@ -29,6 +30,7 @@ async def test_a_token_from_a_follower_is_valid_at_every_member(autojump_clock):
             assert await Caller(member.node).get(b"a") == UserEmpty.text
 
 
+@pytest.mark.slow
 async def test_a_member_waits_until_it_has_applied_the_entry_of_a_token(autojump_clock):
     async with three_members(bcrypt_cost=CHEAP) as cluster:
         leader = await cluster.leader()
@@ -51,6 +53,7 @@ async def test_a_member_waits_until_it_has_applied_the_entry_of_a_token(autojump
         assert answers == [InvalidAuthToken.text]  # it exists no more than before
 
 
+@pytest.mark.slow
 async def test_all_members_check_permissions_with_the_same_result(autojump_clock):
     async with three_members(bcrypt_cost=CHEAP) as cluster:
         leader = await cluster.leader()
@@ -67,6 +70,7 @@ async def test_all_members_check_permissions_with_the_same_result(autojump_clock
         assert stores[0].roles == stores[1].roles == stores[2].roles
 
 
+@pytest.mark.slow
 async def test_a_member_that_joins_by_a_snapshot_has_the_users(autojump_clock):
     retention = Retention(snapshot_count=20, catchup_entries=5)
     async with three_members(bcrypt_cost=CHEAP, retention=retention) as cluster:

@@ -25,6 +25,7 @@ async def test_three_members_elect_a_leader_and_apply_the_same(autojump_clock):
         assert len(await cluster.hashes()) == 1
 
 
+@pytest.mark.slow
 async def test_the_cluster_outlives_its_leader(autojump_clock):
     async with three_members() as cluster:
         first = await cluster.leader()
@@ -41,6 +42,7 @@ async def test_the_cluster_outlives_its_leader(autojump_clock):
         assert len(await cluster.hashes()) == 1
 
 
+@pytest.mark.slow
 async def test_a_member_that_is_far_behind_gets_a_snapshot(
     autojump_clock,
 ):
@@ -68,6 +70,7 @@ async def test_a_member_that_is_far_behind_gets_a_snapshot(
         assert (await late.caller.get(b"key")).kvs[0].version == 200
 
 
+@pytest.mark.slow
 async def test_writes_are_acknowledged_only_with_a_quorum(autojump_clock):
     async with three_members() as cluster:
         left = await cluster.leader()
@@ -84,6 +87,7 @@ async def test_writes_are_acknowledged_only_with_a_quorum(autojump_clock):
         assert (await others[0].caller.get(b"b")).count == 1
 
 
+@pytest.mark.slow
 async def test_a_deposed_leader_expires_no_leases_through_its_successor(autojump_clock):
     """It may not know yet, after having stood still: etcd issue 15247."""
     async with three_members() as cluster:
@@ -104,6 +108,7 @@ async def test_a_deposed_leader_expires_no_leases_through_its_successor(autojump
         assert other.node.parts.leases.exists(9)
 
 
+@pytest.mark.slow
 async def test_a_new_leader_renews_no_lease_that_the_last_one_has_revoked(autojump_clock):
     """It has the entry, and has not applied it yet."""
     async with three_members() as cluster:
@@ -131,6 +136,7 @@ async def test_a_new_leader_renews_no_lease_that_the_last_one_has_revoked(autoju
             await new.node.parts.lessors.serve_renew(renewal)
 
 
+@pytest.mark.slow
 async def test_a_lease_is_renewed_through_any_member_and_lives_on_under_another_leader(
     autojump_clock,
 ):

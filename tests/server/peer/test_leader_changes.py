@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from itertools import count
 
+import pytest
 import trio
 
 from tests.server.node.caller import Caller
@@ -104,6 +105,7 @@ class Calls:
                 await trio.sleep(PAUSE)
 
 
+@pytest.mark.slow
 async def test_no_call_fails_while_the_leadership_moves(autojump_clock):
     async with open_cluster(3) as cluster, trio.open_nursery() as nursery:
         clients = [Calls(name, Caller(node).call) for name in range(2) for node in cluster]
@@ -152,6 +154,7 @@ async def test_members_are_added_and_removed_while_the_leadership_moves(autojump
         assert len(changes) == 20
 
 
+@pytest.mark.slow
 async def test_a_request_at_a_follower_waits_for_a_leader(autojump_clock):
     """A chunk of calls is one question or one proposal: here each call is a chunk."""
     calls = 3000
@@ -229,6 +232,7 @@ def over(channel: Channel) -> Call:
     return call
 
 
+@pytest.mark.slow
 async def test_no_call_fails_that_a_leader_has_read_when_it_stops(autojump_clock):
     network = MemoryNetwork("cluster")
     names = ["a", "b", "c", "d", "e"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 import trio.testing
 
@@ -41,6 +42,7 @@ def term_of(member: Member) -> int:
     return member.node.parts.raft.status.term
 
 
+@pytest.mark.slow
 async def test_a_leaders_duties_stop_with_its_leadership(autojump_clock):
     async with three_members() as cluster:
         probe = Probe()
@@ -56,6 +58,7 @@ async def test_a_leaders_duties_stop_with_its_leadership(autojump_clock):
         assert len(set(probe.begun)) == len(probe.begun) == 6
 
 
+@pytest.mark.slow
 async def test_a_transfer_to_a_lost_member_times_out(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -70,6 +73,7 @@ async def test_a_transfer_to_a_lost_member_times_out(autojump_clock):
         assert (await leader.caller.put(b"a")).header.revision == 2
 
 
+@pytest.mark.slow
 async def test_a_leader_without_a_quorum_stops_its_duties(autojump_clock):
     async with three_members() as cluster:
         probe = Probe()

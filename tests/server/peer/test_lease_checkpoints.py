@@ -33,6 +33,7 @@ async def left(cluster: Cluster) -> int:
     return int(answer.TTL)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("checkpoints", [True, False])
 @pytest.mark.parametrize("killed", [True, False])
 async def test_the_remaining_ttl_survives_a_leader_change_only_with_checkpoints(
@@ -53,6 +54,7 @@ async def test_the_remaining_ttl_survives_a_leader_change_only_with_checkpoints(
         assert rest - 35 <= await left(cluster) <= rest + SLOW["election_timeout"]
 
 
+@pytest.mark.slow
 async def test_a_renewal_clears_the_checkpoint(autojump_clock):
     """Or the next leader would let the lease run out too soon."""
     async with three_members(lease_checkpoints=True, **SLOW) as cluster:

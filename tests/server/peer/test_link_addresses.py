@@ -151,6 +151,7 @@ async def test_a_link_that_fails_with_a_pending_snapshot_sends_the_next_one(
 # -- Who may come in
 
 
+@pytest.mark.slow
 async def test_members_of_another_cluster_are_refused(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         stranger, two = await play.add(1, cluster_id=CLUSTER + 1), await play.add(2)
@@ -211,6 +212,7 @@ async def introduce(
         return two, refusal
 
 
+@pytest.mark.slow
 async def test_a_removed_member_is_notified_when_it_connects(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.add(1), await play.add(2)

@@ -50,6 +50,7 @@ async def ended(member: Member, count: int = 1) -> list[bool]:
 # -- Sending
 
 
+@pytest.mark.slow
 async def test_a_snapshot_arrives_whole_and_raft_is_notified_on_both_sides(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -75,6 +76,7 @@ async def test_the_snapshot_has_the_current_state_not_the_requested_one(autojump
         assert message.snapshot.metadata.index == METADATA.index + 100
 
 
+@pytest.mark.slow
 async def test_only_one_snapshot_is_sent_at_a_time(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, _ = await play.pair()
@@ -88,6 +90,7 @@ async def test_only_one_snapshot_is_sent_at_a_time(autojump_clock: Clock):
         assert await ended(one, 2) == [True, True]
 
 
+@pytest.mark.slow
 async def test_a_snapshot_is_not_sent_faster_than_the_limit(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, _ = await play.pair()
@@ -119,6 +122,7 @@ def slowly(clock: Clock, count: int, seconds: float) -> Iterator[bytes]:
         yield b"chunk"
 
 
+@pytest.mark.slow
 async def test_a_busy_member_sends_as_fast_as_an_idle_one(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play, trio.open_nursery() as nursery:
         one, _ = await play.pair()
@@ -138,6 +142,7 @@ async def keep_busy(clock: Clock, seconds: float) -> None:
         await trio.lowlevel.checkpoint()
 
 
+@pytest.mark.slow
 async def test_messages_pass_a_snapshot_that_is_being_sent(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -152,6 +157,7 @@ async def test_messages_pass_a_snapshot_that_is_being_sent(autojump_clock: Clock
         assert await ended(one) == [True]
 
 
+@pytest.mark.slow
 async def test_opening_and_storing_a_snapshot_may_take_any_time(
     autojump_clock: Clock, monkeypatch: pytest.MonkeyPatch
 ):
@@ -178,6 +184,7 @@ async def test_opening_and_storing_a_snapshot_may_take_any_time(
 # -- What goes wrong
 
 
+@pytest.mark.slow
 async def test_a_cut_in_the_middle_leaves_nothing_and_the_next_try_succeeds(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -222,6 +229,7 @@ async def test_raft_is_notified_when_the_receiver_is_down(autojump_clock: Clock)
         assert one.source.opened == 0
 
 
+@pytest.mark.slow
 async def test_failed_snapshots_are_reported_with_backoff(autojump_clock: Clock):
     """It asks again at once; every try makes the backend write out what it has."""
     async with scene(MemoryNetwork()) as play:
@@ -234,6 +242,7 @@ async def test_failed_snapshots_are_reported_with_backoff(autojump_clock: Clock)
         assert trio.current_time() - began > 3
 
 
+@pytest.mark.slow
 async def test_raft_is_notified_when_the_link_closes_before_or_during_the_snapshot(
     autojump_clock: Clock,
 ):
@@ -253,6 +262,7 @@ async def test_raft_is_notified_when_the_link_closes_before_or_during_the_snapsh
         assert one.source.open_now == 0
 
 
+@pytest.mark.slow
 async def test_a_snapshot_to_a_frozen_receiver_fails(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -369,6 +379,7 @@ async def test_a_snapshot_from_a_silent_sender_is_aborted(autojump_clock: Clock)
         assert two.sink.aborted == 1
 
 
+@pytest.mark.slow
 async def test_only_one_snapshot_is_received_at_a_time(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()

@@ -27,6 +27,7 @@ from trioetcd.wire.net.memory_network import MemoryNetwork
 # -- What arrives
 
 
+@pytest.mark.slow
 async def test_messages_with_entries_arrive_complete_and_in_order(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -37,6 +38,7 @@ async def test_messages_with_entries_arrive_complete_and_in_order(autojump_clock
         assert two.raft.messages == sent
 
 
+@pytest.mark.slow
 async def test_queued_messages_are_sent_in_batches(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -49,6 +51,7 @@ async def test_queued_messages_are_sent_in_batches(autojump_clock: Clock):
         assert method.counts.received == before + 2
 
 
+@pytest.mark.slow
 async def test_entries_of_the_usual_largest_size_wait_for_no_window(autojump_clock: Clock):
     """A window that is full takes a way there and back, and a turn of each member."""
     async with scene(MemoryNetwork()) as play:
@@ -62,6 +65,7 @@ async def test_entries_of_the_usual_largest_size_wait_for_no_window(autojump_clo
             await two.raft.until(lambda: len(two.raft.messages) == 2 * number + 2)  # noqa: B023
 
 
+@pytest.mark.slow
 async def test_an_entry_of_the_largest_configurable_size_arrives(autojump_clock: Clock):
     """--max-request-bytes has no limit; an entry that does not pass stops everything behind it."""
     async with scene(MemoryNetwork()) as play:
@@ -72,6 +76,7 @@ async def test_an_entry_of_the_largest_configurable_size_arrives(autojump_clock:
         assert two.raft.messages[0] == large
 
 
+@pytest.mark.slow
 async def test_no_message_overtakes_a_queued_one(autojump_clock: Clock):
     """When there is room again, what comes in that moment could go at once."""
     async with scene(MemoryNetwork()) as play:
@@ -96,6 +101,7 @@ async def test_no_message_overtakes_a_queued_one(autojump_clock: Clock):
         assert indexes(two.raft.messages) == list(range(sent))
 
 
+@pytest.mark.slow
 async def test_a_heartbeat_overtakes_entries_that_wait(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -142,6 +148,7 @@ async def test_a_full_raft_inbox_drops_messages_and_keeps_the_link(autojump_cloc
         assert one.links.active_since(2) == since
 
 
+@pytest.mark.slow
 async def test_an_idle_link_stays_connected(autojump_clock: Clock):
     """Nothing answers a stream of messages: the pings that show that the other side lives must
     not be too many for it."""
@@ -169,6 +176,7 @@ async def test_a_member_that_is_gone_is_reported_and_found_again(autojump_clock:
         await two.raft.until(lambda: indexes(two.raft.messages) == [3])
 
 
+@pytest.mark.slow
 async def test_disconnection_and_reconnection_are_logged_once_each(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -188,6 +196,7 @@ async def test_disconnection_and_reconnection_are_logged_once_each(autojump_cloc
         ]
 
 
+@pytest.mark.slow
 async def test_a_member_that_never_connects_is_logged_now_and_in_a_minute(
     autojump_clock: Clock,
 ):
@@ -200,6 +209,7 @@ async def test_a_member_that_never_connects_is_logged_now_and_in_a_minute(
         assert "connection refused" in str(warnings[0]["error"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("url", ["http://b:99999", "http://[b]:2380", "unix:b"])
 async def test_a_member_with_an_invalid_url_is_not_connected(url: str, autojump_clock: Clock):
     """`member add` takes such URLs, as in etcd; every other member must be able to live with it."""
@@ -216,6 +226,7 @@ async def test_a_member_with_an_invalid_url_is_not_connected(url: str, autojump_
         assert "prober detected unhealthy status" in [text for _, text, _ in one.log.lines]
 
 
+@pytest.mark.slow
 async def test_reconnection_backs_off_up_to_a_limit(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one = await play.add(1)
@@ -265,6 +276,7 @@ async def test_a_stream_that_is_not_read_is_closed_and_reopened(autojump_clock: 
         await two.raft.until(lambda: 99 in indexes(two.raft.messages))
 
 
+@pytest.mark.slow
 async def test_a_slow_stream_does_not_count_as_stalled(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()

@@ -26,6 +26,7 @@ async def others(cluster: Cluster) -> tuple[Member, list[Member]]:
     return leader, [one for one in cluster.running if one is not leader]
 
 
+@pytest.mark.slow
 async def test_a_stalled_leader_logs_late_heartbeats_for_each_follower(autojump_clock):
     async with three_members() as cluster:
         leader, followers = await others(cluster)
@@ -44,6 +45,7 @@ async def test_a_stalled_leader_logs_late_heartbeats_for_each_follower(autojump_
         assert str(lines[0]["exceeded_duration"]).endswith("ms")
 
 
+@pytest.mark.slow
 async def test_a_read_without_a_leader_logs_its_retries_and_its_timeout(autojump_clock):
     async with three_members() as cluster:
         leader, [one, other] = await others(cluster)
@@ -82,6 +84,7 @@ async def test_a_message_dropped_by_a_full_queue_is_logged():
     ]
 
 
+@pytest.mark.slow
 async def test_applying_a_leaders_snapshot_is_logged_before_and_after(autojump_clock):
     async with three_members(retention=Retention(snapshot_count=20, catchup_entries=5)) as cluster:
         leader, [late, _] = await others(cluster)
@@ -110,6 +113,7 @@ async def test_applying_a_leaders_snapshot_is_logged_before_and_after(autojump_c
         assert len(said(late.log, "applySnapshot: opened snapshot backend")) == 1
 
 
+@pytest.mark.slow
 async def test_a_snapshot_that_recovery_installs_is_logged(
     autojump_clock, monkeypatch: pytest.MonkeyPatch
 ):
@@ -131,6 +135,7 @@ async def test_a_snapshot_that_recovery_installs_is_logged(
         assert fields["consistent_index"] < 60 <= fields["snapshot_index"]
 
 
+@pytest.mark.slow
 async def test_the_compaction_hash_check_is_logged(autojump_clock):
     async with three_members(compact_hash_check_interval=10.0) as cluster:
         leader, _ = await others(cluster)
@@ -145,6 +150,7 @@ async def test_the_compaction_hash_check_is_logged(autojump_clock):
         assert (whole["number_of_peers_checked"], whole["revision"]) == (2, 3)
 
 
+@pytest.mark.slow
 async def test_a_downgrade_ends_when_all_members_report_the_release(autojump_clock):
     words = "the cluster has been downgraded"
     async with three_members() as cluster:
@@ -169,6 +175,7 @@ async def test_a_downgrade_ends_when_all_members_report_the_release(autojump_clo
             assert (membership.version, membership.downgrade_target) == ("3.5.0", "")
 
 
+@pytest.mark.slow
 async def test_membership_changes_and_refusals_are_logged(autojump_clock):
     async with three_members() as cluster:
         leader, [one, other] = await others(cluster)
@@ -192,6 +199,7 @@ async def test_membership_changes_and_refusals_are_logged(autojump_clock):
         assert said(leader.log, words) == [expected]
 
 
+@pytest.mark.slow
 async def test_a_leadership_transfer_is_logged(autojump_clock):
     async with three_members() as cluster:
         leader, [one, _] = await others(cluster)
@@ -207,6 +215,7 @@ async def test_a_leadership_transfer_is_logged(autojump_clock):
         assert ended.keys() == {"old_leader_member_id", "new_leader_member_id", "took"}
 
 
+@pytest.mark.slow
 async def test_every_member_logs_when_an_alarm_is_raised_and_cleared(autojump_clock):
     async with three_members() as cluster:
         leader, _ = await others(cluster)
@@ -220,6 +229,7 @@ async def test_every_member_logs_when_an_alarm_is_raised_and_cleared(autojump_cl
                 assert said(one.log, words) == [{"alarm": "NOSPACE", "from": "a"}]
 
 
+@pytest.mark.slow
 async def test_streams_and_peers_are_logged_with_the_lines_that_scripts_wait_for(autojump_clock):
     async with three_members() as cluster:
         leader, [lost, _] = await others(cluster)

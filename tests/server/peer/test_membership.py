@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
@@ -27,6 +28,7 @@ async def add_member(cluster: Cluster, name: str, *, learner: bool = False) -> M
     return member
 
 
+@pytest.mark.slow
 async def test_a_learner_joins_follows_and_is_promoted(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -60,6 +62,7 @@ async def test_a_member_that_is_removed_stops_by_itself(autojump_clock):
         assert (await leader.caller.put(b"x")).header.revision == 2
 
 
+@pytest.mark.slow
 async def test_a_member_that_is_removed_keeps_no_client_waiting(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -78,6 +81,7 @@ async def test_a_member_that_is_removed_keeps_no_client_waiting(autojump_clock):
         assert not node.stopped.is_set(), "other members may need its answers yet"
 
 
+@pytest.mark.slow
 async def test_the_cluster_continues_after_its_leader_is_removed(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()

@@ -41,6 +41,7 @@ async def reverse_proxy(cluster: Cluster, name: str, refusal: bytes | None) -> N
     await trio.serve_listeners(forward, await cluster.network.listen(Address(name, 80)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("refusal", [b"HTTP/1.1 505 Not Supported\r\n\r\n", b"", None])
 async def test_members_and_newcomers_name_a_proxy_without_http2(
     refusal, autojump_clock, monkeypatch

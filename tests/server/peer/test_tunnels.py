@@ -64,6 +64,7 @@ async def linked(play: Scene) -> tuple[Member, Member]:
     return one, two
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_tunnels_carry_everything_until_the_peer_url_works(fault: str, autojump_clock):
     async with scene(network := FaultyNetwork(fault)) as play:
@@ -115,6 +116,7 @@ async def test_healing_uses_no_tunnel(autojump_clock):
         assert two.raft.messages == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", ["refused", ""])
 @pytest.mark.parametrize("flaw", ["", "host name", "caller's name", "no TLS"])
 async def test_a_tunnel_has_the_tls_checks_of_a_dialed_connection(

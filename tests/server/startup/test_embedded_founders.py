@@ -15,6 +15,7 @@ from trioetcd.server.startup.lobby import Lobby
 from trioetcd.wire.errors import Status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", [*map("".join, permutations("abd"))])
 async def test_any_order_of_starting_gives_one_cluster(order, autojump_clock, caplog):
     caplog.set_level(logging.WARNING)
@@ -23,6 +24,7 @@ async def test_any_order_of_starting_gives_one_cluster(order, autojump_clock, ca
     assert caplog.text == ""
 
 
+@pytest.mark.slow
 async def test_founders_wait_for_each_other_and_say_for_whom(autojump_clock, caplog):
     async with application(started="") as app:
         app.start("a", "b", "d")
@@ -32,6 +34,7 @@ async def test_founders_wait_for_each_other_and_say_for_whom(autojump_clock, cap
         await app.serve("c", wait_for="abcd")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", "ad")
 async def test_a_process_that_has_lost_its_disk_heals_under_its_id(name, autojump_clock):
     async with application(started="abcd") as app:
@@ -42,6 +45,7 @@ async def test_a_process_that_has_lost_its_disk_heals_under_its_id(name, autojum
         assert (app.nodes[name].member_id, await app.text(name, "config/x")) == (before, "1")
 
 
+@pytest.mark.slow
 async def test_a_majority_without_data_founds_nothing_while_a_founder_is_down(autojump_clock):
     async with application(started="abcde") as app:
         await app.put("config/x", "1")
@@ -54,6 +58,7 @@ async def test_a_majority_without_data_founds_nothing_while_a_founder_is_down(au
         assert await app.text("a", "config/x") == "1"
 
 
+@pytest.mark.slow
 async def test_a_sole_founder_without_data_is_found_by_the_others(autojump_clock):
     async with application("a", started="abc") as app:
         await app.put("config/x", "1")
@@ -62,6 +67,7 @@ async def test_a_sole_founder_without_data_is_found_by_the_others(autojump_clock
         assert await app.text("a", "config/x") == "1"
 
 
+@pytest.mark.slow
 async def test_a_founder_that_has_left_joins_again_without_its_data(autojump_clock):
     async with application() as app:
         before = app.nodes["a"].member_id
@@ -71,6 +77,7 @@ async def test_a_founder_that_has_left_joins_again_without_its_data(autojump_clo
         assert await app.names() == ["a", "b", "c"]
 
 
+@pytest.mark.slow
 async def test_a_name_that_is_taken_is_refused(autojump_clock):
     async with application(started="abcd") as app:
         app.start("e", name="d")
@@ -79,6 +86,7 @@ async def test_a_name_that_is_taken_is_refused(autojump_clock):
         assert "already has a member named 'd'" in str(app.ends["e"])
 
 
+@pytest.mark.slow
 async def test_the_peer_port_removes_no_voter_and_serves_no_keys(autojump_clock):
     async with (
         application() as app,
@@ -91,6 +99,7 @@ async def test_the_peer_port_removes_no_voter_and_serves_no_keys(autojump_clock)
             await visitor.get("a")
 
 
+@pytest.mark.slow
 async def test_processes_join_while_users_are_on(autojump_clock):
     async with application("a", started="a") as app:
         app.user = {"user": "root", "password": "secret"}
@@ -103,6 +112,7 @@ async def test_processes_join_while_users_are_on(autojump_clock):
         assert app.nodes["b"].parts.auth.enabled
 
 
+@pytest.mark.slow
 async def test_founders_found_nothing_while_members_call_one_of_them(autojump_clock):
     async with application(started="abcde") as app:
         await app.put("config/x", "1")
@@ -131,6 +141,7 @@ async def run_alone(app, names):
     app.settings = shared
 
 
+@pytest.mark.slow
 async def test_one_process_grows_to_a_cluster_and_another_with_data_is_refused(autojump_clock):
     async with application(started="") as app:
         await run_alone(app, "ab")
@@ -142,6 +153,7 @@ async def test_one_process_grows_to_a_cluster_and_another_with_data_is_refused(a
         assert await app.text("c", "config/x") == "a"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", ["abc", "cba"])
 async def test_processes_that_ran_alone_do_not_run_as_two_clusters(order, autojump_clock):
     async with application(started="") as app:
@@ -152,6 +164,7 @@ async def test_processes_that_ran_alone_do_not_run_as_two_clusters(order, autoju
         assert "another cluster" in str(app.ends)
 
 
+@pytest.mark.slow
 async def test_a_joiner_picks_none_of_two_clusters_and_a_member_stops(autojump_clock, caplog):
     async with application(started="") as app:
         shared = app.settings
@@ -192,6 +205,7 @@ async def with_a_first_process(app):
     await app.put("config/x", "1")
 
 
+@pytest.mark.slow
 async def test_a_first_process_without_data_rejoins_those_that_call_it(autojump_clock):
     async with application(started="") as app:
         await with_a_first_process(app)
@@ -201,6 +215,7 @@ async def test_a_first_process_without_data_rejoins_those_that_call_it(autojump_
         assert await app.text("a", "config/x") == "1"
 
 
+@pytest.mark.slow
 async def test_a_first_process_that_has_founded_again_stops_when_it_is_called(autojump_clock):
     async with application(started="") as app:
         await with_a_first_process(app)
@@ -213,6 +228,7 @@ async def test_a_first_process_that_has_founded_again_stops_when_it_is_called(au
         assert await app.text("b", "config/x") == "1"
 
 
+@pytest.mark.slow
 async def test_a_cluster_that_was_founded_otherwise_changes_to_founders(autojump_clock):
     async with application(started="") as app:
         shared = app.settings

@@ -23,6 +23,7 @@ def settings(name: str, **more) -> NodeSettings:
     return NodeSettings(name=name, peer_urls=(f"http://127.0.0.1:{free_port()}",), **more)
 
 
+@pytest.mark.slow
 async def test_a_node_that_has_joined_votes_and_has_the_data():
     async with open_node(settings("a", joinable=True), listen=["http://127.0.0.1:0"]) as first:
         async with first.client() as client:
@@ -62,6 +63,7 @@ def test_paths_may_be_texts():
         NodeSettings(data_dir="")
 
 
+@pytest.mark.slow
 async def test_joining_a_node_that_is_not_joinable_names_the_setting(autojump_clock):
     network = MemoryNetwork()
     alone = NodeSettings(name="a", peer_urls=("http://a:2380",))
@@ -79,6 +81,7 @@ def certs(tmp_path):
     return tmp_path / "certs"
 
 
+@pytest.mark.slow
 async def test_one_setting_gives_mutual_tls(certs):
     urls = {name: (f"https://127.0.0.1:{free_port()}",) for name in "ab"}
     founders = {"a": urls["a"]}

@@ -30,6 +30,7 @@ async def follower_of(cluster: Cluster) -> Member:
     return next(one for one in cluster.running if one is not leader)
 
 
+@pytest.mark.slow
 async def test_a_wiped_member_does_not_bootstrap_under_its_old_id(autojump_clock):
     async with three_members() as cluster:
         wiped = await follower_of(cluster)
@@ -41,6 +42,7 @@ async def test_a_wiped_member_does_not_bootstrap_under_its_old_id(autojump_clock
             await wiped.start()
 
 
+@pytest.mark.slow
 async def test_a_wiped_member_and_one_that_is_behind_do_not_forget_what_was_acknowledged(
     autojump_clock,
 ):
@@ -86,6 +88,7 @@ def test_a_forced_new_cluster_keeps_entries_beyond_its_commit_index():
     )  # 2 removed, an era
 
 
+@pytest.mark.slow
 async def test_a_member_without_a_leader_logs_what_it_waits_for(autojump_clock):
     """So does one that has joined from behind a wall, and knows no others before they call."""
     names = "abc"

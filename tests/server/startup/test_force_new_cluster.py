@@ -139,6 +139,7 @@ TAILS: dict[str, Changes] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("committed", [True, False], ids=["committed", "uncommitted"])
 @pytest.mark.parametrize("tail", TAILS)
 async def test_a_voter_continues_alone(tail: str, committed: bool, autojump_clock):
@@ -153,6 +154,7 @@ async def test_a_voter_continues_alone(tail: str, committed: bool, autojump_cloc
         await check_for_good(cluster, last)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tail", ["none", "promoted", "added anew, others removed", "removed"])
 async def test_a_learner_continues_alone(tail: str, autojump_clock):
     """Promoted: its promotion was under way.  Added anew: what the release 61845ce left behind."""
@@ -177,6 +179,7 @@ async def test_a_learner_continues_alone(tail: str, autojump_clock):
         await check_for_good(cluster, learner)
 
 
+@pytest.mark.slow
 async def test_a_member_that_applied_its_removal_continues_under_another_id(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -195,6 +198,7 @@ async def test_a_member_that_applied_its_removal_continues_under_another_id(auto
         await check_for_good(cluster, gone)
 
 
+@pytest.mark.slow
 async def test_a_member_that_missed_its_removal_continues_next_to_the_old_cluster(autojump_clock):
     """Its log takes many steps to apply; if it spoke to them meanwhile, they would tell it."""
     async with three_members() as cluster:
@@ -218,6 +222,7 @@ async def test_a_member_that_missed_its_removal_continues_next_to_the_old_cluste
         assert (await gone.caller.get(b"elsewhere")).count == 0
 
 
+@pytest.mark.slow
 async def test_a_snapshot_and_an_empty_log_are_enough(autojump_clock):
     async with three_members() as cluster:
         await (await cluster.leader()).caller.put(b"kept")
@@ -267,6 +272,7 @@ async def test_a_member_that_was_sent_no_entry_of_its_own_addition(autojump_cloc
         await check_for_good(cluster, joining)
 
 
+@pytest.mark.slow
 async def test_the_next_startup_completes_it_after_a_crash_at_any_point(autojump_clock):
     """With the flag; and without, the log is the old one or the new one, never half of it."""
     async with three_members() as cluster:
@@ -306,6 +312,7 @@ async def test_the_next_startup_completes_it_after_a_crash_at_any_point(autojump
     assert operations > 10
 
 
+@pytest.mark.slow
 def test_a_member_without_entries_is_refused_with_advice_and_unchanged():
     disk = SimulatedDisk(random.Random(1))
     cluster = Cluster.settings(None, "d", ["a", "d"], joins=True, force_new_cluster=True)  # type: ignore[arg-type]

@@ -60,6 +60,7 @@ def contents(directory: Path) -> dict[Path, bytes]:
     return {one: one.read_bytes() for one in files}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps_folders", [False, True])
 async def test_a_member_whose_folders_were_emptied_begins_anew(settings, keeps_folders):
     await run(settings, "a", "b")
@@ -71,6 +72,7 @@ async def test_a_member_whose_folders_were_emptied_begins_anew(settings, keeps_f
     assert await run(settings) == "c"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("token", ["etcd-cluster", "another"])
 async def test_restored_folders_start_next_to_the_small_files_of_the_old_ones(settings, token):
     snapshot = settings.data_dir.parent / "saved.db"
@@ -81,6 +83,7 @@ async def test_restored_folders_start_next_to_the_small_files_of_the_old_ones(se
         assert await run(settings) == "a"
 
 
+@pytest.mark.slow
 async def test_the_folders_of_another_history_start_next_to_those_small_files(settings, caplog):
     other = replace(settings, data_dir=settings.data_dir.with_name("other"))
     await run(other, "a")
@@ -120,6 +123,7 @@ async def test_a_restored_log_without_its_database_is_refused_and_nothing_is_cre
     assert contents(settings.data_dir) == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_forced", [False, True])
 async def test_an_earlier_copy_of_a_single_member_starts_with_a_warning(
     settings, is_forced, caplog

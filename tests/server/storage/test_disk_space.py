@@ -79,6 +79,7 @@ async def fill(client, writers=16):
             nursery.start_soon(write, number)
 
 
+@pytest.mark.slow
 async def test_fast_writers_are_stopped_in_time_and_reclaim_lets_them_continue(tmp_path):
     disk = SmallDisk(tmp_path, 256 * MIB)
     async with opened(disk, reserve_defrag_space=True) as (node, terminal, client):
@@ -104,6 +105,7 @@ async def test_fast_writers_are_stopped_in_time_and_reclaim_lets_them_continue(t
         assert "no space for a copy" in (await terminal.run("reclaim")).out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["incoming.lmdb", "db.lmdb.damaged", "other"])
 async def test_a_second_database_may_use_the_space_of_the_copy(tmp_path, name):
     disk = SmallDisk(tmp_path, 256 * MIB)
@@ -116,6 +118,7 @@ async def test_a_second_database_may_use_the_space_of_the_copy(tmp_path, name):
         assert (node.parts.disk_space.room() > 0) == (name != "other")
 
 
+@pytest.mark.slow
 async def test_a_rebuild_without_room_stops_early_and_leaves_no_file(tmp_path):
     disk = SmallDisk(tmp_path, 256 * MIB)
     async with opened(disk) as (node, _, client):
@@ -137,6 +140,7 @@ async def test_a_rebuild_without_room_stops_early_and_leaves_no_file(tmp_path):
         assert disk.least > 4 * MIB
 
 
+@pytest.mark.slow
 async def test_by_default_the_database_fills_the_disk_and_a_compaction_ends_the_refusal(tmp_path):
     disk = SmallDisk(tmp_path, 256 * MIB)
     async with opened(disk) as (node, _, client):
@@ -153,6 +157,7 @@ async def test_by_default_the_database_fills_the_disk_and_a_compaction_ends_the_
         assert disk.least > 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("quota", [0, -1])
 async def test_a_disk_that_another_program_fills_costs_no_history(tmp_path, quota):
     disk = SmallDisk(tmp_path, 400 * MIB)
@@ -188,6 +193,7 @@ async def test_a_disk_that_cannot_be_measured_keeps_its_last_figures_and_is_repo
         RealDisk().space(f"{tmp_path}/missing")
 
 
+@pytest.mark.slow
 async def test_a_segment_that_is_being_created_is_not_needed_once_more(tmp_path):
     disk, exhausted = SmallDisk(tmp_path, 220 * MIB), []
     create = disk.create
@@ -205,6 +211,7 @@ async def test_a_segment_that_is_being_created_is_not_needed_once_more(tmp_path)
         assert node.parts.monitor.steps_aside == 0
 
 
+@pytest.mark.slow
 async def test_a_physical_compaction_answers_when_the_size_in_use_shows_it(tmp_path):
     async with opened(SmallDisk(tmp_path, 400 * MIB)) as (node, _, client):
         for _ in range(8):

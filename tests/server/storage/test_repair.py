@@ -37,6 +37,7 @@ async def until(holds) -> None:
             await trio.sleep(0.01)
 
 
+@pytest.mark.slow
 async def test_an_embedded_member_resumes_in_its_block(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path, scrub_interval=0.05)
     async with open_cluster(3, settings=settings) as cluster:
@@ -58,6 +59,7 @@ async def test_ctl_names_the_damage_instead_of_timing_out(autojump_clock):
         assert "critical: the database of" in (await terminal.run("doctor")).out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [Path.unlink, lambda path: path.write_bytes(b"junk" * 9000)])
 async def test_a_database_that_is_lost_is_fetched(tmp_path: Path, fault):
     settings = NodeSettings(data_dir=tmp_path, retention=Retention(snapshot_count=2))
@@ -86,6 +88,7 @@ async def test_a_member_without_peers_rebuilds_its_database(tmp_path: Path, faul
         assert node.parts.repair.repairs == 1
 
 
+@pytest.mark.slow
 async def test_the_log_of_a_restored_member_does_not_replace_its_database(tmp_path: Path):
     """The log begins with entry 1, but the restored keys are not in it."""
     terminal = Terminal(network := MemoryNetwork())

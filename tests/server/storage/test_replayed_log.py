@@ -33,6 +33,7 @@ async def test_applied_entries_are_not_loaded(tmp_path: Path, monkeypatch: pytes
     assert peak < PUTS * VALUE_BYTES / 2
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.implementation.name != "cpython", reason="needs tracemalloc")
 async def test_entries_are_freed_when_raft_drops_them(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path, fsync=False)

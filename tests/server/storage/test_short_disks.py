@@ -62,6 +62,7 @@ async def assert_whole(cluster: Cluster) -> None:
     assert len(await cluster.hashes()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("free", [0, MIB])
 @pytest.mark.parametrize("place", [0, 1], ids=["leader", "follower"])
 async def test_one_member_steps_aside_and_the_others_take_writes(place, free, autojump_clock):
@@ -82,6 +83,7 @@ async def test_one_member_steps_aside_and_the_others_take_writes(place, free, au
         await assert_whole(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_once", [True, False])
 @pytest.mark.parametrize("places", [(0, 1), (1, 2), (2, 1, 0)], ids=str)
 async def test_without_a_majority_only_deletions_work(places, at_once, autojump_clock):
@@ -103,6 +105,7 @@ async def test_without_a_majority_only_deletions_work(places, at_once, autojump_
         await assert_whole(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", ["dies", "is removed"])
 async def test_the_alarm_ends_without_the_member_that_was_short(fate, autojump_clock):
     async with three_members() as cluster:
@@ -117,6 +120,7 @@ async def test_the_alarm_ends_without_the_member_that_was_short(fate, autojump_c
         await assert_whole(cluster)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asks_leader", [False, True])
 async def test_a_removed_leader_hands_over_to_a_member_with_room(asks_leader, autojump_clock):
     async with three_members(strict_reconfig_check=False) as cluster:
@@ -129,6 +133,7 @@ async def test_a_removed_leader_hands_over_to_a_member_with_room(asks_leader, au
         assert other.is_leader
 
 
+@pytest.mark.slow
 async def test_a_member_that_is_aside_returns_for_the_quorum(autojump_clock):
     async with three_members() as cluster:
         leader, other, short = await with_limits(cluster)
@@ -145,6 +150,7 @@ async def test_a_member_that_is_aside_returns_for_the_quorum(autojump_clock):
         await put(other)
 
 
+@pytest.mark.slow
 async def test_the_alarm_of_a_quota_is_not_cleared_with_that_of_the_disks(autojump_clock):
     async with three_members(quota_bytes=100_000) as cluster:
         members = await with_limits(cluster)
@@ -156,6 +162,7 @@ async def test_the_alarm_of_a_quota_is_not_cleared_with_that_of_the_disks(autoju
         assert node.parts.alarms.members(pb.NOSPACE) == [node.member_id]
 
 
+@pytest.mark.slow
 async def test_a_member_restarts_on_a_full_disk(autojump_clock):
     async with three_members(retention=Retention(snapshot_count=5, catchup_entries=1)) as cluster:
         leader, _, short = await with_limits(cluster)
@@ -173,6 +180,7 @@ async def test_a_member_restarts_on_a_full_disk(autojump_clock):
         await assert_whole(cluster)
 
 
+@pytest.mark.slow
 async def test_a_learner_without_room_is_not_promoted(autojump_clock):
     async with three_members() as cluster:
         leader, *_ = await with_limits(cluster)
@@ -188,6 +196,7 @@ async def test_a_learner_without_room_is_not_promoted(autojump_clock):
             await client.cluster.promote(added.id)
 
 
+@pytest.mark.slow
 async def test_a_member_with_little_space_keeps_the_majority_writing(autojump_clock):
     async with three_members() as cluster:
         leader, other, tight = await with_limits(cluster)
@@ -200,6 +209,7 @@ async def test_a_member_with_little_space_keeps_the_majority_writing(autojump_cl
         assert node_of(tight).parts.monitor.steps_aside == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", [0, 1], ids=["leader", "follower"])
 async def test_a_member_that_does_not_append_is_down_for_membership_changes(place, autojump_clock):
     async with three_members() as cluster:
@@ -221,6 +231,7 @@ def commit_unless_full(member: Member, commit: Callable[[], None]) -> None:
     commit()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", ["long entry", "backlog"])
 async def test_deletions_of_any_size_are_applied_while_commits_wait_for_space(
     limit, monkeypatch, autojump_clock

@@ -160,6 +160,7 @@ def test_a_leader_notices_a_volume_that_is_an_older_copy():
     scenario(play)
 
 
+@pytest.mark.slow
 def test_the_disk_from_before_a_healing_gives_no_vote_after_it():
     async def play(cluster: Cluster) -> None:
         leader, (twice, other) = await cluster.leader(), await followers(cluster)
@@ -232,6 +233,7 @@ def test_without_repairs_a_member_exits_and_names_the_way_out(file):
     scenario(play, auto_repair=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("files", [("last segment",), ("last segment", "database")], ids=str)
 def test_a_sole_member_names_the_damaged_file_and_changes_nothing(files):
     async def play(cluster: Cluster) -> None:
@@ -337,6 +339,7 @@ def test_a_log_directory_that_is_not_mounted_is_not_replaced():
     scenario(play)
 
 
+@pytest.mark.slow
 def test_the_log_of_another_member_is_refused():
     async def play(cluster: Cluster) -> None:
         one, other, _ = cluster.members

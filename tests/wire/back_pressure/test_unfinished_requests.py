@@ -117,6 +117,7 @@ async def test_past_the_bound_the_connection_that_holds_most_is_closed(kind, aut
         assert len(clients.log.lines) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [*UNFINISHED, "answered"])
 async def test_memory_is_released_without_the_garbage_collector(kind, autojump_clock):
     size = 6 * UNIT

@@ -94,6 +94,7 @@ def test_the_extensions_of_a_stranger_are_not_parsed(monkeypatch: pytest.MonkeyP
         verify(Sample(sent, [f.authority("root")]))
 
 
+@pytest.mark.slow
 def test_a_damaged_certificate_raises_only_malformed():
     extensions = f.names("a", "::1", "uri:a://b", "email:a@b"), f.name_constraints(["a", "::/0"])
     der, rng = f.authority("root", None, *extensions, f.BOTH).der, random.Random(1)

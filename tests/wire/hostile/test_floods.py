@@ -55,6 +55,7 @@ async def flood(peer, make, *, count=ENOUGH, batch=100) -> int:
     return sent
 
 
+@pytest.mark.slow
 async def test_rapid_reset_is_disconnected(autojump_clock):
     """CVE-2023-44487: open and reset, for ever."""
     server = EchoServer()
@@ -66,6 +67,7 @@ async def test_rapid_reset_is_disconnected(autojump_clock):
         assert (await peer.goaway()).error_code == E.ENHANCE_YOUR_CALM
 
 
+@pytest.mark.slow
 async def test_rapid_reset_of_complete_calls_is_disconnected(autojump_clock):
     server = EchoServer()
     async with attacked(server) as peer:
@@ -85,6 +87,7 @@ async def test_some_thousand_calls_may_be_given_up_one_by_one(autojump_clock):
         assert not peer.of(GoAwayFrame)
 
 
+@pytest.mark.slow
 async def test_rapid_reset_of_streams_is_disconnected(autojump_clock):
     server = EchoServer()
     async with attacked(server) as peer:
@@ -97,6 +100,7 @@ async def test_rapid_reset_of_streams_is_disconnected(autojump_clock):
         assert server.streams_open == 0
 
 
+@pytest.mark.slow
 async def test_making_the_server_reset_is_rapid_reset_too(autojump_clock):
     """CVE-2025-8671: streams that the server must reset itself, for ever."""
     async with attacked() as peer:
@@ -109,6 +113,7 @@ async def test_making_the_server_reset_is_rapid_reset_too(autojump_clock):
         assert (await peer.goaway()).error_code == E.ENHANCE_YOUR_CALM
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [HELD, STREAM])
 @pytest.mark.parametrize("pause", [0, 0.01, 0.1, 1.0])
 async def test_a_client_may_give_up_on_all_its_calls_at_once(path, pause, autojump_clock):
@@ -125,6 +130,7 @@ async def test_a_client_may_give_up_on_all_its_calls_at_once(path, pause, autoju
         assert (await peer.response(20_001)).body == message(b"still here")
 
 
+@pytest.mark.slow
 async def test_a_client_may_give_up_on_calls_that_have_just_been_answered(autojump_clock):
     """Its deadline passes at the same time as ours, so both say so."""
     async with attacked() as peer:
@@ -141,6 +147,7 @@ async def test_a_client_may_give_up_on_calls_that_have_just_been_answered(autoju
         assert peer.responses[1].status == 4
 
 
+@pytest.mark.slow
 async def test_giving_up_without_end_is_a_flood(autojump_clock):
     async with attacked() as peer:
         await peer.hello()
@@ -173,6 +180,7 @@ FLOODS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [HELD, STREAM])
 @pytest.mark.parametrize("kind", FLOODS.keys())
 async def test_a_flood_of_useless_frames_is_disconnected(kind, path, autojump_clock):
@@ -203,6 +211,7 @@ async def test_answers_to_a_flood_do_not_pile_up_for_a_peer_that_never_reads(kin
         assert peer.sent_bytes < KEPT_BYTES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [ECHO, STREAM])
 @pytest.mark.parametrize("window", [0, (1 << 31) - 1], ids=["no window", "socket not read"])
 async def test_a_peer_that_takes_no_responses_is_read_and_closed_at_the_bound(

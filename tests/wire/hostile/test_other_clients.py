@@ -259,6 +259,7 @@ async def test_large_metadata_lose_their_stream_alone(count, size, huffman, path
         await peer.until(lambda: peer.bodies(1) == message(b"alive"))
 
 
+@pytest.mark.slow
 async def test_many_slow_watches_leave_capacity_for_other_calls(autojump_clock):
     """80 streams whose client does not read them, with an event of a megabyte each."""
     event = bytes(1_000_000)

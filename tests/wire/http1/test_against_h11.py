@@ -68,6 +68,7 @@ def read_in_pieces(data, rng):
     return found
 
 
+@pytest.mark.slow
 def test_any_requests_in_any_pieces_are_read_as_h11_reads_them():
     for seed in range(300):
         rng = random.Random(seed)

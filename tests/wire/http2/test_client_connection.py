@@ -184,6 +184,7 @@ def test_a_round_trip_works_in_pieces_of_any_size(piece: int):
     assert server.client.streams == {}
 
 
+@pytest.mark.slow
 def test_thousands_of_streams_share_a_connection():
     server = Server(MAX_CONCURRENT_STREAMS=2000)
     streams = [opened(server.client, b"%d" % n) for n in range(2000)]
@@ -325,6 +326,7 @@ def test_a_streams_messages_and_end_may_come_later():
     assert server.ended == {1}
 
 
+@pytest.mark.slow
 def test_a_block_larger_than_a_frame_is_continued():
     server = Server(MAX_HEADER_LIST_SIZE=1 << 20)
     long = [*REQUEST, (b"token", b"t" * 40_000)]
@@ -368,6 +370,7 @@ def test_repeated_fields_are_indexed():
     assert len(second[3]) == len(REQUEST)
 
 
+@pytest.mark.slow
 def test_blocks_decode_correctly_despite_table_evictions():
     """More fields than the table holds, and lists that come back after others."""
     rng = random.Random(1)
@@ -441,6 +444,7 @@ def test_pings_are_answered_and_counted():
     assert server.client.pongs == 1
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(st.data())
 def test_whatever_the_sizes_h2_finds_no_fault_and_every_byte_arrives(data: st.DataObject):
@@ -610,6 +614,7 @@ def test_more_data_than_the_window_allows_is_a_fault():
     assert fault.value.code == Code.FLOW_CONTROL_ERROR
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flood", [raw(6, 0, 0, bytes(8)), settings_frame()])
 def test_a_server_that_pings_and_does_not_read_is_given_up(flood: bytes):
     made = connection()

@@ -52,6 +52,7 @@ def decoded_by_us(decoder: BlockDecoder, data: bytes) -> object:
         return "bad"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [0.0, 0.3])
 def test_blocks_mean_the_same_to_us_and_to_hpack(damage: float) -> None:
     """Connections of many blocks, with resizing and eviction, until a block is bad."""
@@ -103,6 +104,7 @@ def test_a_small_block_cannot_become_a_large_list() -> None:
         decoder.decode(b"\xbe" * 3)
 
 
+@pytest.mark.slow
 def test_the_table_survives_a_list_that_is_too_large() -> None:
     """Later blocks refer to it, also to what came behind the limit."""
     refused = 0

@@ -154,6 +154,7 @@ async def test_hanging_up_half_open_is_not_worth_a_warning(server_tls: ServerTLS
         assert [level for level, _, _ in echo.log.lines] in ([], ["debug"])
 
 
+@pytest.mark.slow
 async def test_a_full_port_closes_its_oldest_silent_peer_for_a_new_one(
     autojump_clock: trio.testing.MockClock,
 ):
@@ -168,6 +169,7 @@ async def test_a_full_port_closes_its_oldest_silent_peer_for_a_new_one(
         assert echo.port.refused == 1
 
 
+@pytest.mark.slow
 async def test_no_client_is_dropped_when_thousands_connect_before_any_speaks(
     mock_clock: trio.testing.MockClock,
 ):

@@ -95,6 +95,7 @@ def test_a_defragmented_database_can_still_be_read(tmp_path):
     assert [access(path) for path in files] == [before, before]
 
 
+@pytest.mark.slow
 async def test_a_saved_snapshot_keeps_the_access_of_the_last_one(tmp_path):
     path = tmp_path / "snapshot"
     path.touch()

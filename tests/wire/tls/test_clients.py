@@ -55,6 +55,7 @@ async def ask(stream: trio.abc.Stream) -> bytes | bytearray:
     return await stream.receive_some()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["h2", "http/1.1"])
 async def test_a_client_without_a_certificate_receives_the_alert_after_it_has_sent_requests(
     tmp_path: Path, protocol: str

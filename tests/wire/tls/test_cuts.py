@@ -7,6 +7,7 @@ import random
 from collections import Counter
 from pathlib import Path
 
+import pytest
 import trio
 import trio.testing
 
@@ -122,6 +123,7 @@ async def one_client(server: Server, rng: random.Random) -> str:
     return how
 
 
+@pytest.mark.slow
 async def test_connections_that_break_anywhere_leak_nothing(
     tmp_path: Path, autojump_clock: trio.testing.MockClock
 ):

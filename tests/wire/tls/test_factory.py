@@ -50,6 +50,7 @@ async def test_a_client_without_a_certificate_is_told_that_one_is_needed(
     assert heard in ("TLSV13_ALERT_CERTIFICATE_REQUIRED", "SSLV3_ALERT_HANDSHAKE_FAILURE")
 
 
+@pytest.mark.slow
 async def test_without_a_ca_file_the_systems_authorities_are_trusted_also_after_a_reload(
     authority: Authority, settings: TLSSettings, monkeypatch: pytest.MonkeyPatch
 ):

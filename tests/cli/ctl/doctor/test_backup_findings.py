@@ -38,6 +38,7 @@ async def restart(world: World, member, backup) -> None:
     await trio.sleep(3)
 
 
+@pytest.mark.slow
 def test_a_backup_is_reported_from_when_it_stops_until_it_works_again(world):
     async def play(world):
         await world.write(1)
@@ -62,6 +63,7 @@ def test_a_backup_is_reported_from_when_it_stops_until_it_works_again(world):
     world.run(1, play, heartbeat_interval=0.5, election_timeout=2.5)
 
 
+@pytest.mark.slow
 def test_a_directory_that_is_not_shared_is_found(world, tmp_path):
     async def play(world):
         leader = await world.cluster.leader()
@@ -78,6 +80,7 @@ def test_a_directory_that_is_not_shared_is_found(world, tmp_path):
     world.run(2, play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("setting", ["retention", "interval"])
 def test_a_member_with_another_period_is_found(world, setting):
     async def play(world):
@@ -90,6 +93,7 @@ def test_a_member_with_another_period_is_found(world, setting):
     world.run(4, play)
 
 
+@pytest.mark.slow
 def test_a_destination_with_another_time_is_found(world, monkeypatch):
     async def play(world):
         await trio.sleep(35)
@@ -100,6 +104,7 @@ def test_a_destination_with_another_time_is_found(world, monkeypatch):
     world.run(5, play, heartbeat_interval=0.5, election_timeout=2.5)
 
 
+@pytest.mark.slow
 def test_a_leader_without_a_destination_is_critical(world):
     async def play(world):
         first, *others = world.cluster.members

@@ -21,6 +21,7 @@ async def terminal():
         yield opened
 
 
+@pytest.mark.slow
 async def test_a_healthy_cluster_gets_a_clean_bill(terminal):
     done = await terminal.run("doctor")
     assert (done.status, done.err) == (0, "")
@@ -41,6 +42,7 @@ async def test_doctor_does_not_hash_the_keys_of_a_sole_member(terminal, monkeypa
     assert hashed
 
 
+@pytest.mark.slow
 async def test_doctors_advice_fixes_a_full_database(terminal):
     await say(terminal, "put", "a", "x")
     assert await say(terminal, "alarm", "list") == ""
@@ -68,6 +70,7 @@ async def test_an_unresponsive_member_is_named(terminal, autojump_clock):
     assert "does not answer" in json.loads(done.out)[0]["what"]
 
 
+@pytest.mark.slow
 async def test_a_missing_leader_is_reported_at_once(autojump_clock):
     async with open_cluster(3) as cluster:
         for node in (cluster[1], cluster[2]):
@@ -80,6 +83,7 @@ async def test_a_missing_leader_is_reported_at_once(autojump_clock):
         assert trio.current_time() - began < 1
 
 
+@pytest.mark.slow
 async def test_a_member_that_hangs_does_not_hold_up_the_doctor(autojump_clock):
     async with open_cluster(3) as cluster:
         await trio.sleep(5)

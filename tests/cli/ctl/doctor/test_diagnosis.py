@@ -301,6 +301,7 @@ def test_a_failed_member_list_is_reported():
     assert "the members cannot be listed" in said_of(ClusterFacts(list_error="no"))
 
 
+@pytest.mark.slow
 async def test_certificates_are_read_off_the_wire_and_from_files(tmp_path):
     now = datetime.datetime.now(datetime.UTC)
     ca = authority("ca", "ecdsa", 100, now)
@@ -336,6 +337,7 @@ async def test_certificates_are_read_off_the_wire_and_from_files(tmp_path):
     assert at_a_prompt.err == f"Error: context deadline exceeded\n{why}\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", ["own-key.pem", "own.pem", "trusted.pem", "dial-key.pem"])
 async def test_files_that_failed_to_reload_are_critical_until_they_are_fixed(file, tmp_path):
     now = datetime.datetime.now(datetime.UTC)
@@ -372,6 +374,7 @@ async def test_files_that_failed_to_reload_are_critical_until_they_are_fixed(fil
     assert fixed.status == 0, fixed
 
 
+@pytest.mark.slow
 async def test_certificates_that_etcd_36_rejects_are_warnings(tmp_path):
     ca = forge.authority("small", key="RSA-768")
     middle = forge.authority("middle", ca, digest="SHA1")

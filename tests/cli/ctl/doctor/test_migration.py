@@ -83,6 +83,7 @@ async def test_a_cluster_of_etcd_can_be_moved(tmp_path):
         assert (done.status, "does not accept these flags" in done.out) == (2, True)
 
 
+@pytest.mark.slow
 async def test_a_members_certificates_are_validated_with_its_flags(tmp_path):
     now = datetime.datetime.now(datetime.UTC)
     ca = authority("ca", "ecdsa", 100, now)

@@ -53,6 +53,7 @@ async def fill(client: Client, name: str) -> None:
     assert number < MAX_VALUES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", SERVERS)
 async def test_a_database_full_of_history_accepts_writes_again(kind: str, tmp_path: Path):
     async with small_server(kind, tmp_path) as url, open_client(url) as client:
@@ -68,6 +69,7 @@ async def test_a_database_full_of_history_accepts_writes_again(kind: str, tmp_pa
         assert shown["members"][0]["quota"] == QUOTA
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", SERVERS)
 async def test_keys_that_fill_it_are_named_and_the_alarm_stays(kind: str, tmp_path: Path):
     async with small_server(kind, tmp_path) as url, open_client(url) as client:
@@ -95,6 +97,7 @@ async def test_keys_that_fill_it_are_named_and_the_alarm_stays(kind: str, tmp_pa
         await client.put("b", "1")
 
 
+@pytest.mark.slow
 async def test_members_are_done_one_after_the_other(autojump_clock):
     async with open_cluster(3, settings=NodeSettings(quota_bytes=2_200_000)) as cluster:
         await trio.sleep(5)
@@ -119,6 +122,7 @@ async def test_members_are_done_one_after_the_other(autojump_clock):
             assert "has been compacted" in done.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fate", ["is dead", "is aside", "runs out of reach"])
 async def test_only_a_member_that_takes_writes_keeps_its_alarm(fate, autojump_clock, monkeypatch):
     async with open_cluster(3) as cluster:
@@ -150,6 +154,7 @@ async def test_only_a_member_that_takes_writes_keeps_its_alarm(fate, autojump_cl
         assert (await here.run(*there, "put", "a", "1")).status == stays
 
 
+@pytest.mark.slow
 async def test_a_compaction_is_followed_by_a_defragmentation(tmp_path):
     settings = NodeSettings(data_dir=tmp_path, fsync=False)
     async with open_node(settings, listen=["http://127.0.0.1:0"]) as node, node.client() as client:
@@ -168,6 +173,7 @@ def test_etcdctls_abbreviations_keep_their_meaning():
         assert command.path[0] == name
 
 
+@pytest.mark.slow
 async def test_history_may_be_kept(tmp_path):
     async with open_node(listen=["http://127.0.0.1:0"]) as node:
         there = ("--endpoints", node.client_urls[0])

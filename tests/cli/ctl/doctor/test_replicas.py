@@ -72,6 +72,7 @@ def test_without_a_leader_replicas_are_copies_to_keep():
     assert "member remove" not in said
 
 
+@pytest.mark.slow
 async def test_a_replica_that_a_new_cluster_has_left_behind_is_reported(autojump_clock):
     network = MemoryNetwork()
     terminal = Terminal(network)
@@ -107,6 +108,7 @@ async def test_a_silent_endpoint_that_is_no_member_is_reported(autojump_clock):
     assert "it does not answer" in done.out
 
 
+@pytest.mark.slow
 async def test_replicas_with_and_without_a_client_port_are_shown_with_their_lag(autojump_clock):
     network = MemoryNetwork()
     terminal = Terminal(network)

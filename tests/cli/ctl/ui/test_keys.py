@@ -78,6 +78,7 @@ def read(browser: Browser, monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return read
 
 
+@pytest.mark.slow
 async def test_a_page_reads_few_keys(browser: Browser, read: list[int]):
     """Of ten thousand: what is asked for does not grow with them."""
     await fill(browser, *(f"a/{n:05}" for n in range(9000)), *(f"b{n:04}" for n in range(1000)))
@@ -88,6 +89,7 @@ async def test_a_page_reads_few_keys(browser: Browser, read: list[int]):
     assert sum(read) < 500
 
 
+@pytest.mark.slow
 async def test_a_page_of_keys_is_one_read(browser: Browser, read: list[int]):
     await fill(browser, *(f"a/{n:05}" for n in range(5000)))
     page = await browser.read("folder?prefix=a/")
@@ -220,6 +222,7 @@ def test_long_texts_are_compared_where_they_differ():
 # -- Search and watch
 
 
+@pytest.mark.slow
 async def test_a_search_tells_how_far_it_is(browser: Browser):
     await fill(browser, *(f"k/{number:04}" for number in range(2500)), "other/k7")
     lines = await browser.lines("search?prefix=k/&text=77")

@@ -67,6 +67,7 @@ async def guarded():
             yield browser
 
 
+@pytest.mark.slow
 async def test_users_and_roles_are_shown_without_passwords(guarded: Browser):
     payload = await guarded.read("access")
     assert payload["enabled"]

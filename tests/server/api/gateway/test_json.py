@@ -39,6 +39,7 @@ def test_messages_survive_a_round_trip_through_json(
     assert from_json(etcdserverpb.RangeRequest, read_first(to_json(message))) == message
 
 
+@pytest.mark.slow
 @given(st.text(max_size=40))
 def test_any_text_is_parsed_or_rejected(text: str):
     try:

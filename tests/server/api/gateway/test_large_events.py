@@ -69,6 +69,7 @@ async def test_the_pieces_form_the_line_of_the_whole_response(keys, options, aut
         assert node.registry.backlogs.held == 0
 
 
+@pytest.mark.slow
 async def test_an_error_within_a_response_has_a_line_of_its_own(autojump_clock):
     async with deletion(300) as (node, reader):
         node.registry.backlogs.limit = 1 << 20

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
+import pytest
 import trio
 
 from tests.server.node.caller import Caller
@@ -93,6 +94,7 @@ async def test_a_put_on_a_slow_disk_is_logged_with_its_stages_and_without_its_va
     assert "secret" not in repr(log.warnings)
 
 
+@pytest.mark.slow
 async def test_a_put_through_a_follower_that_takes_long_is_logged_there(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -160,6 +162,7 @@ async def test_entries_that_take_long_to_apply_are_logged_and_counted(autojump_c
     assert "secret" not in repr(log.warnings)
 
 
+@pytest.mark.slow
 async def test_a_long_listing_is_logged_by_its_range_and_counted(autojump_clock):
     log, worker = Remembering(), SlowWorker()
     async with member_with_slow_disk(log, worker) as node:

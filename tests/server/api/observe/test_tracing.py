@@ -74,6 +74,7 @@ def test_serve_continues_the_callers_trace_with_the_stages_of_a_put(collector, t
     assert collector.resource["service.instance.id"] == "infra1"
 
 
+@pytest.mark.slow
 async def test_calls_without_a_trace_are_sampled_by_the_rate(collector):
     tracing = TracingSettings(address=collector.address, sampling_ratio=1.0)
     async with open_node(NodeSettings(tracing=tracing)) as node:
@@ -92,6 +93,7 @@ async def test_without_the_extra_a_member_serves_and_names_the_remedy(monkeypatc
     assert "opentelemetry-sdk>=" in str(log.lines)
 
 
+@pytest.mark.slow
 def test_opentelemetry_is_not_imported_when_tracing_is_off():
     check = "import sys, trioetcd.cli.serve.main; sys.exit('opentelemetry' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", check]).returncode == 0

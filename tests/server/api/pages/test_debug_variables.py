@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from tests.server.peer.cluster import three_members
 from trioetcd import Node
 from trioetcd.wire.http import HTTPRequest
@@ -18,6 +20,7 @@ async def raft_of(node: Node) -> dict:
     return shown["raft.status"]
 
 
+@pytest.mark.slow
 async def test_rafts_status_is_shown_with_etcds_names(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()

@@ -59,6 +59,7 @@ async def test_corruption_makes_a_member_unready_but_alive():
         assert node.web.probes.outcomes["readyz", "data_corruption", False] == 1
 
 
+@pytest.mark.slow
 async def test_a_member_without_a_majority_is_alive_and_not_ready(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()

@@ -125,6 +125,7 @@ async def test_a_modest_client_waits_for_few_slices_of_256_lists(node, slices, a
     assert len(slices) <= 2 * own + 4
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("as_json", [False, True])
 async def test_a_list_does_not_wait_for_a_whole_crowd_that_came_before_it(
     node, as_json, autojump_clock
@@ -240,6 +241,7 @@ async def test_a_pass_of_the_loop_encodes_one_slice_of_json(node, monkeypatch, a
     assert bodies == [bytes(10_000)] * 16
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "asked"),
     [(RANGE, pb.RangeRequest(key=b"a")), (TIME_TO_LIVE, pb.LeaseTimeToLiveRequest(ID=7))],
@@ -261,6 +263,7 @@ async def test_calls_that_wait_for_an_election_do_not_get_others_refused(
         assert (greedy.errors, modest.errors) == ([""] * 2000, [""] * 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", [0, 1], ids=["leader", "follower"])
 async def test_a_call_through_other_members_waits_for_few_slices(
     place, monkeypatch, autojump_clock
@@ -318,6 +321,7 @@ async def test_a_put_overtakes_a_flood_of_writes(node, path, asked, count, ahead
     assert node.parts.clients.named("", greedy.peer, 0).is_idle
 
 
+@pytest.mark.slow
 async def test_a_client_has_about_one_window_in_flight(node, autojump_clock):
     greedy = Greedy(node)
     await greedy.flood(TXN, WIDE, 200)
@@ -340,6 +344,7 @@ async def test_a_clients_revoke_overtakes_its_own_writes(node, autojump_clock):
     assert len(greedy.errors) < 20
 
 
+@pytest.mark.slow
 async def test_queued_writes_time_out_without_a_quorum(autojump_clock):
     async with open_cluster(3) as cluster:
         leader = await cluster.wait_leader()
@@ -364,6 +369,7 @@ def slow_disk(node: Node, monkeypatch, seconds: float) -> None:
     monkeypatch.setattr(node.parts.backend, "flush", slow_flush)
 
 
+@pytest.mark.slow
 async def test_all_clients_together_have_one_window_in_flight(node, monkeypatch, autojump_clock):
     await Caller(node).put(b"a")
     slow_disk(node, monkeypatch, 0.5)
@@ -494,6 +500,7 @@ def test_a_client_is_a_user_or_else_a_connection():
     assert clients.named("ann", one, 0) is clients.named("ann", other, 0) is by_certificate
 
 
+@pytest.mark.slow
 async def test_a_user_whose_reads_wait_for_a_read_index_is_one_client(autojump_clock):
     async with open_cluster(3) as cluster:
         leader = await cluster.wait_leader()

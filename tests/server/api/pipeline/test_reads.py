@@ -91,6 +91,7 @@ async def lists(node: Node) -> None:
 # -- Clients that go away
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [RANGE, TXN])
 async def test_dead_clients_leave_nothing_behind(node: Node, path: str, autojump_clock):
     async with trio.open_nursery() as nursery:
@@ -123,6 +124,7 @@ async def reset_streams(peer: RawPeer) -> None:
         await peer.send(rst(stream))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", [half_close, reset_streams])
 async def test_an_abandoned_list_is_released_at_once(
     node: Node, end: Callable[[RawPeer], Awaitable[None]], autojump_clock
@@ -168,6 +170,7 @@ async def stay(node: Node, task_status: trio.TaskStatus[RawPeer]) -> None:
 # -- Clients that stand still, and slow ones
 
 
+@pytest.mark.slow
 async def test_a_stalled_client_blocks_nothing_and_loses_nothing(node: Node, autojump_clock):
     async with connected(node) as peer:
         streams = await ask(peer, 5)
@@ -183,6 +186,7 @@ def test_the_error_for_a_stalled_client_names_the_limit():
     assert ClientStalled.text.endswith(f"took nothing for {STALL_SECONDS:.0f} seconds")
 
 
+@pytest.mark.slow
 async def test_a_client_that_opens_its_windows_slowly_gets_all_of_it(node: Node, autojump_clock):
     async with connected(node) as peer:
         streams = await ask(peer, 6)
@@ -197,6 +201,7 @@ async def test_a_client_that_opens_its_windows_slowly_gets_all_of_it(node: Node,
         assert held(node) == (0, 0)
 
 
+@pytest.mark.slow
 async def test_a_client_that_reads_its_socket_slowly_gets_all_of_it(node: Node, autojump_clock):
     """Its windows are open, and what it does not read fills the way to it."""
     async with connected(node, reads=False) as peer, trio.open_nursery() as nursery:
@@ -316,6 +321,7 @@ async def test_a_stalled_range_stream_gives_its_pin_back(node: Node, autojump_cl
     assert held(node) == (0, 0)
 
 
+@pytest.mark.slow
 async def test_a_range_stream_that_is_read_slowly_completes(node: Node, autojump_clock):
     stream = FakeStream(reading=False)
     stream.ask(pb.RangeRequest(key=b"\0", range_end=b"\0").SerializeToString())
@@ -334,6 +340,7 @@ async def test_a_range_stream_that_is_read_slowly_completes(node: Node, autojump
     assert held(node) == (0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [STREAM, "/etcdserverpb.Maintenance/Snapshot"])
 async def test_streams_of_dead_clients_end(node: Node, path: str, autojump_clock):
     for _ in range(DEAD):

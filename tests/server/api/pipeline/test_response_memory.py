@@ -103,6 +103,7 @@ def large_objects() -> int:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize("kind", REQUESTS)
 async def test_unread_responses_are_bounded(node, kind, protocol, autojump_clock):
@@ -157,6 +158,7 @@ async def test_a_frozen_connection_delays_no_other_of_its_user(node, protocol, a
             assert (await other.get(b"k", b"l")).count == KEYS
 
 
+@pytest.mark.slow
 async def test_json_watches_that_are_not_read_count_towards_the_bound(node, autojump_clock):
     await fill(node)
     total, gateway = node.registry.backlogs, gateway_of(node.registry)
@@ -187,6 +189,7 @@ async def test_json_watches_that_are_not_read_count_towards_the_bound(node, auto
     assert total.held == 0
 
 
+@pytest.mark.slow
 async def test_the_results_of_one_slice_are_bounded_at_every_member(monkeypatch, autojump_clock):
     monkeypatch.setattr(apply_actor, "SLICE_BYTES", 3 * VALUE)
     sizes, report = [], apply_actor._Apply._report
@@ -244,6 +247,7 @@ async def watch_history(node: Node, peer: RawPeer, protocol: str) -> range:
     return streams
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["grpc", "json"])
 @pytest.mark.parametrize("window", [0, 1 << 30], ids=["no stream window", "no connection window"])
 async def test_watches_wait_for_their_connection(
@@ -276,6 +280,7 @@ async def test_unread_watches_starve_no_watch_that_is_read(
                 await peer.until(lambda at=stream: len(peer.bodies(at)) > HISTORY * VALUE)
 
 
+@pytest.mark.slow
 async def test_a_closed_json_watch_keeps_no_events(node, autojump_clock):
     gateway, value = gateway_of(node.registry), bytes(3 * VALUE // 2)
 
@@ -335,6 +340,7 @@ async def test_events_that_watchers_share_count_once(node, ids, fragment, autoju
     assert total.held == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["grpc", "json"])
 @pytest.mark.parametrize("fragment", [False, True])
 async def test_watchers_of_overlapping_ranges_share_events(
@@ -377,6 +383,7 @@ async def watch_without_reading(node: Node, request: pb.WatchRequest) -> None:
         await trio.sleep_forever()
 
 
+@pytest.mark.slow
 async def test_writes_that_wait_for_a_quorum_delay_no_member_list(autojump_clock):
     async with open_cluster(3) as cluster:
         leader = await cluster.wait_leader()
@@ -402,6 +409,7 @@ async def test_a_count_waits_for_no_large_response(node, autojump_clock):
             assert pb.RangeResponse.FromString((await peer.response(99)).body[5:]).count == KEYS
 
 
+@pytest.mark.slow
 async def test_lists_that_wait_for_their_turn_hold_no_rows(node, monkeypatch, autojump_clock):
     """No backlog counts those, and they would grow with the number of connections."""
     for number in range(5):
@@ -425,6 +433,7 @@ async def test_lists_that_wait_for_their_turn_hold_no_rows(node, monkeypatch, au
         assert sum(bool(cursor.body) for cursor in cursors) <= reads.LONG_READS
 
 
+@pytest.mark.slow
 async def test_the_streams_of_a_closed_connection_end_over_several_passes(node, autojump_clock):
     request = pb.WatchRequest(create_request={"key": b"a"}).SerializeToString()
     async with not_reading(node) as peer:

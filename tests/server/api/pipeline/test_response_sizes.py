@@ -101,6 +101,7 @@ def test_a_method_that_is_not_listed_counts_as_a_list():
     assert returns("/new.Service/Method") == backlog.LIST_BYTES
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [path for path in TABLE if not path.endswith(LASTING)])
 async def test_no_method_adds_much_to_a_full_backlog(node: Node, path: str, autojump_clock):
     async with attacked(node) as peer:

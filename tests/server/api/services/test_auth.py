@@ -86,6 +86,7 @@ async def txn(caller: Caller, **fields):
 # -- Who somebody is
 
 
+@pytest.mark.slow
 async def test_a_token_does_not_expire_while_it_is_used(node: Node, autojump_clock):
     alice = await log_in(node, "alice")
     for _ in range(3):
@@ -381,6 +382,7 @@ async def test_a_write_is_checked_when_it_is_applied(node: Node):
 # -- What is kept, and what must not be
 
 
+@pytest.mark.slow
 async def test_a_restarted_member_knows_its_users(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path / "n.etcd", bcrypt_cost=CHEAP)
     async with open_node(settings) as node:
@@ -410,6 +412,7 @@ class Listener:
     info = warning = error = debug
 
 
+@pytest.mark.slow
 async def test_passwords_and_tokens_are_never_logged_or_stored(tmp_path: Path):
     log = Listener()
     settings = NodeSettings(data_dir=tmp_path / "n.etcd", bcrypt_cost=CHEAP)

@@ -57,6 +57,7 @@ async def fill(node: Node) -> None:
         await caller.call("/etcdserverpb.KV/Txn", request, pb.TxnResponse)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("slow_seconds", "is_observed"),
     [(100.0, False), (0.0, False), (0.0, True)],

@@ -126,6 +126,7 @@ async def test_bytes_that_are_no_request_end_the_stream(caller):
         await caller.node.registry.methods[KEEP_ALIVE.encode()].stream(stream)
 
 
+@pytest.mark.slow
 async def test_a_revoked_permission_stops_renewals_at_once(caller):
     await authentic.enable(caller)
     root, alice = [await authentic.log_in(caller.node, name) for name in ("root", "alice")]
@@ -161,6 +162,7 @@ async def leader_and_follower(cluster, leases: int):
     return leader, next(member for member in cluster.running if member is not leader)
 
 
+@pytest.mark.slow
 async def test_a_follower_forwards_renewals_in_one_rpc(autojump_clock, forwarded):
     async with three_members() as cluster:
         _, follower = await leader_and_follower(cluster, 20)
@@ -171,6 +173,7 @@ async def test_a_follower_forwards_renewals_in_one_rpc(autojump_clock, forwarded
         assert (await lease(follower.caller, "TimeToLive", ID=21)).TTL == -1
 
 
+@pytest.mark.slow
 async def test_a_leader_without_the_batch_rpc_gets_single_ones(
     autojump_clock, forwarded, monkeypatch
 ):
@@ -182,6 +185,7 @@ async def test_a_leader_without_the_batch_rpc_gets_single_ones(
         assert forwarded == {"/trioetcd.Peer/Unknown": 1, LEASE_RENEW: 6}
 
 
+@pytest.mark.slow
 async def test_a_renewal_that_waits_for_the_log_delays_no_other(
     autojump_clock, forwarded, monkeypatch
 ):
@@ -199,6 +203,7 @@ async def test_a_renewal_that_waits_for_the_log_delays_no_other(
         assert forwarded[LEASE_RENEW] == 1
 
 
+@pytest.mark.slow
 async def test_a_renewal_survives_an_election_and_times_out_without_a_quorum(autojump_clock):
     async with three_members() as cluster:
         leader, follower = await leader_and_follower(cluster, 1)
@@ -209,6 +214,7 @@ async def test_a_renewal_survives_an_election_and_times_out_without_a_quorum(aut
             await renew(follower.caller, 1)
 
 
+@pytest.mark.slow
 async def test_keep_alive_streams_that_require_a_leader_end_without_one(autojump_clock):
     plain = block(request_fields(KEEP_ALIVE))
     strict = block(request_fields(KEEP_ALIVE, (b"hasleader", b"true")))

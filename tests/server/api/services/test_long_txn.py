@@ -58,6 +58,7 @@ async def test_a_large_transaction_may_be_rejected_for_its_last_operation(
         assert not await client.get_prefix("")
 
 
+@pytest.mark.slow
 async def test_calls_that_arrive_with_a_large_transaction_are_served():
     """Calls of one chunk: small ones and large ones, some of them refused."""
     async with open_node() as node, node.client() as client:

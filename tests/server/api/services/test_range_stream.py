@@ -97,6 +97,7 @@ async def test_chunks_have_as_many_keys_as_in_etcd(caller: Caller, count: int):
         assert merged(chunks) == await caller.call(RANGE, request, pb.RangeResponse)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [10_000, 100_000, 300_000])
 async def test_larger_values_make_smaller_chunks(caller: Caller, size: int):
     sizes = [size] * 100
@@ -106,6 +107,7 @@ async def test_larger_values_make_smaller_chunks(caller: Caller, size: int):
     assert merged(chunks) == await caller.call(RANGE, everything(), pb.RangeResponse)
 
 
+@pytest.mark.slow
 async def test_no_chunk_is_larger_than_grpc_clients_accept(caller: Caller):
     """Also not when values grow: the number of keys is chosen by what came before."""
     await fill(caller, [10] * 700 + [10_000] * 1000 + [1_400_000] * 10 + [10] * 50)
@@ -202,6 +204,7 @@ async def test_changes_and_a_compaction_on_the_way_do_not_show(node: Node, calle
     assert len(node.parts.store.pins) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause", [4, 1000], ids=["slow", "frozen"])
 async def test_a_reader_delays_a_compaction_for_seconds_only(
     node: Node, caller: Caller, pause: float, autojump_clock

@@ -53,6 +53,7 @@ async def test_without_the_check_a_compacted_revision_has_the_hash_of_what_is_le
             assert await hash_at(caller, earlier) == Compacted.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("padding", [0, 5000])  # so many keys make it run in slices
 @pytest.mark.parametrize("release", ["3.5.0", "3.6.0", "3.7.0"])
 async def test_which_of_two_mistakes_a_transaction_reports(release: str, padding: int):

@@ -86,6 +86,7 @@ async def test_writes_during_a_snapshot_succeed_and_are_not_in_it(caller: Caller
     assert len(read(content)[b"key"]) == 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "value_bytes"), [(30, 1 << 20), (20_000, 10)])
 async def test_a_step_reads_few_rows_and_few_large_ones(
     node: Node, monkeypatch: pytest.MonkeyPatch, count: int, value_bytes: int
@@ -178,6 +179,7 @@ async def test_stalled_receivers_are_dropped_and_concurrent_snapshots_are_limite
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("after", [1, 8, 60])
 async def test_slow_receivers_make_way_for_a_fast_one_and_those_ahead_finish(
     node: Node, autojump_clock, after: float
@@ -199,6 +201,7 @@ async def test_slow_receivers_make_way_for_a_fast_one_and_those_ahead_finish(
             assert took <= RATE_SECONDS + 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause", [0.2, 0.9])
 async def test_a_slow_receiver_does_not_pay_for_many_faster_ones(node: Node, pause, autojump_clock):
     receivers = Receivers(node)

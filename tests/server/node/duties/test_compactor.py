@@ -78,6 +78,7 @@ async def test_a_member_compacts_by_count(autojump_clock):
         assert "completed auto revision compaction" in texts
 
 
+@pytest.mark.slow
 async def test_only_the_leader_compacts_and_all_forget(autojump_clock):
     async with three_members(compaction=CompactionSettings(retention=20.0)) as cluster:
         leader = await cluster.leader()
@@ -90,6 +91,7 @@ async def test_only_the_leader_compacts_and_all_forget(autojump_clock):
         assert lines == [31, 31, 31]
 
 
+@pytest.mark.slow
 async def test_a_database_with_much_unused_is_made_small_before_it_serves(tmp_path: Path):
     def settings(**more) -> NodeSettings:
         return NodeSettings(data_dir=tmp_path / "n.etcd", **more)

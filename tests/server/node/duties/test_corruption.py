@@ -30,6 +30,7 @@ async def compact(member: Member, revision: int) -> None:
     await member.caller.call("/etcdserverpb.KV/Compact", request, etcdserverpb.CompactionResponse)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("settings", [{"corrupt_check_interval": 10.0}])
 async def test_the_leader_finds_the_member_that_differs(settings, autojump_clock):
     async with three_members(**settings) as cluster:
@@ -47,6 +48,7 @@ async def test_the_leader_finds_the_member_that_differs(settings, autojump_clock
         assert await leader.caller.put(b"key", b"more") == "etcdserver: corrupt cluster"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("check", ["corrupt_check_interval", "compact_hash_check_interval"])
 @pytest.mark.parametrize("has_majority", [True, False])
 async def test_a_corrupt_leader_blames_no_healthy_member(check, has_majority, autojump_clock):
@@ -66,6 +68,7 @@ async def test_a_corrupt_leader_blames_no_healthy_member(check, has_majority, au
         assert await alarms(leader) == [(blamed, etcdserverpb.CORRUPT)]
 
 
+@pytest.mark.slow
 async def test_a_majority_that_cannot_verify_its_data_does_not_outrank_checksums(
     autojump_clock, monkeypatch
 ):
@@ -81,6 +84,7 @@ async def test_a_majority_that_cannot_verify_its_data_does_not_outrank_checksums
         assert await alarms(leader) == [(0, etcdserverpb.CORRUPT)]
 
 
+@pytest.mark.slow
 async def test_a_member_begins_to_serve_only_with_the_data_of_a_majority(autojump_clock):
     async with three_members() as cluster:
         leader = await cluster.leader()
@@ -94,6 +98,7 @@ async def test_a_member_begins_to_serve_only_with_the_data_of_a_majority(autojum
             await healthy.node.services.corruption.check_initially()
 
 
+@pytest.mark.slow
 async def test_a_leader_that_applies_later_than_others_raises_no_alarm(autojump_clock):
     """Whoever is ahead of the leader's present is wrong; of its state machine, only quicker."""
     async with three_members() as cluster:
@@ -113,6 +118,7 @@ async def test_a_leader_that_applies_later_than_others_raises_no_alarm(autojump_
         assert await alarms(leader) == []
 
 
+@pytest.mark.slow
 async def test_hashes_are_compared_after_a_compaction(autojump_clock):
     async with three_members(compact_hash_check_interval=10.0) as cluster:
         leader = await cluster.leader()
@@ -131,6 +137,7 @@ async def test_hashes_are_compared_after_a_compaction(autojump_clock):
         assert await alarms(leader) == [(follower.node.member_id, etcdserverpb.CORRUPT)]
 
 
+@pytest.mark.slow
 async def test_a_member_that_was_not_reached_after_a_compaction_is_compared_later(
     autojump_clock, monkeypatch
 ):
@@ -158,6 +165,7 @@ async def test_a_member_that_was_not_reached_after_a_compaction_is_compared_late
         assert await alarms(leader) == [(follower.node.member_id, etcdserverpb.CORRUPT)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("check", "is_repeated_within"),
     [("corrupt_check_interval", 10), ("compact_hash_check_interval", 40)],
@@ -202,6 +210,7 @@ async def test_a_member_that_differs_does_not_begin_to_serve(autojump_clock):
             await follower.node.services.corruption.check_initially()
 
 
+@pytest.mark.slow
 async def test_a_member_that_catches_up_while_it_is_checked_begins_to_serve(autojump_clock):
     """What is compacted meanwhile was written meanwhile, too."""
     async with three_members() as cluster:

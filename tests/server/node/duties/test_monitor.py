@@ -46,6 +46,7 @@ async def test_the_alarm_is_raised_when_the_refusal_comes(path: str, asks: str, 
             assert await alarms(caller) == [pb.NOSPACE]
 
 
+@pytest.mark.slow
 async def test_a_client_of_a_member_without_its_cluster_is_refused_in_the_end(autojump_clock):
     """No alarm can be raised then, and the client is not kept waiting for one."""
     async with three_members(quota_bytes=2000) as cluster:

@@ -84,12 +84,14 @@ async def update(folder: Path, quota: int, quotas: int, seed: int) -> dict[str, 
     return {**counts, "leader changes": changes}
 
 
+@pytest.mark.slow
 async def test_updates_are_never_refused(tmp_path, autojump_clock):
     """`scripts/soak/auto_reclaim.py` runs this with twenty quotas of 64 MiB."""
     counts = await update(tmp_path, 8 << 20, 2, seed=1)
     assert min(counts.values()) > 1
 
 
+@pytest.mark.slow
 async def test_a_burst_raises_the_alarm_which_ends_when_it_is_old(tmp_path, autojump_clock):
     async with reclaiming(tmp_path) as cluster:
         leader = await cluster.leader()
@@ -128,6 +130,7 @@ async def test_a_failed_defragmentation_is_soon_repeated_while_writes_are_refuse
         assert not isinstance(await leader.caller.put(b"a", VALUE), str)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("obstacle", ["live keys", "etcd"])
 async def test_nothing_is_discarded(obstacle, tmp_path, autojump_clock, monkeypatch):
     async with reclaiming(tmp_path) as cluster:
@@ -144,6 +147,7 @@ async def test_nothing_is_discarded(obstacle, tmp_path, autojump_clock, monkeypa
         assert parts_of(leader).store.compact_revision < 0
 
 
+@pytest.mark.slow
 async def test_the_history_is_what_compactions_remove(autojump_clock):
     rng = random.Random(1)
     async with open_node() as node, node.client() as client:

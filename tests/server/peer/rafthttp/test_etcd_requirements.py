@@ -94,6 +94,7 @@ async def until(condition) -> None:
             await trio.sleep(0.05)
 
 
+@pytest.mark.slow
 async def test_refusals_have_the_status_and_text_that_etcd_looks_for(autojump_clock):
     async with with_etcd("3.7.1") as etcd:
         own, hashkv = etcd.leader.node.member_id, "/members/hashkv"
@@ -122,6 +123,7 @@ async def test_refusals_have_the_status_and_text_that_etcd_looks_for(autojump_cl
             assert int(answer.headers[b"x-etcd-cluster-id"], 16) == etcd.leader.node.cluster_id
 
 
+@pytest.mark.slow
 async def test_the_time_to_live_has_a_header(autojump_clock):
     async with with_etcd("3.7.1") as etcd:
         grant = pb.LeaseGrantRequest(ID=7, TTL=600)
@@ -133,6 +135,7 @@ async def test_the_time_to_live_has_a_header(autojump_clock):
         assert (left.HasField("header"), left.ID, left.grantedTTL) == (True, 7, 600)
 
 
+@pytest.mark.slow
 async def test_a_403_for_a_wrong_id_is_not_taken_for_a_removal(autojump_clock):
     async with with_etcd("3.7.1") as etcd:
         etcd.answers["/raft"] = HTTPResponse(403, b"cannot process message to mismatch member")
@@ -155,6 +158,7 @@ async def log_in_as_root(member: Member) -> str:
     return response.token
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("release", "shift"), [("3.5.1", 0), ("3.6.14", -1), ("3.7.1", -1)])
 async def test_simple_tokens_end_in_the_index_that_etcd_expects(
     release: str, shift: int, autojump_clock
@@ -170,6 +174,7 @@ async def test_simple_tokens_end_in_the_index_that_etcd_expects(
             assert (response != "etcdserver: invalid auth token") is is_valid
 
 
+@pytest.mark.slow
 async def test_a_promotion_is_forwarded_with_the_token(
     monkeypatch: pytest.MonkeyPatch, autojump_clock
 ):
@@ -195,6 +200,7 @@ async def enable_downgrade(etcd: Etcd, version: str):
     return await etcd.leader.caller.call(path, request, pb.DowngradeResponse)
 
 
+@pytest.mark.slow
 async def test_a_downgrade_lowers_the_version_before_etcd_members_are_replaced(autojump_clock):
     async with with_etcd("3.6.14") as etcd:
         etcd.parts.links.link(etcd.id).active_since = 0.0  # so that its version is known
@@ -205,12 +211,14 @@ async def test_a_downgrade_lowers_the_version_before_etcd_members_are_replaced(a
             assert etcd.parts.membership.version == "3.5.0"
 
 
+@pytest.mark.slow
 async def test_no_downgrade_to_3_4_is_announced_to_etcd_members(autojump_clock):
     async with with_etcd("3.5.1") as etcd:
         etcd.parts.membership.set_version("3.5.0")
         assert await enable_downgrade(etcd, "3.4") == "etcdserver: invalid downgrade target version"
 
 
+@pytest.mark.slow
 async def test_a_snapshot_from_etcd_keeps_the_downgrade(
     monkeypatch: pytest.MonkeyPatch, autojump_clock
 ):

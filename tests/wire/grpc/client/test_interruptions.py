@@ -36,6 +36,7 @@ async def test_a_cancelled_call_leaves_no_stream_open():
         assert play.channel.open_calls == 0
 
 
+@pytest.mark.slow
 async def test_a_thousand_cancelled_calls_leave_no_stream_open():
     async with scene() as play:
         asked = [play.ask() for _ in range(1000)]
@@ -167,6 +168,7 @@ async def test_a_reset_connection_is_reported_as_reset():
         assert str(failure(asked)) == "error reading from server: connection reset by peer"
 
 
+@pytest.mark.slow
 async def test_a_retried_call_is_not_sent_on_the_old_connection(
     monkeypatch: pytest.MonkeyPatch,
 ):

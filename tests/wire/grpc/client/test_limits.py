@@ -81,6 +81,7 @@ async def test_waiting_for_a_connection_takes_no_slot(autojump_clock: Clock):
         assert (await server.request()).message == b"second"
 
 
+@pytest.mark.slow
 async def test_calls_wait_while_the_socket_is_full():
     big = bytes(100_000)
     async with scene(settings={WINDOW: 1 << 24}) as play:

@@ -157,6 +157,7 @@ async def test_unread_data_keeps_a_server_from_being_considered_dead(autojump_cl
         assert asked.result == b"late"
 
 
+@pytest.mark.slow
 async def test_no_server_finds_the_pings_too_many(autojump_clock: Clock):
     """It takes long over every call, and may have been pinged just before each."""
     policy, long = KeepAlive(), 1000.0
@@ -175,6 +176,7 @@ async def test_no_server_finds_the_pings_too_many(autojump_clock: Clock):
         assert len(server.pinged_at) >= long / 11
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("news", [0.7, 1.3, 4.0, 9.0, 50.0])
 async def test_no_server_finds_the_pings_of_a_stream_too_many(news: float, autojump_clock: Clock):
     """Some of its messages are answered, seconds later; pings are free only after an answer."""

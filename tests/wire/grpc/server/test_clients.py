@@ -162,6 +162,7 @@ async def test_grpcio_calls(registry):
     await with_grpcio(registry, use)
 
 
+@pytest.mark.slow
 async def test_grpcio_large_messages_both_ways(registry):
     def use(channel: grpc.Channel) -> None:
         for path in ("/test.Echo/Batch", "/test.Echo/Bidi"):
@@ -175,6 +176,7 @@ async def test_grpcio_large_messages_both_ways(registry):
     await with_grpcio(registry, use, max_receive_message_length=-1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "size"), [(120, 1_400_000), (1000, 100_000)])
 async def test_grpcio_many_large_requests_at_a_time(count, size, registry):
     """More than one connection may keep, beside a stream that goes on."""
@@ -236,6 +238,7 @@ async def test_grpcio_reads_a_long_stream(registry):
     await with_grpcio(registry, use)
 
 
+@pytest.mark.slow
 async def test_grpcio_is_drained_and_comes_back(registry):
     """A drained connection's client reconnects without a failed call."""
     lives, connections = [new_lifecycle() for _ in range(2)], 0

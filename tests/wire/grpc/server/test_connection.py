@@ -232,6 +232,7 @@ async def test_pings_far_enough_apart_are_allowed_while_there_are_streams(autoju
             await peer.until(lambda n=n: len(peer.of(PingFrame)) == n + 1)
 
 
+@pytest.mark.slow
 @EITHER
 async def test_pings_between_responses_are_allowed(path, autojump_clock):
     """grpc-go measures the path with a ping per round trip while data flow."""
@@ -260,6 +261,7 @@ async def test_pings_between_refused_calls_are_allowed(path, autojump_clock):
             await peer.response(2 * n + 3)
 
 
+@pytest.mark.slow
 async def test_pings_of_a_client_that_only_receives_are_allowed(autojump_clock):
     server = EchoServer()
 
@@ -518,6 +520,7 @@ async def test_sending_on_a_stream_that_was_reset_does_nothing(autojump_clock):
         assert peer.bodies(1) == b""
 
 
+@pytest.mark.slow
 async def test_ten_thousand_streams_on_one_connection(autojump_clock):
     async with attacked() as peer:
         await peer.hello()

@@ -239,6 +239,7 @@ class Generator:
         return raw(0, flags, stream, payload)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wildness", [0.0, 0.05, 0.3])
 async def test_the_fast_path_agrees_with_h2_alone(wildness: float, autojump_clock) -> None:
     for seed in range(SEEDS):

@@ -189,6 +189,7 @@ async def test_http_1_requests_that_come_together_are_answered_a_few_at_a_time()
             trio.lowlevel.remove_instrument(passes)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs epoll")
 @pytest.mark.parametrize("said", [b"", PAGE_REQUEST[:-2], PAGE_REQUEST])
 async def test_an_http_1_request_overtakes_connections_that_have_closed_before_it(said: bytes):

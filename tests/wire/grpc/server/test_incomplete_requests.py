@@ -134,6 +134,7 @@ def streams(count: int, first: int = 1) -> range:
     return range(first, first + 2 * count, 2)
 
 
+@pytest.mark.slow
 @KINDS
 @pytest.mark.parametrize(("count", "size"), [(40, 250_000), (120, 250_000), (300, 30_000)])
 async def test_large_requests_sent_concurrently_are_all_answered(
@@ -213,6 +214,7 @@ async def test_other_requests_continue_during_endless_requests(fields, autojump_
         await peer.until(lambda: peer.bodies(2001) == message(b"new"))
 
 
+@pytest.mark.slow
 @KINDS
 async def test_requests_that_never_end_are_kept_up_to_a_bound(fields, autojump_clock):
     async with connected() as client:
@@ -225,6 +227,7 @@ async def test_requests_that_never_end_are_kept_up_to_a_bound(fields, autojump_c
         assert not client.peer.responses
 
 
+@pytest.mark.slow
 @KINDS
 async def test_cancelled_requests_release_capacity_for_others(fields, autojump_clock):
     async with connected() as client:
@@ -238,6 +241,7 @@ async def test_cancelled_requests_release_capacity_for_others(fields, autojump_c
             assert (await client.peer.response(stream)).body == LARGE
 
 
+@pytest.mark.slow
 @KINDS
 async def test_a_client_that_never_acknowledges_settings_is_refused_at_a_limit(
     fields, autojump_clock

@@ -232,6 +232,7 @@ async def test_gzip_messages_are_decompressed(path, autojump_clock):
         assert (await peer.response(1)).body == message(b"hello" * 1000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ALL)
 async def test_a_gzip_bomb_is_not_unpacked(path, autojump_clock):
     packed = gzip.compress(bytes(64 << 20))
