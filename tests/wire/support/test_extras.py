@@ -13,7 +13,7 @@ from trioetcd.wire.support import extras
 def test_the_requirements_are_those_of_the_package():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     declared = project["optional-dependencies"]
-    del declared["dev"]
+    del declared["dev"], declared["docs"]  # the package itself never needs these
     assert declared == extras.REQUIREMENTS
 
 
