@@ -103,6 +103,7 @@ def test_bad_arguments_are_rejected_on_open(urls, options, error):
         blocking.open_client(*urls, **options)
 
 
+@pytest.mark.slow
 def test_a_pool_of_threads_shares_a_client(client):
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda number: client.put(f"k{number}", "x"), range(50)))

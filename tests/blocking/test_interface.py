@@ -74,6 +74,7 @@ def test_every_type_has_a_name():
 INTERNAL = {"scope", "renewed_at", "ends_at", "stream"}  # Trio's, or of Trio's clock
 
 
+@pytest.mark.slow
 def test_the_types_tell_what_objects_have():
     """Also what `__init__` sets, which the generator is told by hand."""
     types = ast.parse(genblocking.TARGET.read_text()).body

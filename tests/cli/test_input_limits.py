@@ -41,6 +41,7 @@ async def run(terminal: Terminal, line: str, stdin: Pipe) -> tuple[int, str]:
     return status, err.getvalue().decode()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "value", [b"v" * 10**6, b'"' + b"v\\n" * 10**5 + b'"'], ids=["bare", "quoted"]
 )
@@ -84,6 +85,7 @@ def test_an_endless_configuration_file_is_rejected(capsys):
 ALIASES = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "said"),
     [

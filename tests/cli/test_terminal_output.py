@@ -43,6 +43,7 @@ async def test_names_keys_and_values_are_escaped(shape: str):
             assert set(done.out + done.err).isdisjoint(UNSAFE), words
 
 
+@pytest.mark.slow
 async def test_escapes_in_json_keep_the_text():
     async with open_terminal(name=TEXT, client_urls=(URL,)) as terminal:
         await terminal.run("put", TEXT, TEXT)

@@ -46,6 +46,7 @@ async def test_what_to_watch_is_read(terminal, save):
     assert "nothing" in done.err
 
 
+@pytest.mark.slow
 @saved
 @pytest.mark.parametrize("from_file", [False, True])
 async def test_an_export_is_imported(terminal, tmp_path, save, from_file: bool):
@@ -59,6 +60,7 @@ async def test_an_export_is_imported(terminal, tmp_path, save, from_file: bool):
         assert (await other.run("get", "ключ")).out == "ключ\nਊ\n"
 
 
+@pytest.mark.slow
 @saved
 async def test_a_password_is_read(terminal, save):
     done = await terminal.run("user", "add", "joe", "--interactive=false", stdin=save("secret\n"))

@@ -60,6 +60,7 @@ async def test_an_hour_of_a_lease_takes_no_time(autojump_clock):
         assert await client.get("a") is None
 
 
+@pytest.mark.slow
 async def test_a_call_in_a_leases_block_may_take_longer_than_the_lease(autojump_clock):
     """The server is not told of a time that the next keep-alive moves on."""
     async with open_node() as node, node.client() as client, trio.open_nursery() as nursery:

@@ -60,6 +60,7 @@ async def test_pages_of_an_old_revision_are_all_of_it(client):
     assert {page.revision for page in pages} == {last.revision}
 
 
+@pytest.mark.slow
 async def test_a_loop_that_is_left_early_leaves_nothing_open(client):
     """And needs no `aclosing`, which Trio asks for around generators."""
     for first in range(0, 1000, 100):
@@ -122,6 +123,7 @@ async def test_refusals_are_the_servers_own(client):
         await client.put("", "x")
 
 
+@pytest.mark.slow
 async def test_a_large_prefix_comes_in_pages_however_the_server_sends_them(client):
     for first in range(0, 3000, 100):
         await client.txn(then=[put(f"p/{n:04d}", str(n)) for n in range(first, first + 100)])

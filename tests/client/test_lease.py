@@ -39,6 +39,7 @@ async def test_a_lease_revoked_by_others_ends_the_block(client):
         await work()
 
 
+@pytest.mark.slow
 async def test_locks_are_held_one_after_the_other_with_growing_tokens(client):
     held = []
 
@@ -138,6 +139,7 @@ async def test_a_block_that_outlives_its_client_is_cancelled(autojump_clock):
     assert ended[0] - closed < 1
 
 
+@pytest.mark.slow
 async def test_a_lock_is_kept_while_its_block_clears_up(autojump_clock):
     """However long that takes after the program was cancelled."""
     async with open_node() as node, node.client() as other:
@@ -236,6 +238,7 @@ async def test_a_lease_lives_on_a_long_way(autojump_clock):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_all_leases_of_a_client_share_one_keep_alive_stream(autojump_clock):
     async with open_node() as node, node.client() as client:
         counts = node.registry.methods[b"/etcdserverpb.Lease/LeaseKeepAlive"].counts

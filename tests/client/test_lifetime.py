@@ -35,6 +35,7 @@ async def test_a_cache_keeps_its_contents_after_its_block_until_the_client_close
             read(cache)
 
 
+@pytest.mark.slow
 def test_closing_a_blocking_client_ends_all_that_it_has_opened():
     with serve() as server:
         client = blocking.open_client(server.url)

@@ -73,6 +73,7 @@ async def test_a_dropped_progress_request_is_repeated(is_waiting, autojump_clock
     assert len(dropped) == 3
 
 
+@pytest.mark.slow
 async def test_history_is_watched_from_any_revision(client):
     first = await client.put("w", "0")
     for number in range(1, 50):
@@ -107,6 +108,7 @@ async def test_a_listing_and_what_follows_are_one(client):
     assert [event.key for event in batch.events] == [b"w/2"]
 
 
+@pytest.mark.slow
 async def test_a_long_history_is_read_in_slices_and_delivered_by_revision(client):
     """Go's servers tell of a thousand revisions in one message, however long it is."""
     value, revisions = bytes(100_000), []

@@ -69,6 +69,7 @@ def is_class(name: str, member: str = "") -> bool:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("page", PAGES)
 def test_every_path_exists(page: str):
     paths = {path for code in spans(page) for path in _PATH.findall(code)}

@@ -139,6 +139,7 @@ def test_errors_of_the_startup_and_of_the_block_are_raised_as_they_are(etcd_serv
             raise KeyError
 
 
+@pytest.mark.slow
 def test_a_timeout_interrupts_the_wait_for_other_founders_and_frees_the_port():
     settings = lonely_founder()
 
@@ -384,6 +385,7 @@ def test_under_gevent_a_data_directory_is_refused(tmp_path):
     assert "gevent has replaced" in run_program(program, tmp_path)
 
 
+@pytest.mark.slow
 def test_scheduled_jobs_run_through_the_clients_of_both_kinds_of_node():
     async def main():
         async def job():

@@ -78,6 +78,7 @@ def test_fsync_replaces_a_full_sync_only_where_that_is_not_supported(number, mon
     assert synced == ([7] if number == errno.ENOTSUP else [])
 
 
+@pytest.mark.slow
 def test_only_one_module_asks_for_the_platform():
     asking = [path for path in sources(*PACKAGES) if "sys.platform" in (ROOT / path).read_text()]
     assert list(map(str, asking)) == ["wire/support/portability.py"]

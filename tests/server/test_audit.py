@@ -81,6 +81,7 @@ async def test_calls_of_a_member_are_written_with_their_revisions_and_results(tm
     assert path.stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.slow
 async def test_a_restart_appends_to_the_file(tmp_path: Path):
     settings = NodeSettings(data_dir=tmp_path / "n", audit_log=tmp_path / "audit.log")
     for _ in range(2):

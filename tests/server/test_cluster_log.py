@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
 import trio
 
 from tests.wire.ports import LinesLog
@@ -69,6 +70,7 @@ def test_every_change_of_leader_is_one_line():
     ]
 
 
+@pytest.mark.slow
 async def test_a_member_says_who_leads_and_which_version_they_agree_on(tmp_path: Path):
     settings, log = NodeSettings(data_dir=tmp_path / "n.etcd"), LinesLog()
     async with open_node(settings, log=log) as node:

@@ -149,6 +149,7 @@ def test_a_partly_visible_transaction_is_detected(monkeypatch):
         find(members=1, features=("small-steps",), pause=0.001)
 
 
+@pytest.mark.slow
 def test_a_watch_that_loses_a_response_is_detected(monkeypatch):
     numbers = count(1)
     offer = StreamSink.offer

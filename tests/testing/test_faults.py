@@ -47,6 +47,7 @@ async def test_a_partitioned_leader_is_replaced(etcd_cluster, autojump_clock):
         etcd_cluster.partition("other")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("on_disk", [False, True])
 def test_a_single_server_restarts_on_its_port(on_disk, tmp_path):
     with serve(settings=NodeSettings(data_dir=tmp_path if on_disk else None)) as server:
@@ -83,6 +84,7 @@ def test_a_shared_server_is_empty_in_each_test(etcd_shared, etcd_session, attemp
     etcd_shared.client.put("a", attempt, ttl=600)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("members", "count"), [(1, 1), (1, 2), (3, 3)])
 def test_a_server_listens_at_a_list_of_urls(members, count):
     urls = [f"http://127.0.0.1:{free_port()}" for _ in range(count)]

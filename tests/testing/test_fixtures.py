@@ -20,6 +20,7 @@ from trioetcd.wire.pb import etcdserverpb
 HOUR = 3600
 
 
+@pytest.mark.slow
 async def test_in_trio(etcd, etcd_client):
     await etcd_client.put("a", "1")
     assert (await etcd_client.maintenance.status()).member_id == etcd.member_id
@@ -80,6 +81,7 @@ def test_any_method_is_called_by_its_path(etcd_client):
     assert answer.count == 0
 
 
+@pytest.mark.slow
 def test_blocks_and_loops_are_those_of_any_program(etcd_client):
     with etcd_client.watch(prefix="jobs/") as batches:
         for number in range(3):
@@ -94,6 +96,7 @@ def test_blocks_and_loops_are_those_of_any_program(etcd_client):
         assert job.text == "1"
 
 
+@pytest.mark.slow
 def test_what_becomes_of_a_block_comes_out(etcd_client):
     with pytest.raises(KeyError), etcd_client.lock("a"):
         raise KeyError

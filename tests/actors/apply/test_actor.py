@@ -69,6 +69,7 @@ async def test_a_cancelled_wait_for_an_entry_is_forgotten(autojump_clock):
             await machine.wait_applied(node.parts.rows.applied_index)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("write", ["delete", "compare", "revoke"])
 async def test_others_continue_while_a_long_entry_is_applied_and_see_nothing_of_it(
     autojump_clock, monkeypatch, write: str

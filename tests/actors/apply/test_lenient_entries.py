@@ -30,6 +30,7 @@ def test_a_deep_transaction_puts_its_key(state: ReplicatedState):
     assert state.store.revision == 2
 
 
+@pytest.mark.slow
 def test_names_that_are_no_utf8_may_be_used_like_others(state: ReplicatedState):
     apply(state, "auth_user_add", field(1, b"a\xff") + field(2, b"p\xfe"))
     apply(state, "auth_role_add", field(1, b"r\xff"))

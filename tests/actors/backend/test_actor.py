@@ -215,6 +215,7 @@ async def test_a_defragmentation_without_disk_space_is_refused_without_effect():
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_other_tasks_run_while_a_large_batch_is_written():
     backend = Backend(MemoryEngine())
     turns = 0

@@ -226,6 +226,7 @@ async def test_a_failed_copy_aborts_only_its_snapshot(
         assert engine.get("lease", b"0000") == b"%08d" % 4 * (VALUE_BYTES // 8)
 
 
+@pytest.mark.slow
 async def test_a_file_system_without_copy_file_range_is_supported(
     tmp_path: Path, autojump_clock, monkeypatch: pytest.MonkeyPatch
 ):

@@ -116,6 +116,7 @@ def test_a_lone_member_continues_without_a_gap_after_a_restart(world, end):
     world.check()
 
 
+@pytest.mark.slow
 def test_replay_follows_the_alarms_permissions_and_version_that_entries_met(world):
     async def play(world):
         parts = world.cluster.members[0].node.parts
@@ -161,6 +162,7 @@ def test_an_idle_cluster_writes_only_coverage_files_and_is_not_behind(world):
     world.run(3, play, members=1)
 
 
+@pytest.mark.slow
 def test_an_idle_leader_notices_that_the_destination_is_gone(world):
     async def play(world):
         await world.write(3)
@@ -343,6 +345,7 @@ def test_a_leader_that_begins_during_a_long_outage_continues_the_history(world, 
     assert world.state_at(None)[0] == 111
 
 
+@pytest.mark.slow
 def test_a_member_without_the_key_writes_nothing_next_to_an_encrypted_archive(tmp_path):
     (tmp_path / "key").write_text("k" * 32)
     world = World(tmp_path / "archive", str(tmp_path / "key"))
@@ -439,6 +442,7 @@ def test_a_restore_follows_files_that_are_merged_meanwhile(world, tmp_path):
     assert [entry.index for entry in entries] == list(expected)
 
 
+@pytest.mark.slow
 def test_an_archive_has_no_login_token(world):
     async def play(world):
         async with world.client() as client:

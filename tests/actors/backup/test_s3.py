@@ -68,6 +68,7 @@ def test_an_upload_is_accepted_whatever_the_sizes_of_its_writes(store, megabytes
     assert store.objects["a/large"].data == DATA * sum(megabytes)
 
 
+@pytest.mark.slow
 def test_a_throttled_part_does_not_cost_the_whole_upload(store):
     upload = of_member(store).begin("a/large")
     upload.write(DATA)
@@ -114,6 +115,7 @@ def test_a_command_outlasts_faults_on_every_page_and_download(store, fault, paus
     assert notes[0].endswith("trying again in 0.5 s")
 
 
+@pytest.mark.slow
 def test_a_member_gives_up_at_once_and_a_command_after_two_minutes(store, pauses):
     fail(store, repeat(Refusal(503, "SlowDown")))
     for bucket, seconds in (of_member(store), 0), (of_command(store), 128):

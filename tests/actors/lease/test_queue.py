@@ -192,6 +192,7 @@ def test_few_leases_promoted_at_once_are_not_spread():
     assert len(queue.due(now=10.0)) == 399
 
 
+@pytest.mark.slow
 def test_the_queue_does_not_grow_with_revoked_leases():
     queue = primary(checkpoint_interval=300.0)
     grant(queue, 1, ttl=5, now=0.0)  # keeps the dead from being on top
@@ -280,6 +281,7 @@ def test_checkpoints_come_in_batches():
     assert len(queue.due_checkpoints(now=300.0)) == 10
 
 
+@pytest.mark.slow
 def test_no_lease_expires_early_or_is_forgotten():
     """Random grants, renewals and revocations, compared with a dict of deadlines."""
     for seed in range(30):

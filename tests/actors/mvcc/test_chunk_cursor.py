@@ -53,6 +53,7 @@ def test_a_step_reads_no_more_rows_than_a_slice():
     assert sent == sum(asked) == 3000
 
 
+@pytest.mark.slow
 def test_a_step_passes_no_more_deleted_keys_than_a_slice():
     store = filled(3 * SLICE_KEYS)
     delete(store, b"k", b"l")

@@ -229,6 +229,7 @@ def test_other_bytes_are_decoded_only_if_they_mean_the_same(payload: bytes):
                 assert found == fields_of(changed)
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=40), st.binary(max_size=40))
 def test_bytes_around_a_transaction_are_decoded_only_if_they_mean_the_same(
     head: bytes, tail: bytes

@@ -82,6 +82,7 @@ class World:
         ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
 def test_pages_equal_the_models_whatever_happens_between_their_steps(seed: int, monkeypatch):
     monkeypatch.setattr(ranges, "SLICE_KEYS", 3)

@@ -57,6 +57,7 @@ def test_a_run_ends_before_the_first_put_with_more_than_key_and_value(size: int)
         assert decode_run(requests) == ([plain.key] * 2, [plain.value] * 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [1, 130])
 def test_other_bytes_belong_to_a_run_only_if_they_mean_the_same(size: int):
     payload = Put(key=b"k", value=b"v" * size).SerializeToString()

@@ -143,6 +143,7 @@ def test_a_clock_that_is_still_wrong_gives_no_wrong_result(error):
     assert cluster.archive().ago(51).revision == 53
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [DAY, -DAY, 30, -30])
 def test_a_clock_that_was_wrong_from_the_start_counts_as_corrected(error):
     cluster = Cluster(error)

@@ -158,6 +158,7 @@ def test_hashing_and_startup_read_a_limited_number_of_bytes_per_step(
     assert max(steps(engine, lambda: next(restoring, "end") is None)) <= MOST
 
 
+@pytest.mark.slow
 def test_a_deletion_with_prev_kv_reads_a_limited_number_of_bytes_per_step(
     filled: tuple[Store, CountingEngine],
 ):

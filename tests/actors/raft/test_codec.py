@@ -63,6 +63,7 @@ def test_a_message_is_the_same_on_the_other_side(message: Message):
     assert decode(encode(message)) == message
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=300))
 def test_arbitrary_bytes_are_refused_as_malformed(data: bytes):
     with pytest.raises(MalformedMessage):

@@ -158,6 +158,7 @@ class Network:
                     assert number in applied
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_transfers_alone_fail_nothing_and_repeat_nothing(seed: int):
     network = Network(3 + 2 * (seed % 2), seed)

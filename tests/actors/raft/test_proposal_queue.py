@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from trioetcd.actors.raft.proposals import MAX_BATCHES, MAX_BYTES, ProposalQueue
 
 SECONDS = 7.0
@@ -22,6 +24,7 @@ def test_expired_proposals_are_returned_apart():
     assert queue.take_all() == [(1.0, "new")]
 
 
+@pytest.mark.slow
 def test_no_more_wait_than_there_is_capacity_for():
     queue: ProposalQueue[int] = ProposalQueue(SECONDS)
     assert all(queue.add(number, 1, since=0.0) for number in range(MAX_BATCHES))

@@ -103,6 +103,7 @@ def test_a_leader_that_hears_from_no_quorum_steps_down_within_two_timeouts():
     assert cluster[1].role is not Role.LEADER
 
 
+@pytest.mark.slow
 def test_a_leader_that_hears_from_a_quorum_stays():
     """§6.2: of five it may lose two."""
     cluster = Cluster(5)

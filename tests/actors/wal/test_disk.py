@@ -156,6 +156,7 @@ def test_the_error_of_a_full_disk_names_the_file():
         RealDisk().append("/dev/full", 0).write(b"x")
 
 
+@pytest.mark.slow
 def test_another_processs_lock_holds_until_it_dies(tmp_path: Path):
     program = (
         "import sys; from trioetcd.actors.wal.disk import RealDisk\n"

@@ -338,6 +338,7 @@ def test_entries_that_replace_omitted_ones_keep_their_data(
     assert (contents.omitted, contents.entries[1:]) == (1, [entry(2, 2, b"new")])
 
 
+@pytest.mark.slow
 def test_a_segment_that_does_not_fit_grows_until_it_can_be_allocated(disk: SimulatedDisk):
     mib = 1 << 20
     log = new_log(disk, 8 * mib)

@@ -161,6 +161,7 @@ def test_a_cut_that_failed_anywhere_loses_nothing_later(seed: int, failing: int)
     assert read(disk).entries == [entry(1, 1, b"x" * SEGMENT), entry(2)]
 
 
+@pytest.mark.slow
 def test_startup_rewrites_the_last_segment_without_its_free_space(tmp_path: Path):
     """Over more than one chunk, in place, on a real disk."""
     written = 0

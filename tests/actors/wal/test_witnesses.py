@@ -73,6 +73,7 @@ def test_the_commit_index_is_the_witness_in_logs_of_earlier_releases(disk, monke
         read(disk)
 
 
+@pytest.mark.slow
 def test_any_sectors_of_a_last_write_that_commits_its_own_entries_may_be_missing(disk):
     """A follower that catches up writes so, and several of raft's writes share one sync."""
     log = new_log(disk, LARGE)

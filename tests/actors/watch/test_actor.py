@@ -94,6 +94,7 @@ async def test_an_idle_hub_sends_a_change_in_the_step_that_reports_it(member, au
         assert [shown(response) for response in client.read()] == ["2 #0 +a=1@2"]
 
 
+@pytest.mark.slow
 async def test_what_one_step_cannot_send_is_left_to_the_hub_in_order(member, autojump_clock):
     keys = [b"%04d" % number for number in range(2 * OFFERS_PER_TURN)]
     async with member.running() as hub:

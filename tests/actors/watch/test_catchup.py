@@ -137,6 +137,7 @@ def test_readers_of_one_history_share_the_reading(world, monkeypatch):
     assert len(reads) < 10
 
 
+@pytest.mark.slow
 def test_a_reader_of_much_history_does_not_block_one_of_little(world, monkeypatch):
     monkeypatch.setattr("trioetcd.actors.watch.catchup.CHANGES_PER_STEP", 64)
     monkeypatch.setattr("trioetcd.actors.watch.catchup.STEPS_PER_ROUND", 2)

@@ -56,6 +56,7 @@ async def test_it_compacts_and_defragments_afterwards_if_told_to(few_writes, aut
         )
 
 
+@pytest.mark.slow
 async def test_datascale_reports_the_members_memory(monkeypatch):
     monkeypatch.setitem(check.SCALE, "s", check.Model(10, 5))
     async with open_terminal() as terminal:
@@ -122,6 +123,7 @@ def opened(write: Write) -> Open:
     return open_writer
 
 
+@pytest.mark.slow
 async def test_writers_that_are_too_slow_lower_the_rate_and_nothing_piles_up(autojump_clock):
     async def write(number: int) -> None:
         await trio.sleep(0.1)
@@ -171,6 +173,7 @@ async def test_one_writer_that_cannot_connect_aborts_the_load():
         await LoadGenerator(open_writer, 1000).run_all(9)
 
 
+@pytest.mark.slow
 def test_scattered_numbers_are_all_different():
     found = [scattered_number(number) for number in range(100_000)]
     assert len(set(found)) == len(found)

@@ -45,6 +45,7 @@ async def keys(terminal: Terminal) -> str:
     return " ".join(f"{key}={value}" for key, value in zip(lines[::2], lines[1::2], strict=True))
 
 
+@pytest.mark.slow
 async def test_an_older_file_needs_force(terminal, export):
     old, new = export("a=1 b=1", 10), export("a=2 c=2", 20, since=10)
     await imported(terminal, old)
@@ -100,6 +101,7 @@ async def test_what_was_broken_off_is_begun_again_and_not_followed(terminal, exp
     assert "which is later" in await imported(terminal, first)
 
 
+@pytest.mark.slow
 async def test_write_permission_for_the_prefix_suffices_to_import(terminal, tmp_path):
     path = tmp_path / "file"
     path.write_text(FileHeader(b"a/", 10).line() + Item(b"a/1", b"v", 10).line() + tail(1))
@@ -116,11 +118,13 @@ async def test_write_permission_for_the_prefix_suffices_to_import(terminal, tmp_
     assert refused == "etcdserver: permission denied\n"
 
 
+@pytest.mark.slow
 async def test_large_values_are_not_put_into_one_transaction(terminal, export):
     path = export(f"a={'x' * 400_000} b={'y' * 1_200_000} c=1", 5)
     assert "3 new" in await imported(terminal, path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [{"max_txn_ops": 3}, {"max_request_bytes": 4000}], ids=str)
 async def test_batches_fit_a_server_with_lower_limits(limit, export):
     many = export(" ".join(f"k{number}{'k' * 1500}=v" for number in range(20)), 5)
@@ -149,6 +153,7 @@ async def test_a_value_past_the_limit_is_named_before_anything_is_written(flags,
         assert (await terminal.run("get", "", "--prefix")).out == ""
 
 
+@pytest.mark.slow
 async def test_a_rejected_key_is_named_with_its_line(export):
     async with open_terminal(bcrypt_cost=4) as terminal:
         for line in ("user add root:x", "user add u:x", "role add r", "user grant-role u r"):

@@ -45,6 +45,7 @@ async def until_marked(source: Client, copy: Client, key: str, marked: str) -> N
             return
 
 
+@pytest.mark.slow
 async def test_what_is_there_and_what_comes_is_mirrored(autojump_clock):
     async with two_nodes() as (terminal, source, copy), trio.open_nursery() as nursery:
         for number in range(0, 2500, 100):  # more than two pages
@@ -62,6 +63,7 @@ async def test_what_is_there_and_what_comes_is_mirrored(autojump_clock):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flags", "names"),
     [
@@ -83,6 +85,7 @@ async def test_keys_are_renamed(flags: tuple[str, ...], names: set[bytes], autoj
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_only_what_comes_from_a_revision_on_is_mirrored(autojump_clock):
     async with two_nodes() as (terminal, source, copy), trio.open_nursery() as nursery:
         await source.put("a/old", "1")
@@ -117,6 +120,7 @@ async def test_the_mirror_exits_when_changes_were_compacted(autojump_clock):
         assert done == (1, "", error)
 
 
+@pytest.mark.slow
 async def test_the_mirror_reports_its_total_periodically(autojump_clock):
     async with two_nodes() as (terminal, source, _):
         await source.put("a", "1")
@@ -151,6 +155,7 @@ async def test_an_unreachable_cluster_is_named_while_the_mirror_retries(autojump
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [{"max_txn_ops": 3}, {"max_request_bytes": 4000}], ids=str)
 async def test_a_revision_is_split_to_fit_the_limits_of_the_copy(limit, autojump_clock):
     async with two_nodes(**limit) as (terminal, source, copy), trio.open_nursery() as nursery:
@@ -161,6 +166,7 @@ async def test_a_revision_is_split_to_fit_the_limits_of_the_copy(limit, autojump
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_a_value_that_the_copy_rejects_is_named(autojump_clock):
     async with two_nodes(max_request_bytes=4000) as (terminal, source, _):
         await source.put("large", "v" * 5000)

@@ -58,6 +58,7 @@ async def test_a_value_does_not_steer_the_terminal(terminal):
     assert await say(terminal, "diff", "a", "2", "3") == "~ a\n  -one\n  +\\x1b[2Jtwo\n"
 
 
+@pytest.mark.slow
 async def test_history_begins_where_it_was_compacted(terminal):
     await fill(terminal)
     await say(terminal, "compaction", "4")
@@ -65,6 +66,7 @@ async def test_history_begins_where_it_was_compacted(terminal):
     assert rows == ["3", "5", "6", "9"]
 
 
+@pytest.mark.slow
 async def test_what_differs_between_revisions_is_shown(terminal):
     await fill(terminal)
     assert await say(terminal, "diff", "", "4", "4") == ""
@@ -173,6 +175,7 @@ async def test_a_file_that_is_not_whole_changes_nothing(terminal, tmp_path):
     assert "no such file" in (await terminal.run("import", str(tmp_path / "none"))).err
 
 
+@pytest.mark.slow
 async def test_changes_that_are_compacted_are_refused(terminal):
     await fill(terminal)
     await say(terminal, "compaction", "6")
@@ -231,6 +234,7 @@ async def test_a_key_is_shown_as_it_was_some_time_ago(terminal, autojump_clock):
     assert (await terminal.run("get", "a", "--at", "2", "--rev", "2")).status == 128
 
 
+@pytest.mark.slow
 async def test_times_survive_a_clock_that_is_set(autojump_clock, monkeypatch):
     start, error = 1_700_000_000, 0
     monkeypatch.setattr("time.time", lambda: start + trio.current_time() + error)
@@ -389,6 +393,7 @@ async def _on(kind: str, folder) -> None:
             assert "it is not trioetcd" in late.err
 
 
+@pytest.mark.slow
 async def test_export_needs_only_read_permission_for_the_prefix(terminal):
     for line in (
         *("user add root:x", "user add joe:x", "role add r", "user grant-role joe r"),

@@ -69,6 +69,7 @@ async def test_the_reason_follows_etcds_words(members, line: str, reason: str):
     assert filled(reason, members) in second
 
 
+@pytest.mark.slow
 async def test_each_silent_endpoint_has_its_own(members):
     urls = filled("NOBODY,PLAIN,http://SECURE", members)
     nobody, _, secure = urls.split(",")
@@ -83,6 +84,7 @@ async def test_each_silent_endpoint_has_its_own(members):
         assert f"{nobody}: connection refused" in reasons
 
 
+@pytest.mark.slow
 async def test_a_member_that_answers_is_not_explained(members):
     """It may be without a leader, or the limit too short."""
     done = await Terminal(None).run(

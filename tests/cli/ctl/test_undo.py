@@ -45,6 +45,7 @@ def before_writing(monkeypatch, meanwhile):
     monkeypatch.setattr(plan.Plan, "write", later)
 
 
+@pytest.mark.slow
 async def test_a_prefix_is_put_back_in_one_revision_after_a_yes():
     async with opened() as (terminal, client):
         then = {b"p/\xff\0": b"\xfe", b"p/gone": b"1", b"p/same": b"2", b"p/set": b"old"}
@@ -128,6 +129,7 @@ async def test_many_keys_and_large_values_fit_small_limits(monkeypatch):
         assert await contents(client) == then
 
 
+@pytest.mark.slow
 async def test_keys_that_change_after_the_question_are_reported_and_kept(monkeypatch):
     async with opened() as (terminal, client):
         revision = await fill(client, dict.fromkeys("abcde", "old"))
@@ -306,6 +308,7 @@ async def test_deletions_make_room_under_a_quota_and_the_rest_is_reported(monkey
         assert (again.status, "stopped after 3 refused keys" in again.err) == (1, True)
 
 
+@pytest.mark.slow
 async def test_a_user_needs_permissions_for_the_prefix_only():
     async with opened() as (terminal, client):
         revision = await fill(client, {"p/mine": "1", "p/theirs": "2"})

@@ -32,6 +32,7 @@ async def test_a_line_that_watches_nothing_is_answered(line: str, key: str, answ
     assert (status, said) == (3, f"Invalid command {line} ({answer})\n{end}\n")
 
 
+@pytest.mark.slow
 async def test_how_far_a_server_has_compacted_is_in_the_last_answer_of_a_watch():
     async with open_terminal() as terminal:
         for value in "123":

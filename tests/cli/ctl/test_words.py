@@ -55,6 +55,7 @@ def test_errors_have_etcdctls_text(error: EtcdError, said: str):
     assert error_text(fate(error)) == said
 
 
+@pytest.mark.slow
 @given(st.binary())
 def test_what_is_quoted_is_read_again(data: bytes):
     assert go_unquote(go_quote(data)) == data

@@ -459,6 +459,7 @@ async def test_a_restored_member_has_the_quotas_but_not_the_alarms(run, tmp_path
             await client.put("q/2", "")
 
 
+@pytest.mark.slow
 async def test_a_cluster_that_has_started_without_data_does_not_hide_the_backup(
     run, world, restore
 ):

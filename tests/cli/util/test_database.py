@@ -138,6 +138,7 @@ def test_a_log_ahead_of_its_database_is_not_taken_over(run, tmp_path):
     assert not (tmp_path / "new" / "member").exists() or done.status == 0
 
 
+@pytest.mark.slow
 async def test_nothing_need_be_done_between_releases(run, life):
     data_dir = life[0]
     done = run("migrate", "--data-dir", data_dir, "--target-version", "3.6")

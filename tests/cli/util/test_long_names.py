@@ -99,6 +99,7 @@ async def applied(node: Node, entry: str, request) -> None:
     await node.parts.proposals.propose_entry(data)
 
 
+@pytest.mark.slow
 async def test_what_is_in_a_log_already_is_applied_whatever_its_length(tmp_path):
     """Releases of format 1 proposed names of any length."""
     settings, name = settings_of(tmp_path / "data"), "n" * 100_000

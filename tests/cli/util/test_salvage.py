@@ -176,6 +176,7 @@ def test_a_deletion_with_a_damaged_revision_does_not_hide_the_later_rows(salvage
     assert b"old/99" in b"".join(rows_of(tmp_path / "saved.db")["key"].values())
 
 
+@pytest.mark.slow
 def test_a_member_with_peers_cannot_prove_that_it_has_the_last_writes(run, original, tmp_path):
     cluster = "--initial-cluster=default=http://localhost:2380,other=http://localhost:2381"
     data_dir = tmp_path / "data"

@@ -41,6 +41,7 @@ async def snapshot(tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.slow
 async def test_a_member_starts_from_a_restored_directory(
     snapshot: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ):
@@ -54,6 +55,7 @@ async def test_a_member_starts_from_a_restored_directory(
         assert (found.count, found.header.revision) == (10, 11)
 
 
+@pytest.mark.slow
 async def test_without_a_directory_it_is_the_members_own_as_in_etcdctl(
     snapshot: Path,
     tmp_path: Path,

@@ -207,6 +207,7 @@ async def test_a_database_that_is_ahead_of_its_log_is_found(run, data_dir, tmp_p
     assert "the log has 1 to" in done.err
 
 
+@pytest.mark.slow
 async def test_other_directories_are_refused(run, tmp_path, data_dir):
     assert run("verify", tmp_path / "nowhere").err.startswith("Error: ")
     (tmp_path / "go" / "member" / "snap").mkdir(parents=True)

@@ -98,6 +98,7 @@ async def test_any_method_is_called_by_its_path(program):
     assert answered == found
 
 
+@pytest.mark.slow
 async def test_many_calls_are_under_way_at_once(program):
     async def main(client):
         await asyncio.gather(*(client.put(f"k{number}", "x") for number in range(100)))
@@ -120,6 +121,7 @@ async def test_a_watch_is_a_block_and_is_iterated_over(program):
     assert await program(main) == [b"w1", b"w2"]
 
 
+@pytest.mark.slow
 async def test_leases_and_locks_are_blocks(program):
     async def main(client):
         async with client.lease(ttl=30) as lease:
@@ -150,6 +152,7 @@ async def test_a_lock_that_is_lost_cancels_the_task_in_it(program):
     assert await program(main) == 0
 
 
+@pytest.mark.slow
 async def test_a_task_does_not_wait_for_itself(program):
     async def main(client):
         async with client.lock("a"):
@@ -190,6 +193,7 @@ async def test_a_job_that_was_not_done_stays_in_the_queue(program, error):
     assert await program(main) == b"1"
 
 
+@pytest.mark.slow
 async def test_a_task_that_is_cancelled_gives_its_lock_back(program):
     async def main(client):
         inside = asyncio.Event()

@@ -39,6 +39,7 @@ async def put_and_get(url):
         return (await client.get("a")).text
 
 
+@pytest.mark.slow
 def test_trio_ends_with_the_last_client(url):
     async def main():
         assert not trio.lowlevel.in_trio_run()

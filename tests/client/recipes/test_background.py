@@ -18,6 +18,7 @@ from trioetcd.client.recipes.background import with_run_argument
 SECONDS = 30
 
 
+@pytest.mark.slow
 async def test_a_job_outlasts_outages_and_its_own_errors(autojump_clock, caplog):
     dues = []
 
@@ -36,6 +37,7 @@ async def test_a_job_outlasts_outages_and_its_own_errors(autojump_clock, caplog)
     assert caplog.text.count("KeyError: 'in the job'") == 4
 
 
+@pytest.mark.slow
 async def test_a_job_continues_after_a_refusal_and_finishes_its_run_when_stopped(autojump_clock):
     dues = []
 
@@ -75,6 +77,7 @@ async def test_a_plain_function_runs_on_a_thread_and_its_result_is_awaited(clien
     assert int(event.text) != threading.get_ident()
 
 
+@pytest.mark.slow
 def test_a_blocking_job_survives_any_exception_and_ends_with_its_client(etcd, caplog):
     errors, threads = [KeyError(), SystemExit(2), asyncio.CancelledError()], SimpleQueue()
 
@@ -94,6 +97,7 @@ def test_a_blocking_job_survives_any_exception_and_ends_with_its_client(etcd, ca
     assert not thread.is_alive()
 
 
+@pytest.mark.slow
 def test_a_blocking_job_keeps_its_client_alive_until_it_is_stopped(etcd):
     collected, threads = threading.Event(), SimpleQueue()
 
@@ -110,6 +114,7 @@ def test_a_blocking_job_keeps_its_client_alive_until_it_is_stopped(etcd):
     assert not thread.is_alive()
 
 
+@pytest.mark.slow
 def test_asyncio_jobs_survive_any_exception_and_end_before_their_client(etcd, caplog):
     errors = [KeyError(), SystemExit(2), asyncio.CancelledError()]
 

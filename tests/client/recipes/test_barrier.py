@@ -41,6 +41,7 @@ async def test_it_is_released_when_its_holder_is_gone(client):
         await client.barrier("gate").wait()
 
 
+@pytest.mark.slow
 async def test_all_begin_together_and_end_together(client):
     said = []
 
@@ -96,6 +97,7 @@ async def test_what_a_lost_meeting_has_left_begins_no_other(autojump_clock):
                 nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait", [0, 10])
 async def test_a_wait_for_the_others_times_out_with_an_error(wait, autojump_clock):
     """And the time limit is for that alone: the block has none."""

@@ -164,6 +164,7 @@ async def test_unreferenced_readers_are_dropped():
     assert len(cache._readers) == 0
 
 
+@pytest.mark.slow
 async def test_a_store_that_was_restored_from_a_backup_is_read_anew(autojump_clock):
     """Its revisions are lower than those that the watch waits for."""
     async with restored_store() as (before, direct, client, restore):
@@ -203,6 +204,7 @@ async def test_a_member_that_is_behind_is_not_taken_for_a_backup(autojump_clock)
             assert (batch.listing, [event.text for event in batch]) == (None, ["2"])
 
 
+@pytest.mark.slow
 async def test_another_history_with_a_higher_revision_is_read_anew(autojump_clock):
     async with restored_store() as (before, direct, client, restore):
         await before.put("c/old", "")

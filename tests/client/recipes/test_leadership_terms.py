@@ -44,6 +44,7 @@ async def test_an_outage_of_any_length_ends_a_term_at_most(seconds, autojump_clo
     assert tokens == sorted(set(tokens))
 
 
+@pytest.mark.slow
 async def test_two_take_turns_when_leases_are_lost(autojump_clock):
     led = []
 
@@ -89,6 +90,7 @@ async def test_what_the_block_raises_ends_the_loop(autojump_clock):
             await stand(client)
 
 
+@pytest.mark.slow
 async def test_trouble_in_a_nursery_of_the_block_is_trouble(autojump_clock):
     terms = 0
 

@@ -127,6 +127,7 @@ async def test_a_worker_may_stop_when_the_queue_is_empty(client, wait, autojump_
 # -- Keys below a lock's name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["trioetcd", "3.5"])
 async def test_a_foreign_key_that_blocks_a_lock_is_warned_about_once(kind, tmp_path):
     async def look(client) -> None:
@@ -194,6 +195,7 @@ async def test_no_lock_is_warned_of(client, autojump_clock):
 # -- What is lost, and why
 
 
+@pytest.mark.slow
 async def test_a_lost_lease_says_what_was_held_and_why_it_is_lost(autojump_clock):
     async def lose(block, loss) -> errors.LeaseLost:
         try:

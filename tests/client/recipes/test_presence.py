@@ -23,6 +23,7 @@ async def becomes(client, value, name=WEB) -> None:
                 await anext(cache.changes())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["trioetcd", "3.5"])
 async def test_it_is_there_while_the_block_runs(kind, tmp_path):
     async with open_server(kind, tmp_path) as url, open_client(url) as client:
@@ -71,6 +72,7 @@ async def test_a_short_outage_does_not_take_the_key_away(autojump_clock):
             assert await direct.get(WEB) == before
 
 
+@pytest.mark.slow
 async def test_a_program_may_end_while_no_server_answers(autojump_clock):
     """The key goes with the lease, when that runs out."""
     async with cut_off() as (direct, client, served), Outlet() as outlet:
@@ -101,6 +103,7 @@ async def test_the_latest_presence_keeps_a_shared_key(is_leased, autojump_clock)
             await becomes(client, "first")
 
 
+@pytest.mark.slow
 async def test_what_an_operator_writes_there_stays_until_it_is_deleted(autojump_clock):
     async with open_node() as node, node.client() as client:
         async with client.presence(WEB, "a:1") as presence:

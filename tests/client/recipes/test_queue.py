@@ -53,6 +53,7 @@ async def test_the_lowest_number_comes_first(client):
         await queue.put("x", 65_536)
 
 
+@pytest.mark.slow
 async def test_concurrent_producers_keep_their_order(client):
     queue = client.priority_queue("jobs")
 

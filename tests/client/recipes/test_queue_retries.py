@@ -131,6 +131,7 @@ async def test_a_due_retry_follows_the_items_that_waited_when_it_failed(
     assert [await queue.get() for _ in range(3)] == [b"earlier", b"bad", b"later"]
 
 
+@pytest.mark.slow
 async def test_a_due_retry_is_found_behind_more_urgent_ones_that_are_not_due(local, autojump_clock):
     queue = local.priority_queue("jobs")
     for priority in (1, 1, 2):
@@ -197,6 +198,7 @@ async def test_a_claim_without_a_response_costs_no_attempt(local, autojump_clock
     assert (await finish(queue, wait=0)).attempt == 1
 
 
+@pytest.mark.slow
 async def test_the_largest_item_that_fits_is_retried_and_blocks_no_other(local, autojump_clock):
     queue, size = local.queue("jobs"), 3 << 19
     while not await queue.length():
@@ -220,6 +222,7 @@ async def test_items_with_arbitrary_keys_are_taken_by_age(local, autojump_clock,
     assert [int(first.text), int(second.text), *rest] == [0, 1, *range(3, 13)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "pattern"),
     [

@@ -58,6 +58,7 @@ async def test_each_period_goes_to_one_worker(local, autojump_clock):
     assert all(one.token < later.token for one, later in pairwise(runs))
 
 
+@pytest.mark.slow
 async def test_a_long_run_is_not_overlapped_and_missed_periods_are_counted(local, autojump_clock):
     runs = []
     async with background_tasks(*[lambda: work(local, runs, 25, every=10)] * 2):
@@ -104,6 +105,7 @@ async def test_a_claim_without_a_response_still_runs(local, autojump_clock, monk
     assert (run.due, run.token) == (0, lost[0].revision)
 
 
+@pytest.mark.slow
 async def test_clocks_that_differ_run_no_period_twice(local, autojump_clock):
     runs = []
     async with background_tasks() as nursery:
@@ -114,6 +116,7 @@ async def test_clocks_that_differ_run_no_period_twice(local, autojump_clock):
     assert [run.due for run in runs] == [0, 100, 200, 300]
 
 
+@pytest.mark.slow
 async def test_a_run_from_the_future_is_reported_and_can_be_deleted(local, autojump_clock):
     await one_run(local, clock=lambda: 1e9)
     runs = []
@@ -149,6 +152,7 @@ async def test_without_a_server_at_the_beginning_it_raises(autojump_clock):
             await one_run(client)
 
 
+@pytest.mark.slow
 def test_the_three_clients_share_a_schedule():
     async def in_asyncio(url):
         async with aio.open_client(url) as client:
@@ -183,6 +187,7 @@ def test_faults_of_the_cluster_run_no_period_twice():
     assert len(dues) > 8
 
 
+@pytest.mark.slow
 async def test_a_new_cron_schedule_waits_for_its_first_time(local, autojump_clock):
     runs = []
     berlin = {"cron": "1,2 1 * * *", "timezone": "Europe/Berlin", "every": None}

@@ -162,6 +162,7 @@ def test_the_environment_fills_the_gaps_of_a_pydantic_settings_class(monkeypatch
     assert (parsed.low, parsed.high) == (1, 3)
 
 
+@pytest.mark.slow
 def test_the_other_clients_return_the_programs_own_class():
     async def in_asyncio(url):
         async with aio.open_client(url) as client, client.settings("c/", Config) as config:

@@ -47,6 +47,7 @@ def test_a_skipped_time_runs_after_the_gap_and_a_repeated_one_the_first_time():
     assert times_on("2027-10-31", "Europe/Berlin", "30 2 * * *") == ["02:30:00+02:00"]
 
 
+@pytest.mark.slow
 def test_an_hourly_job_runs_in_every_hour_that_passes():
     assert [len(times_on(day, zone, "@hourly")) for zone, day in CHANGES[:2]] == [23, 25]
 

@@ -186,6 +186,7 @@ async def test_a_waiting_call_logs_in_when_the_first_login_is_cancelled(autojump
                 assert (await client.get("a")).text == "1"
 
 
+@pytest.mark.slow
 async def test_watches_and_leases_survive_an_expired_token(autojump_clock):
     async with quick_node() as node, node.client() as nobody:
         await with_users(nobody)

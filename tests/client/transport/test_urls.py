@@ -170,6 +170,7 @@ def test_permission_denied_without_a_user_has_a_hint():
     assert "`user=`" in error.__notes__[0]
 
 
+@pytest.mark.slow
 async def test_a_scheme_that_is_not_the_servers_is_named(tmp_path):
     authority = Authority(tmp_path)
     pair = authority.issue("server")

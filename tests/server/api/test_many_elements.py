@@ -79,6 +79,7 @@ BODIES = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", BODIES)
 async def test_json_is_refused_in_short_steps(kind):
     path, body, words = BODIES[kind]

@@ -43,6 +43,7 @@ def put(key: bytes) -> bytes:
     return etcdserverpb.PutRequest(key=key, value=b"v").SerializeToString()
 
 
+@pytest.mark.slow
 async def test_unary_calls_are_counted_by_method_and_code(autojump_clock):
     async with served() as (node, channel):
         request = put(b"a")
@@ -97,6 +98,7 @@ async def test_clients_are_counted_by_their_api_version(autojump_clock):
     assert found.total(requests, f'client_api_version="{"x" * 32}"') == 1
 
 
+@pytest.mark.slow
 async def test_too_many_client_versions_are_counted_together(autojump_clock):
     async with served() as (node, channel):
         for number in range(100):
@@ -108,6 +110,7 @@ async def test_too_many_client_versions_are_counted_together(autojump_clock):
     assert sum(sample.startswith(requests) for sample in found.samples) <= 33
 
 
+@pytest.mark.slow
 async def test_handling_is_timed_with_extensive_metrics(autojump_clock):
     async with served(extensive_metrics=True) as (node, channel):
         await channel.unary(PUT, put(b"a"))

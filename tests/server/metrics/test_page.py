@@ -256,6 +256,7 @@ async def test_a_client_that_accepts_gzip_gets_it():
     assert found.total("etcd_server_has_leader") == 1
 
 
+@pytest.mark.slow
 async def test_operations_are_counted_as_etcd_counts_them(autojump_clock):
     async with open_node(NodeSettings()) as node:
         before = await scrape(node)
@@ -304,6 +305,7 @@ async def test_metrics_keep_their_names_of_3_4():
         assert (found.types[old], found.total(old)) == (found.types[new], found.total(new))
 
 
+@pytest.mark.slow
 async def test_a_refused_entry_is_counted_as_such(autojump_clock):
     async with open_node(NodeSettings()) as node:
         before = (await scrape(node)).total("etcd_mvcc_put_total")

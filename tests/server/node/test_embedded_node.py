@@ -36,6 +36,7 @@ async def works(client: trioetcd.Client) -> None:
     assert found.text == "1"
 
 
+@pytest.mark.slow
 async def test_a_node_needs_no_settings_and_no_socket():
     async with open_node() as node, node.client() as client:
         assert node.client_urls == ()
@@ -111,6 +112,7 @@ async def fails(**how: object) -> str:
     return str(refused.value)
 
 
+@pytest.mark.slow
 async def test_what_is_wrong_at_the_start_is_said(tmp_path: Path):
     async with open_node(listen=["http://127.0.0.1:0"]) as node:
         [taken] = node.client_urls

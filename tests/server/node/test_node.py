@@ -296,6 +296,7 @@ async def test_puts_that_other_members_let_in_raise_the_alarm_too(autojump_clock
         assert node.parts.alarms.no_space
 
 
+@pytest.mark.slow
 async def test_a_quota_of_a_few_pages_holds_some_and_again_after_a_defragmentation(tmp_path: Path):
     """As etcd's own tests have it: what LMDB needs for itself is not the clients' to pay."""
     async with open_node(on_disk(tmp_path, quota_bytes=13 * 4096)) as node:

@@ -57,6 +57,7 @@ async def test_a_changed_url_is_followed(autojump_clock: Clock):
         await two.raft.until(lambda: bool(two.raft.messages))
 
 
+@pytest.mark.slow
 async def test_a_link_whose_member_has_not_changed_is_left_alone(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, _ = await play.pair()
@@ -79,6 +80,7 @@ async def test_the_link_to_a_removed_member_closes_after_a_delay(autojump_clock:
         assert one.links._links == {}
 
 
+@pytest.mark.slow
 async def test_a_member_that_left_and_comes_back_is_linked_again(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -108,6 +110,7 @@ async def test_restarted_links_reconnect_to_all_members(autojump_clock: Clock):
             assert one.links.active_since(2) is None
 
 
+@pytest.mark.slow
 async def test_a_link_that_fails_is_restarted_alone(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two, three = [await play.add(own) for own in (1, 2, 3)]
@@ -128,6 +131,7 @@ async def test_a_link_that_fails_is_restarted_alone(autojump_clock: Clock):
         assert not three.raft.messages
 
 
+@pytest.mark.slow
 async def test_a_link_that_fails_with_a_pending_snapshot_sends_the_next_one(
     autojump_clock: Clock,
 ):

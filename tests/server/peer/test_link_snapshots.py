@@ -276,6 +276,7 @@ async def test_a_snapshot_to_a_frozen_receiver_fails(autojump_clock: Clock):
         assert two.sink.kept == {}
 
 
+@pytest.mark.slow
 async def test_a_snapshot_fails_if_the_receivers_raft_inbox_is_full(
     autojump_clock: Clock,
 ):

@@ -47,6 +47,7 @@ async def begin(nursery: trio.Nursery, one: Member, two: Member) -> None:
     one.links.follow({2: [f"https://{address}"]})
 
 
+@pytest.mark.slow
 async def test_members_with_certificates_of_one_authority_reach_each_other(tmp_path: Path):
     authority = Authority(tmp_path)
     one, two = (member(own, settings(authority, f"m{own}")) for own in (1, 2))
@@ -105,6 +106,7 @@ async def test_a_member_applies_its_restrictions_when_it_dials(tmp_path: Path, r
     await refused(one, two)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("hosts", "why"),
     [

@@ -163,6 +163,7 @@ async def test_an_idle_link_stays_connected(autojump_clock: Clock):
 # -- A member that is gone, and back
 
 
+@pytest.mark.slow
 async def test_a_member_that_is_gone_is_reported_and_found_again(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()

@@ -83,6 +83,7 @@ async def test_tunnels_carry_everything_until_the_peer_url_works(fault: str, aut
         assert (link.connector.tunneled, link.reachability.failing_step) == (set(), None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("etcd_release", ["", "3.6.0"])
 @pytest.mark.parametrize("fault", FAULTS)
 async def test_the_log_names_the_peer_and_the_failing_step(

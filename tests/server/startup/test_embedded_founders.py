@@ -185,6 +185,7 @@ async def test_a_joiner_picks_none_of_two_clusters_and_a_member_stops(autojump_c
         assert "the founder b runs another cluster" in caplog.text
 
 
+@pytest.mark.slow
 async def test_a_member_stops_when_it_finds_another_cluster_later(autojump_clock):
     async with application(started="") as app:
         await run_alone(app, "a")

@@ -94,6 +94,7 @@ async def test_the_folders_of_another_history_start_next_to_those_small_files(se
     assert "may be missing" not in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_forced", [False, True])
 @pytest.mark.parametrize("was_restored", [False, True])
 async def test_a_restored_database_is_never_combined_with_an_old_log(
@@ -140,6 +141,7 @@ async def test_an_earlier_copy_of_a_single_member_starts_with_a_warning(
     assert not [one for one in caplog.records if one.levelno >= logging.WARNING]
 
 
+@pytest.mark.slow
 async def test_a_log_that_ends_before_its_database_is_refused(settings):
     copy = settings.data_dir.with_name("copy")
     await run(settings, "a")

@@ -181,6 +181,7 @@ async def test_a_disk_that_another_program_fills_costs_no_history(tmp_path, quot
         await client.put("a", "3")
 
 
+@pytest.mark.slow
 async def test_a_disk_that_cannot_be_measured_keeps_its_last_figures_and_is_reported(tmp_path):
     disk = SmallDisk(tmp_path, 400 * MIB)
     async with opened(disk) as (node, terminal, _):

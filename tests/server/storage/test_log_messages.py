@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from tests.server.node.caller import Caller
@@ -115,6 +116,7 @@ async def test_a_members_own_snapshot_is_logged(autojump_clock):
     assert fields["local_member_applied_index"] == index
 
 
+@pytest.mark.slow
 async def test_a_start_tells_what_is_there(tmp_path):
     settings = NodeSettings(data_dir=tmp_path / "n.etcd")
     first, again = LinesLog(), LinesLog()

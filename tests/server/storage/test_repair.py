@@ -51,6 +51,7 @@ async def test_an_embedded_member_resumes_in_its_block(tmp_path: Path):
         assert b"amount=9000" in database_of(node).with_name("db.lmdb.damaged").read_bytes()
 
 
+@pytest.mark.slow
 async def test_ctl_names_the_damage_instead_of_timing_out(autojump_clock):
     terminal = Terminal(network := MemoryNetwork())
     async with open_node() as node, serve_clients(node, URL, network=network):
@@ -76,6 +77,7 @@ async def test_a_database_that_is_lost_is_fetched(tmp_path: Path, fault):
         assert cluster[0].parts.repair.repairs == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", [flip, Path.unlink, lambda path: path.write_bytes(b"")])
 async def test_a_member_without_peers_rebuilds_its_database(tmp_path: Path, fault):
     settings = NodeSettings(data_dir=tmp_path, retention=Retention(snapshot_count=2))

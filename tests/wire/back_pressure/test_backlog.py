@@ -20,6 +20,7 @@ from trioetcd.wire.back_pressure.backlog import (
 MB = 1 << 20
 
 
+@pytest.mark.slow
 def test_calls_wait_while_the_account_is_full_and_resume_in_order():
     account, resumed = Account(LONG_BYTES), []
     account.unsent = LONG_BYTES
@@ -118,6 +119,7 @@ class Connections:
         return self._steps / 10
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("others_read", [0, 0.02], ids=["frozen", "slow"])
 @pytest.mark.parametrize("rate", [0, 0.2, 5], ids=["is not served", "is hardly served", "reads"])
 def test_a_new_response_does_not_pay_for_many_small_lagging_ones(others_read, rate):

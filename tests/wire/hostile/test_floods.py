@@ -79,6 +79,7 @@ async def test_rapid_reset_of_complete_calls_is_disconnected(autojump_clock):
         assert all(held.closed for held in server.held.calls)
 
 
+@pytest.mark.slow
 async def test_some_thousand_calls_may_be_given_up_one_by_one(autojump_clock):
     """As by a program that starts calls and needs none of them; etcd takes so many, too."""
     async with attacked() as peer:
@@ -365,6 +366,7 @@ async def test_a_peer_that_keeps_sending_can_read_why_it_was_disconnected():
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_one_hostile_connection_does_not_disturb_another(autojump_clock):
     server = EchoServer()
     async with attacked(server) as good, attacked(server) as bad, attacked(server) as mute:

@@ -195,6 +195,7 @@ def test_thousands_of_streams_share_a_connection():
     assert [stream.body for stream in streams] == [b"answer to %d" % n for n in range(2000)]
 
 
+@pytest.mark.slow
 def test_a_large_answer_is_received_as_windows_are_given_back():
     server = Server()
     stream = opened(server.client)

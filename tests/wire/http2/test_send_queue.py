@@ -127,6 +127,7 @@ def test_what_is_dropped_is_not_sent(queue: SendQueue) -> None:
     assert queue.size == 0
 
 
+@pytest.mark.slow
 def test_nothing_is_lost_or_reordered_whatever_the_windows_do(
     queue: SendQueue, connection: h2.connection.H2Connection
 ) -> None:

@@ -80,6 +80,7 @@ def outcome(ours: TLSEngine, peer: TLSEngine | StdlibPeer) -> tuple[str, str]:
 both_sides = pytest.mark.parametrize("side", ["port", "dialer"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.title)
 def test_the_certificate_table_holds_in_handshakes(settings: TLSSettings, case: Case):
     """scripts/versions.sh runs this with the oldest `cryptography`, which brings its OpenSSL."""
@@ -183,6 +184,7 @@ def test_an_extension_that_openssl_cannot_parse_breaks_no_connection(
     assert server.read(100) == b"request"
 
 
+@pytest.mark.slow
 def test_the_number_of_a_peers_certificates_is_limited(settings: TLSSettings):
     many = f.make("leaf", CA).with_others(*[CA] * endpoint.MAX_PEER_CERTIFICATES)
     assert Checker("port", settings).error(presenting(settings, many)).endswith("the limit is 128")
@@ -339,6 +341,7 @@ def test_an_endless_file_is_refused(settings: TLSSettings):
 # -- Warnings
 
 
+@pytest.mark.slow
 def test_a_member_warns_once_of_each_certificate_that_etcd_36_rejects(settings: TLSSettings):
     log = LinesLog()
     shared = DeprecationLog(log)

@@ -71,6 +71,7 @@ def transport_of(stream: TLSStream) -> MemoryStream:
     return stream.transport
 
 
+@pytest.mark.slow
 async def test_it_keeps_trios_contract_for_streams(makers: Makers):
     await trio.testing.check_half_closeable_stream(makers.joined, None)
 
@@ -111,6 +112,7 @@ class Talker:
             self.heard += data
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 async def test_data_sent_both_ways_at_once_arrives_intact(makers: Makers, seed: int):
     rng = random.Random(seed)

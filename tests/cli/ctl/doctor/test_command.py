@@ -98,6 +98,7 @@ async def test_a_member_that_hangs_does_not_hold_up_the_doctor(autojump_clock):
         assert trio.current_time() - began < 3
 
 
+@pytest.mark.slow
 async def test_missing_or_wrong_credentials_are_reported(terminal):
     for line in ("user add root:x", "user add joe:x", "auth enable"):
         await say(terminal, *line.split())
@@ -107,6 +108,7 @@ async def test_missing_or_wrong_credentials_are_reported(terminal):
         assert "it is running, but rejects this user: check --user and --password" in refused.out
 
 
+@pytest.mark.slow
 async def test_a_member_is_examined_through_a_unix_socket(tmp_path):
     async with open_node(listen=[f"unix://{tmp_path}/socket"]):
         done = await Terminal(None).run("--endpoints", f"unix:{tmp_path}/socket", "doctor")

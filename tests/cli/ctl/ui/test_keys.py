@@ -208,6 +208,7 @@ async def test_history_and_differences(browser: Browser):
     assert next(text for kind, text, _, _ in payload["lines"] if kind == "removed") == "{"
 
 
+@pytest.mark.slow
 def test_long_texts_are_compared_where_they_differ():
     old = [str(number) for number in range(100_000)]
     new = [*old[:50_000], "new", *old[50_000:]]

@@ -18,6 +18,7 @@ from trioetcd.wire.net.memory_network import MemoryNetwork
 PASSWORD = "never to be seen"
 
 
+@pytest.mark.slow
 async def test_the_actors_that_wait_for_each_other_exist():
     def names(actor: dict) -> set[str]:
         return {actor["name"]}.union(*map(names, actor.get("children", ())))

@@ -26,6 +26,7 @@ def read(text: str) -> etcdserverpb.RangeRequest:
     return from_json(etcdserverpb.RangeRequest, read_first(text.encode()))
 
 
+@pytest.mark.slow
 @given(
     key=st.binary(max_size=8),
     limit=st.integers(-(1 << 63), (1 << 63) - 1),
@@ -49,6 +50,7 @@ def test_any_text_is_parsed_or_rejected(text: str):
     assert read(to_json(message).decode()) == message
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=40))
 def test_any_bytes_are_parsed_or_rejected(data: bytes):
     try:
@@ -124,6 +126,7 @@ def test_every_route_has_a_request_and_a_response():
         assert route.response.DESCRIPTOR.name.endswith("Response")
 
 
+@pytest.mark.slow
 def test_a_long_response_is_encoded_in_pieces():
     """It was made at once: everybody waited for a listing of a million keys."""
     kvs = [mvccpb.KeyValue(key=b"k%d" % at, value=b"v" * (at % 50)) for at in range(5000)]

@@ -55,6 +55,7 @@ async def deletion(keys: int, **options):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keys", [1, 8, 20, 300])
 @pytest.mark.parametrize("options", [{}, {"watch_id": 7, "fragment": True}])
 async def test_the_pieces_form_the_line_of_the_whole_response(keys, options, autojump_clock):

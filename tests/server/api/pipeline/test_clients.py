@@ -96,6 +96,7 @@ class Greedy(Caller):
 # -- Lists
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "asked"), [(RANGE, SORTED), (RANGE, EVERYTHING), (TXN, READING)])
 async def test_a_pass_of_the_loop_reads_one_slice_however_many_lists_wait(
     node, slices, path, asked, autojump_clock
@@ -400,6 +401,7 @@ async def test_past_the_bound_only_the_longer_queues_are_refused(node, monkeypat
     assert (await Caller(node).get(b"g")).kvs[0].version == 3
 
 
+@pytest.mark.slow
 async def test_a_pass_of_the_loop_decodes_one_large_body(node, monkeypatch, autojump_clock):
     decoded, statuses, read = [], [], handler.read_first
     monkeypatch.setattr(handler, "read_first", lambda body: decoded.append(1) or read(body))
@@ -471,6 +473,7 @@ async def test_applying_counts_as_time_used(node, monkeypatch, autojump_clock):
     assert greedy.client.used == pytest.approx(0.02)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("addresses", "is_throttled"),
     [(["10.0.0.1:1"], False), (["10.0.0.1:1", "10.0.0.1:2"], False), (["a:1", "b:1"], True)],

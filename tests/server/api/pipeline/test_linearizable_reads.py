@@ -49,6 +49,7 @@ async def test_a_read_waits_until_its_index_is_applied(requests, autojump_clock)
             assert read.done == is_done
 
 
+@pytest.mark.slow
 async def test_a_partitioned_member_answers_only_serializable_reads(autojump_clock):
     async def answered_reads(caller: Caller, *, serializable: bool) -> list[bool]:
         key = pb.RangeRequest(key=b"a", serializable=serializable)

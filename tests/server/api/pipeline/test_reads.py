@@ -138,6 +138,7 @@ async def test_an_abandoned_list_is_released_at_once(
         await compacts(node)
 
 
+@pytest.mark.slow
 async def test_a_deadline_ends_a_list_that_waits(node: Node, autojump_clock):
     async with connected(node) as peer:
         streams = await ask(peer, 10)
@@ -236,6 +237,7 @@ def data_of(request: pb.RangeRequest) -> Callable[[int], bytes]:
     return lambda stream: data(stream, message(request.SerializeToString()))
 
 
+@pytest.mark.slow
 async def test_a_watch_that_is_not_read_keeps_no_list_of_its_connection_waiting(
     node: Node, autojump_clock
 ):
@@ -256,6 +258,7 @@ async def test_a_watch_that_is_not_read_keeps_no_list_of_its_connection_waiting(
 # -- Limits
 
 
+@pytest.mark.slow
 async def test_lists_take_turns_when_there_are_more_than_slots(node: Node, autojump_clock):
     answered = 0
 
@@ -274,6 +277,7 @@ async def test_lists_take_turns_when_there_are_more_than_slots(node: Node, autoj
 # -- Beside compactions
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [RANGE, TXN])
 @pytest.mark.parametrize("turns", range(6))
 async def test_a_compaction_during_a_list_removes_no_key_from_it(

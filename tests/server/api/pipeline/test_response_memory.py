@@ -118,6 +118,7 @@ async def test_unread_responses_are_bounded(node, kind, protocol, autojump_clock
     assert node.registry.backlogs.held == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 async def test_all_connections_together_are_bounded(node, protocol, autojump_clock):
     total = node.registry.backlogs
@@ -317,6 +318,7 @@ async def test_a_closed_watch_leaves_no_connection_to_the_garbage_collector(node
             assert sum(type(one) is StreamSink for one in gc.get_objects()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fragment", [False, True])
 @pytest.mark.parametrize("ids", [1, 10])
 async def test_events_that_watchers_share_count_once(node, ids, fragment, autojump_clock):

@@ -93,6 +93,7 @@ async def growth_of_full_backlog(node: Node, peer: RawPeer, path: str, request) 
     return node.registry.backlogs.held - before
 
 
+@pytest.mark.slow
 async def test_the_table_has_every_registered_method(node: Node):
     assert {f"/{path}".encode() for path in TABLE} == set(node.registry.methods)
 
@@ -110,6 +111,7 @@ async def test_no_method_adds_much_to_a_full_backlog(node: Node, path: str, auto
         assert (await peer.response(5)).reset is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("path", "asked"), MUCH, ids=[path for path, _ in MUCH])
 async def test_a_large_response_is_built_once_the_client_reads(
     node: Node, path: str, asked, autojump_clock
@@ -121,6 +123,7 @@ async def test_a_large_response_is_built_once_the_client_reads(
         assert (response.status, len(response.body) > LARGE) == (0, True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "asked"),
     [

@@ -235,6 +235,7 @@ async def test_a_new_password_invalidates_signed_tokens():
         assert await auth(old, "UserAdd", name="x", password="x") == AuthOldRevision.text
 
 
+@pytest.mark.slow
 async def test_a_member_without_the_private_key_gives_no_tokens():
     for tokens, words in (
         (JWTSettings("EdDSA", public_key=ED_PUBLIC), CANNOT_SIGN),
@@ -350,6 +351,7 @@ async def test_a_watch_requires_read_permission(node: Node):
     assert "invalid auth token" in await watched(node, with_token(node, "x.1"), b"a", b"")
 
 
+@pytest.mark.slow
 async def test_a_long_list_fails_if_users_changed_meanwhile(node: Node):
     root, alice = await log_in(node, "root"), await log_in(node, "alice")
     for first in range(0, 3000, 100):

@@ -35,6 +35,7 @@ async def turns_of_others(client: Client, request: Txn) -> tuple[int, etcdserver
     return turns, answer
 
 
+@pytest.mark.slow
 async def test_a_large_transaction_is_checked_and_applied_in_slices():
     async with open_node() as node, node.client() as client:
         before = await client.put("a", "")

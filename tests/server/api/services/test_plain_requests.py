@@ -87,6 +87,7 @@ def test_numbers_of_any_length_are_recognized_only_if_every_parser_reads_them(
                 assert found == general(changed)
 
 
+@pytest.mark.slow
 @given(st.binary(max_size=40), st.binary(max_size=40))
 def test_any_bytes_are_refused_or_mean_the_same(head: bytes, tail: bytes):
     for usual, general, payload in PAYLOADS:

@@ -115,6 +115,7 @@ async def test_no_chunk_is_larger_than_grpc_clients_accept(caller: Caller):
     assert merged(chunks) == await caller.call(RANGE, everything(), pb.RangeResponse)
 
 
+@pytest.mark.slow
 async def test_a_value_above_the_limit_travels_alone():
     async with open_node(NodeSettings(max_request_bytes=6 << 20)) as node:
         caller = Caller(node)
@@ -176,6 +177,7 @@ async def test_a_revision_that_cannot_be_read_is_refused_before_any_chunk(caller
 # -- While it is read
 
 
+@pytest.mark.slow
 async def test_changes_and_a_compaction_on_the_way_do_not_show(node: Node, caller: Caller):
     await fill(caller, [100_000] * 100)
     before = await caller.call(RANGE, everything(), pb.RangeResponse)

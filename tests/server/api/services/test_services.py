@@ -150,6 +150,7 @@ async def test_a_physical_compaction_is_answered_when_the_rows_are_gone(caller: 
     assert await kv(caller, "Range", RANGE(key=b"a", revision=99)) == FutureRevision.text
 
 
+@pytest.mark.slow
 async def test_a_listing_of_many_keys_is_read_in_slices_at_one_revision(caller: Caller):
     for number in range(30):
         request = etcdserverpb.TxnRequest()

@@ -65,6 +65,7 @@ async def test_a_snapshot_is_sent_in_blobs_followed_by_its_checksum(caller: Call
     assert len(buckets[b"key"]) == 20
 
 
+@pytest.mark.slow
 async def test_writes_during_a_snapshot_succeed_and_are_not_in_it(caller: Caller, node: Node):
     for number in range(100):
         await caller.put(b"%d" % number, bytes(10_000))
@@ -154,6 +155,7 @@ class Receivers:
         return self.ends[-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("copies", "at_once"), [(1000, PARALLEL), (6.5, 6), (1, PARALLEL_WITHOUT_SPACE)]
 )

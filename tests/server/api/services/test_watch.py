@@ -171,6 +171,7 @@ async def test_a_client_that_does_not_read_holds_a_bounded_amount_and_loses_noth
         assert values == [b"%06d" % number for number in range(100)]
 
 
+@pytest.mark.slow
 async def test_a_client_that_asks_and_does_not_read_is_asked_to_wait(member, autojump_clock):
     client = Client(reading=False)
     async with member.running() as hub, watching(member, client):

@@ -176,6 +176,7 @@ async def test_an_answer_in_many_frames_is_reassembled():
         assert asked.result == body
 
 
+@pytest.mark.slow
 async def test_a_large_request_is_sent_as_the_server_gives_windows():
     async with scene(settings={WINDOW: 1000}) as play:
         body = bytes(500_000)

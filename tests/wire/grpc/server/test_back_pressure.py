@@ -53,6 +53,7 @@ async def fill(peer: RawPeer, server: Lists, path: str = LIST) -> None:
     assert server.built == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", [LIST, CHUNKS])
 @pytest.mark.parametrize("frames", [rst(1), window_update(1, 1 << 24)], ids=["reset", "read"])
 async def test_a_call_that_may_return_much_waits_until_the_backlog_is_gone(

@@ -151,6 +151,7 @@ async def with_grpcio(
             await trio.to_thread.run_sync(talk, address)
 
 
+@pytest.mark.slow
 async def test_grpcio_calls(registry):
     def use(channel: grpc.Channel) -> None:
         call = channel.unary_unary("/test.Echo/Batch")
@@ -231,6 +232,7 @@ async def test_grpcio_cancels_and_continues(registry):
     await with_grpcio(registry, use)
 
 
+@pytest.mark.slow
 async def test_grpcio_reads_a_long_stream(registry):
     def use(channel: grpc.Channel) -> None:
         assert sum(map(len, channel.unary_stream("/test.Echo/Pour")(b"300"))) == 30_000_000

@@ -180,6 +180,7 @@ async def test_empty_frames_need_no_window(fields, rest, autojump_clock):
             assert (await peer.response(stream)).body == body
 
 
+@pytest.mark.slow
 async def test_large_plain_requests_sent_concurrently_are_all_answered(autojump_clock):
     async def measure(request: HTTPRequest) -> HTTPResponse:
         return HTTPResponse(200, b"%d" % len(request.body))
@@ -194,6 +195,7 @@ async def test_large_plain_requests_sent_concurrently_are_all_answered(autojump_
             assert (await client.peer.response(stream)).body == b"%d" % len(LARGE)
 
 
+@pytest.mark.slow
 @KINDS
 async def test_other_requests_continue_during_endless_requests(fields, autojump_clock):
     """Small calls and streams of the same connection do, old ones and new ones."""

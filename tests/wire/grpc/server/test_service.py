@@ -207,6 +207,7 @@ async def test_a_message_whose_prefix_exceeds_the_limit_is_refused_at_once(path,
         assert peer.responses[1].reset == 0  # NO_ERROR: do not go on sending
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("path", ALL)
 async def test_a_message_of_the_largest_size_fits_through_the_windows(path, autojump_clock):
     body = bytes(range(256)) * 8192
