@@ -174,3 +174,22 @@ def test_a_replica_needs_only_one_direction_once_it_has_joined(direction: str):
         assert await ctl(cluster, replica, "get", "key") == "key\nvalue\n"
 
     run_scenario(1, play)
+
+
+@pytest.mark.slow
+def test_doctor_does_not_blame_the_network_for_a_member_that_waits_for_its_log():
+    async def play(cluster: Cluster) -> None:
+        await trio.sleep(2)
+        leader, emptied, other = await stop_follower(cluster)
+        other.kill()
+        await other.ended()
+        emptied.replace_disk(emptied.settings)
+        emptied.boot()
+        await trio.sleep(20)
+        done = await Terminal(cluster.network.host("user")).run(
+            f"--endpoints={leader.address}", "doctor"
+        )
+        assert f"cannot reach {other.name}" in done.out
+        assert f"cannot reach {emptied.name}" not in done.out
+
+    run_scenario(1, play)

@@ -7,8 +7,10 @@ from itertools import product
 
 from trioetcd.cli.ctl.doctor.findings import Finding, Severity, name_of
 from trioetcd.cli.ctl.monitor.cluster_facts import ClusterFacts, MemberFacts
+from trioetcd.wire.errors import LogIncomplete, OtherHistory
 from trioetcd.wire.net.network import DialStep
 
+_REFUSES_PEERS = (LogIncomplete.text, OtherHistory.text)  # such members have their own findings
 # For each step, what has happened and what to check.
 _STEPS = {
     DialStep.LOOKUP: (
@@ -45,7 +47,7 @@ def findings(facts: ClusterFacts) -> Iterator[Finding]:
         callers = [
             one for one in running if _reports(one, "trioetcd_peer_dial_failing", peer, step=step)
         ]
-        if not callers:
+        if not callers or (step is DialStep.ADMISSION and peer.error in _REFUSES_PEERS):
             continue
         evidence, advice = _STEPS[step]
         if peer.peer_urls:
