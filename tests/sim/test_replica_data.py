@@ -417,8 +417,8 @@ def test_a_replica_is_not_forced_while_a_voter_that_only_its_join_urls_name_runs
             await kill(voter)
         urls = (*replica.settings.join, "http://r2:2379")
         replica.settings = replace(replica.settings, force_new_cluster=True, join=urls)
-        voter = "r2" if password is None else f"at {','.join(urls)}"
-        assert f"next to the running voters {voter}," in await outcome(replica)
+        voter = "r2," if password is None else f"at {','.join(urls)} (joining needs"
+        assert f"next to the running voters {voter}" in await outcome(replica)
 
     run_scenario(play)
 

@@ -101,8 +101,8 @@ def _forced(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan:
 def _running_voters(settings: NodeSettings, disk: DiskState, survey: Survey) -> set[str]:
     """The voters of this cluster that respond.  A member that demands a login may be one."""
     assert disk.identity is not None
-    is_refused = survey.responses.get(JOIN_URLS, Response()).is_final
-    running = {f"at {','.join(settings.join)}"} if is_refused else set()
+    at_join = survey.responses.get(JOIN_URLS, Response())
+    running = {f"at {','.join(settings.join)} ({at_join.error})"} if at_join.is_final else set()
     for url, view in survey.histories.items():
         responder = view.member(view.responder)
         if view.cluster_id == disk.identity.cluster_id and not (responder and responder.is_replica):
