@@ -44,12 +44,14 @@ def pytest_configure() -> None:
 
 
 @pytest.fixture(autouse=True)
-def _cpu_limit() -> Iterator[None]:
+def _cpu_limit(request: pytest.FixtureRequest) -> Iterator[None]:
     """End the process of a test that spins, with a traceback.
 
     pytest-timeout cannot end a simulation: a supervisor restarts the task in which it raises.
+    A test with a longer `timeout` marker may use that time on the CPU, too.
     """
-    signal.setitimer(signal.ITIMER_VIRTUAL, CPU_SECONDS)
+    marker = request.node.get_closest_marker("timeout")
+    signal.setitimer(signal.ITIMER_VIRTUAL, max(CPU_SECONDS, marker.args[0] if marker else 0))
     yield
     signal.setitimer(signal.ITIMER_VIRTUAL, 0)
 
