@@ -137,11 +137,14 @@ async def test_the_only_member_of_the_older_history_keeps_running_and_says_why(t
         earlier = len(survivor.log)
         survivor.start()
 
-        async def is_ready() -> bool:
-            return "ready to serve" in survivor.log[earlier:]
+        async def says_why() -> bool:
+            try:
+                await survivor.ask("/etcdserverpb.Maintenance/Status", b"")
+            except (EtcdError, trio.TooSlowError) as error:
+                return isinstance(error, OtherHistory)
+            return False
 
-        await until(is_ready, PATIENCE, "its ports open")
+        await until(says_why, PATIENCE, "it refuses calls because of its history")
         await trio.sleep(1)
         assert survivor.is_running
-        with pytest.raises(OtherHistory):
-            await survivor.ask("/etcdserverpb.Maintenance/Status", b"")
+        assert "ready to serve" not in survivor.log[earlier:]
