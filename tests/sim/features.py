@@ -387,10 +387,10 @@ class CorruptionChecks(Feature):
 
 
 class Founders(Feature):
-    """`--founders` replaces `--initial-cluster`.  A use is a startup that asks the founders."""
+    """`--founders` replaces `--initial-cluster`.  A use is a founder that has bootstrapped."""
 
     def configure(self, members: Settings) -> Settings:
-        self._count_log_lines("looking for the cluster")
+        self._count_log_lines("bootstrapping as an initial member")
         return _changed(members, founders=members[0].initial_cluster, initial_cluster={})
 
 
