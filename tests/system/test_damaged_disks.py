@@ -140,7 +140,7 @@ async def test_the_only_member_of_the_older_history_keeps_running_and_says_why(t
         async def says_why() -> bool:
             try:
                 await survivor.ask("/etcdserverpb.Maintenance/Status", b"")
-            except (EtcdError, trio.TooSlowError) as error:
+            except EtcdError as error:
                 return isinstance(error, OtherHistory)
             return False
 
