@@ -480,6 +480,7 @@ def test_errors_inside_lmdb_fail_the_operation_and_keep_the_data(run, kind, numb
     assert database_rows(tmp_path) == ROWS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("call", ["msync", "fsync", "replace"])
 async def test_a_member_refuses_a_failed_defragmentation_and_keeps_serving(call, tmp_path):
     database = tmp_path / "member/snap"  # the log and the identity are written in the background

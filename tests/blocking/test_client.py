@@ -254,6 +254,7 @@ def test_blocks_end_in_any_order(client):
     assert client.leases() == []
 
 
+@pytest.mark.slow
 def test_closing_a_client_revokes_its_leases(server):
     client = blocking.open_client(server.url)
     held = client.lock("left open")

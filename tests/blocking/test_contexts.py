@@ -26,6 +26,7 @@ def lose(client, hold):
             client.get("unrelated")
 
 
+@pytest.mark.slow
 def test_another_context_of_the_thread_waits_for_the_lock(etcd_client):
     first, holder = etcd_client.lock("l"), Context()
     holder.run(first.acquire)
@@ -38,6 +39,7 @@ def test_another_context_of_the_thread_waits_for_the_lock(etcd_client):
             assert second.token > token
 
 
+@pytest.mark.slow
 def test_a_thread_with_a_copy_of_the_holders_context_waits_for_the_lock(etcd_client):
     other = etcd_client.lock("l")
     with ThreadPoolExecutor(1) as pool, blocking.timeout(SECONDS):
@@ -48,6 +50,7 @@ def test_a_thread_with_a_copy_of_the_holders_context_waits_for_the_lock(etcd_cli
     other.release()
 
 
+@pytest.mark.slow
 def test_a_task_does_not_block_the_event_loop_that_the_holder_needs(etcd_client):
     lock = etcd_client.lock("l")
 

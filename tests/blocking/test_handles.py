@@ -15,6 +15,7 @@ from trioetcd import LeaseLost, blocking, errors
 SECONDS = 30
 
 
+@pytest.mark.slow
 def test_a_lock_is_acquired_and_released_again_and_again(etcd_client):
     lock = etcd_client.lock("l")
     with ThreadPoolExecutor(1) as other:
@@ -100,6 +101,7 @@ def test_another_thread_stops_the_loop_over_a_watch(etcd_client, is_waiting):
         assert watch._target._stream is None
 
 
+@pytest.mark.slow
 def test_closing_a_namespace_leaves_its_client_open(etcd):
     with blocking.open_client(etcd.url, timeout=SECONDS) as client:
         with client.namespace("a/").with_timeout(None).namespace("b/") as inner, inner.lock("l"):

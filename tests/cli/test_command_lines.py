@@ -13,6 +13,7 @@ from trioetcd.cli.util.command import CATALOG as UTIL
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("catalog", [CTL, UTIL], ids=["ctl", "util"])
 def test_every_flag_of_every_command_may_precede_each_of_its_words(catalog):
     for command in catalog.all_commands():
@@ -27,6 +28,7 @@ def test_every_flag_of_every_command_may_precede_each_of_its_words(catalog):
                 assert (parsed.given, parsed.arguments) == ({name}, ["s"]), line
 
 
+@pytest.mark.slow
 async def test_kubesprays_health_check_reports_the_state_of_the_cluster(autojump_clock):
     async with open_terminal(client_urls=(URL,)) as terminal:
         done = await terminal.run("endpoint", "--cluster", "health")

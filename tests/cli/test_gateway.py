@@ -97,6 +97,7 @@ async def test_clients_are_served_as_soon_as_a_stopped_cluster_is_back(nursery):
     assert await members.reached(proxy, 1) == {2: 1}
 
 
+@pytest.mark.slow
 async def test_discovered_members_need_a_certificate_for_the_domain(tmp_path, monkeypatch, nursery):
     authority, found = Authority(tmp_path), {"http://127.0.0.1:1": ServiceTarget("127.0.0.1", 1)}
     for host in ("other.test", "etcd.test"):

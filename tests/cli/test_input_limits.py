@@ -103,6 +103,7 @@ async def test_an_oversized_profile_is_rejected(text: str, said: str, tmp_path):
     assert (done.status, said in done.err) == (1, True)
 
 
+@pytest.mark.slow
 def test_endless_keys_and_certificates_are_rejected(capsys):
     assert main(["util", "certs", "check", "/dev/zero"]) == 1
     assert "/dev/zero is larger than" in capsys.readouterr().err

@@ -65,6 +65,7 @@ def test_a_name_cannot_add_a_command_to_a_finding():
     assert finding.in_words("warning") == "warning: slow (1 s)\n    # restart a\\nreboot\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", ["simple", "json"])
 async def test_wal_dump_escapes_keys_and_values(shape: str, tmp_path, capsys):
     async with open_node(NodeSettings(data_dir=tmp_path)) as node, node.client() as client:
@@ -75,6 +76,7 @@ async def test_wal_dump_escapes_keys_and_values(shape: str, tmp_path, capsys):
     assert set(out).isdisjoint(UNSAFE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["top", "actors --watch"])
 async def test_q_quits_and_restores_the_terminal(line: str):
     keyboard, device = os.openpty()

@@ -31,6 +31,7 @@ async def terminal():
         yield opened
 
 
+@pytest.mark.slow
 @saved
 async def test_a_transaction_is_read(terminal, save):
     done = await terminal.run("txn", stdin=save(TXN))
@@ -38,6 +39,7 @@ async def test_a_transaction_is_read(terminal, save):
     assert (await terminal.run("get", "ключ")).out == "ключ\nਊ 1\n"
 
 
+@pytest.mark.slow
 @saved
 async def test_what_to_watch_is_read(terminal, save):
     await terminal.run("put", "a", "1")

@@ -47,6 +47,7 @@ async def test_a_role_has_the_permissions_granted_and_not_revoked(client):
         await auth.permissions("reader")
 
 
+@pytest.mark.slow
 async def test_a_user_needs_the_right_password(client, url):
     auth = client.auth
     await auth.add_role("root")
@@ -144,6 +145,7 @@ async def test_a_snapshot_is_a_file_when_it_is_whole(client, folder):
     assert os.listdir(folder) == ["backup.db"]
 
 
+@pytest.mark.slow
 async def test_a_snapshot_that_cannot_be_written_leaves_nothing(client, folder):
     with pytest.raises(OSError, match="No such file"):
         await client.maintenance.save_snapshot(folder / "missing" / "backup.db")

@@ -10,6 +10,7 @@ import pytest
 from trioetcd import op
 
 
+@pytest.mark.slow
 async def test_a_transaction_is_true_if_it_succeeded(client):
     assert not await client.txn(when=[op.key("a").exists])
     done = await client.txn(then=[op.txn(when=[op.key("a").exists]), op.txn()])
@@ -74,6 +75,7 @@ async def test_combined_conditions_follow_boolean_logic(client):
             assert (done.txns[0].succeeded, done.text("a")) == (False, "1")
 
 
+@pytest.mark.slow
 async def test_the_branches_may_put_and_delete_the_same_key(client):
     either = op.any_of(op.key("a").is_absent, op.key("b").exists)
     for expected in ("1", ""):

@@ -55,6 +55,7 @@ async def test_true_is_no_number(client, autojump_clock):
         await client.put("a", True)
 
 
+@pytest.mark.slow
 async def test_a_lease_is_given_as_it_is_everywhere(client, autojump_clock):
     granted = await client.grant_lease(600)
     lease_id, ttl = granted

@@ -22,6 +22,7 @@ async def test_a_client_needs_no_socket():
         assert (await client.get("a")).text == "1"
 
 
+@pytest.mark.slow
 async def test_a_node_serves_on_a_unix_socket(tmp_path):
     url = f"unix://{tmp_path}/node.sock"
     async with (
@@ -200,6 +201,7 @@ async def test_a_node_logs_that_it_waits_for_its_peers(caplog, autojump_clock):
     assert (waiting.name, waiting.levelname) == ("trioetcd.node", "WARNING")
 
 
+@pytest.mark.slow
 async def test_a_healthy_node_logs_no_warning(caplog):
     async with open_node() as node, node.client() as client:
         await client.put("a", 1)

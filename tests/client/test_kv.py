@@ -51,6 +51,7 @@ async def test_pages_are_of_one_revision(client):
     assert seen == ["old"] * 4
 
 
+@pytest.mark.slow
 async def test_pages_of_an_old_revision_are_all_of_it(client):
     for number in range(60):
         last = await client.put(f"p/{number:02d}", "old")
@@ -81,6 +82,7 @@ async def test_a_loop_that_is_left_early_leaves_nothing_open(client):
     assert [channel.open_calls for channel in client._endpoints.channels] == [0]
 
 
+@pytest.mark.slow
 async def test_paging_continues_after_a_timeout(client):
     for number in range(30):
         await client.put(f"p/{number:02d}", "x")

@@ -18,6 +18,7 @@ from trioetcd.wire.net.network import parse_url
 from trioetcd.wire.support.tasks import background_tasks
 
 
+@pytest.mark.slow
 async def test_a_lease_lives_as_long_as_its_block(client):
     async with client.lease(ttl=60) as lease:
         await client.put("l", "x", lease_id=lease.id)
@@ -29,6 +30,7 @@ async def test_a_lease_lives_as_long_as_its_block(client):
     assert await client.keep_alive_once(lease.id) == 0
 
 
+@pytest.mark.slow
 async def test_a_lease_revoked_by_others_ends_the_block(client):
     async def work():
         async with client.lease(ttl=2) as lease:
@@ -58,6 +60,7 @@ async def test_locks_are_held_one_after_the_other_with_growing_tokens(client):
     assert len(set(tokens)) == 4
 
 
+@pytest.mark.slow
 async def test_a_task_cannot_wait_for_its_own_lock(client):
     async with client.lock("lock"):
         with pytest.raises(RuntimeError, match="this task holds 'lock' already"):
@@ -71,6 +74,7 @@ async def test_a_task_cannot_wait_for_its_own_lock(client):
         pass
 
 
+@pytest.mark.slow
 async def test_a_lock_whose_key_is_deleted_cancels_its_block_at_once(client):
     async def work():
         async with client.lock("lock", ttl=60) as lock:
@@ -82,6 +86,7 @@ async def test_a_lock_whose_key_is_deleted_cancels_its_block_at_once(client):
         await work()
 
 
+@pytest.mark.slow
 async def test_a_leader_is_observed_from_its_campaign_to_its_end(client):
     async with client.leadership("vote", "me") as term:
         observing = client.observe("vote")
@@ -93,12 +98,14 @@ async def test_a_leader_is_observed_from_its_campaign_to_its_end(client):
     assert await client.leader("vote") is None
 
 
+@pytest.mark.slow
 async def test_an_exception_in_a_block_propagates_unchanged(client):
     with pytest.raises(KeyError):
         async with client.lock("lock"):
             raise KeyError
 
 
+@pytest.mark.slow
 async def test_a_program_that_is_cancelled_gives_its_locks_back(url):
     held = trio.Event()
 
@@ -183,6 +190,7 @@ async def test_a_cancelled_grant_leaves_no_lease(client):
             pass
 
 
+@pytest.mark.slow
 async def test_waiting_for_a_lock_survives_a_compaction(autojump_clock):
     """He was cut off, and what became of the key before his is not to be had any more."""
     held = trio.Event()

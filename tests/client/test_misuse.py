@@ -20,6 +20,7 @@ async def client(request):
         yield opened
 
 
+@pytest.mark.slow
 async def test_a_value_that_is_missing_is_not_an_empty_one(client):
     await client.put("a", "1")
     with pytest.raises(TypeError, match="bytes or text, not NoneType"):

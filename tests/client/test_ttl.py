@@ -15,6 +15,7 @@ async def local():
         yield client
 
 
+@pytest.mark.slow
 async def test_concurrent_puts_share_a_lease_and_replace_a_revoked_one(client):
     async with trio.open_nursery() as nursery:
         for number in range(20):
@@ -53,6 +54,7 @@ def test_a_wrong_ttl_is_refused_when_the_operation_is_made(given):
         op.put("a", 1, **given)
 
 
+@pytest.mark.slow
 async def test_every_ttl_may_be_a_float(local):
     assert (await local.grant_lease(7.5)).ttl == 8
     async with local.lease(7.5) as own, local.lock("l", ttl=7.0) as lock:

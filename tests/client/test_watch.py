@@ -45,6 +45,7 @@ async def test_a_progress_request_returns_the_revision(client):
         assert batch.revision == done.revision
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_waiting", [False, True])
 async def test_a_dropped_progress_request_is_repeated(is_waiting, autojump_clock, monkeypatch):
     """As etcd from 3.5.13 on does while a watch of the stream reads history."""
@@ -83,6 +84,7 @@ async def test_history_is_watched_from_any_revision(client):
     assert [batch.events[0].value for batch in batches] == [b"%d" % n for n in range(50)]
 
 
+@pytest.mark.slow
 async def test_a_compacted_start_is_refused_or_listed_again(client):
     for number in range(5):
         last = await client.put("w", str(number))

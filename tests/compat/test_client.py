@@ -22,6 +22,7 @@ def keys_of(pairs) -> list[bytes]:
     return [metadata.key for _, metadata in pairs]
 
 
+@pytest.mark.slow
 def test_results_have_the_shapes_of_python_etcd3(client):
     assert client.get("a") == (None, None)
     revision = client.put("a", "1").header.revision
@@ -67,6 +68,7 @@ def test_a_prefix_covers_only_its_keys(client):
     assert keys_of(client.get_all()) == [b"b"]
 
 
+@pytest.mark.slow
 def test_an_expired_token_is_renewed(server):
     auth = server.client.auth
     auth.add_user("root", "secret")

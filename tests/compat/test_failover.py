@@ -25,6 +25,7 @@ def _begin_with_the_first_endpoint(monkeypatch):
     monkeypatch.setattr("random.choice", lambda endpoints: endpoints[0])
 
 
+@pytest.mark.slow
 def test_a_write_that_no_server_has_seen_goes_to_the_next_endpoint(server):
     with client_of([free_port(), port_of(server.url)], failover=True) as client:
         first, second = client.endpoints.values()
@@ -34,6 +35,7 @@ def test_a_write_that_no_server_has_seen_goes_to_the_next_endpoint(server):
         assert (second.is_failed(), second.in_use) == (False, True)
 
 
+@pytest.mark.slow
 def test_a_write_that_may_be_applied_is_not_repeated(server, monkeypatch):
     calls = []
 

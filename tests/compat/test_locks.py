@@ -12,6 +12,7 @@ from tests.compat.conftest import PATIENCE
 from trioetcd.compat.etcd3 import exceptions, locks
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["report", b"report"])
 def test_a_lock_is_one_leased_key_below_locks(client, name):
     with client.lock(name) as lock:
@@ -21,6 +22,7 @@ def test_a_lock_is_one_leased_key_below_locks(client, name):
     assert list(client.get_all()) == []
 
 
+@pytest.mark.slow
 def test_failed_attempts_leave_no_lease_and_keep_the_holders(server, client):
     holder = client.lock("a")
     assert holder.acquire()

@@ -48,6 +48,7 @@ def test_cancel_discards_buffered_events(client):
     assert list(events) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failure", [KeyError, SystemExit])
 def test_a_callback_may_fail_and_may_wait_for_another_watch(client, caplog, failure):
     seen = Queue()
@@ -64,6 +65,7 @@ def test_a_callback_may_fail_and_may_wait_for_another_watch(client, caplog, fail
     assert "callback failed" in caplog.text
 
 
+@pytest.mark.slow
 def test_callbacks_run_one_at_a_time(client):
     steps = Queue()
 
@@ -127,6 +129,7 @@ def test_a_watch_that_reaches_no_server_is_not_reported_as_timed_out():
         client.watch("a")
 
 
+@pytest.mark.slow
 def test_a_compacted_revision_is_raised(client):
     client.put("a", "1")
     client.compact(client.put("a", "2").header.revision)

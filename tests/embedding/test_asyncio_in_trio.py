@@ -91,6 +91,7 @@ async def test_the_asyncio_code_ends_with_the_member(trio_asyncio):
             await aio.run_in_trio(node, main)
 
 
+@pytest.mark.slow
 async def test_an_enclosing_loop_is_used(trio_asyncio):
     async def main(client):
         return asyncio.get_running_loop()

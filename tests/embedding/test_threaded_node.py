@@ -94,6 +94,7 @@ def test_both_kinds_of_node_open_the_same_data(tmp_path):
     assert run(read()) == (value, node.member_id, node.cluster_id, ())
 
 
+@pytest.mark.slow
 def test_the_member_serves_while_the_event_loop_is_blocked():
     async def main():
         async with aio.open_node(listen=ANY_PORT) as node, node.client() as client:
@@ -274,6 +275,7 @@ def test_a_leader_hands_over_before_it_stops(monkeypatch):
     assert handed_over == {node.member_id}
 
 
+@pytest.mark.slow
 def test_a_crash_of_the_member_is_raised_and_logged(tmp_path, monkeypatch, caplog):
     def fail(_):
         raise OSError(errno.EIO, "the disk is broken")
@@ -293,6 +295,7 @@ def test_a_crash_of_the_member_is_raised_and_logged(tmp_path, monkeypatch, caplo
     assert "the disk is broken" in caplog.text
 
 
+@pytest.mark.slow
 async def test_trio_code_is_sent_to_its_own_node_but_may_serve():
     with pytest.raises(RuntimeError, match=r"trioetcd\.open_node"):
         blocking.open_node()

@@ -165,6 +165,7 @@ def test_a_key_cannot_make_a_line_of_its_own():
     assert line.count("\n") == 1
 
 
+@pytest.mark.slow
 async def test_the_user_who_disables_authentication_is_named(tmp_path: Path):
     path = tmp_path / "audit.log"
     tokens = SimpleTokenSettings(ttl=300.0)
@@ -270,6 +271,7 @@ async def test_calls_wait_while_too_much_is_unwritten(autojump_clock, tmp_path: 
     assert json.loads(lines[0])["user"] == "bob"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("content_type", [b"application/grpc", b"application/json"])
 @pytest.mark.parametrize("disconnects", [False, True])
 async def test_a_write_whose_client_does_not_wait_for_it_has_one_line(

@@ -49,6 +49,7 @@ def test_a_seed_repeats_a_run_also_through_sets_of_tasks():
     assert run(1) == run(1) != run(2)
 
 
+@pytest.mark.slow
 def test_a_program_runs_in_a_process_that_has_imported_trio_asyncio():
     asyncio_in_trio.needed()
 
@@ -76,6 +77,7 @@ def test_time_is_virtual_and_a_lost_lock_cancels_its_block():
     assert "seed=1" in raised.value.__notes__[-1]
 
 
+@pytest.mark.slow
 def test_tasks_that_the_program_leaves_behind_are_cancelled():
     async def idle(cluster):
         async with cluster.client("idle") as client, client.lock("l"):
@@ -125,6 +127,7 @@ def test_the_exit_of_the_program_is_raised():
         simulate_asyncio(program)
 
 
+@pytest.mark.slow
 def test_an_asyncio_program_on_trio_is_told_the_argument():
     with pytest.raises(Exception, match='backend="asyncio"'):
         simulate(lambda _: asyncio.sleep(1), seed=1, members=1)

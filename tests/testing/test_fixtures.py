@@ -63,6 +63,7 @@ async def test_a_write_waits_for_the_next_leader(etcd_cluster, autojump_clock):
             assert (await client.get(f"{number}")).text == "1"
 
 
+@pytest.mark.slow
 def test_in_a_program_that_is_not_async(etcd, etcd_client):
     etcd_client.put("a", "1")
     assert etcd_client.get("a").text == "1"
@@ -113,6 +114,7 @@ def test_what_becomes_of_a_block_comes_out(etcd_client):
         pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [KeyboardInterrupt(), StopIteration()])
 def test_a_job_that_was_not_done_stays_in_the_queue(etcd_client, error):
     jobs = etcd_client.queue("jobs")
@@ -137,6 +139,7 @@ def test_a_cluster_on_another_thread(etcd_cluster):
     assert len(etcd_cluster.client.cluster.members()) == 3
 
 
+@pytest.mark.slow
 def test_several_servers_know_nothing_of_each_other():
     with serve() as one, serve() as other:
         one.client.put("a", "1")

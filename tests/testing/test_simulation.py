@@ -131,6 +131,7 @@ def test_members_and_ways_fail_and_come_back():
     simulate(program, seed=1)
 
 
+@pytest.mark.slow
 def test_random_numbers_come_from_the_seed_and_only_inside():
     async def program(cluster: SimulatedCluster) -> tuple[float, float]:
         return random.random(), cluster.rng.random()

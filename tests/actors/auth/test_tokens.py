@@ -152,6 +152,7 @@ def test_a_public_key_alone_can_verify_but_not_sign(method: str):
         checker.assign("a", "", 1, 1)
 
 
+@pytest.mark.slow
 def test_a_token_signed_with_another_key_is_invalid():
     clock = UnixClock()
     tokens = JWTTokens(JWTSettings("RS256", private_key=private("RS256")), clock)
@@ -244,6 +245,7 @@ def test_a_key_of_another_curve_is_rejected_at_startup(method: str):
             JWTTokens(JWTSettings(method, **key), UnixClock())
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:The RSA key is 1024 bits")
 def test_a_key_too_short_for_its_method_is_rejected_at_startup():
     short = rsa.generate_private_key(65537, 1024)

@@ -76,6 +76,7 @@ def nameless_files(directory: Path) -> int:
     return found
 
 
+@pytest.mark.slow
 async def test_a_slow_snapshot_does_not_fill_the_quota(tmp_path: Path, autojump_clock):
     engine, quota = LMDBEngine(tmp_path, fsync=False), 14 * MIB
     async with running(engine, quota) as handle:
@@ -207,6 +208,7 @@ async def test_without_disk_space_for_a_copy_a_snapshot_keeps_pages_until_half_o
         assert engine.readers() == 1
 
 
+@pytest.mark.slow
 async def test_a_failed_copy_aborts_only_its_snapshot(
     tmp_path: Path, autojump_clock, monkeypatch: pytest.MonkeyPatch
 ):

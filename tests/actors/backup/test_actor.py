@@ -390,6 +390,7 @@ def test_directories_that_are_local_to_each_member_hold_restorable_archives(worl
         assert World(tmp_path / name).state_at(revision) == (revision, world.states[revision])
 
 
+@pytest.mark.slow
 def test_a_time_restores_changes_that_have_no_revision(world):
     async def play(world):
         unix_seconds = (await world.cluster.leader()).node.parts.unix_seconds

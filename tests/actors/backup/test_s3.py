@@ -77,6 +77,7 @@ def test_a_throttled_part_does_not_cost_the_whole_upload(store):
     assert store.objects["a/large"].data == DATA
 
 
+@pytest.mark.slow
 def test_an_upload_whose_last_response_is_lost_has_succeeded_unless_it_was_aborted(store):
     lost, aborted = (of_member(store).begin(name) for name in ("a/lost", "a/aborted"))
     fail(store, [None, 3])
@@ -87,6 +88,7 @@ def test_an_upload_whose_last_response_is_lost_has_succeeded_unless_it_was_abort
     assert list(store.objects) == ["a/lost"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", ["ObjectLockedByBucketPolicy", "RetentionPolicyNotMet"])
 def test_a_locked_file_can_be_stored_again_but_not_removed(store, code):
     store.lock_code, bucket = code, of_member(store)
@@ -144,6 +146,7 @@ def test_a_download_continues_at_a_server_that_ignores_ranges(store):
     assert b"".join(bucket.read("a/b")) == DATA
 
 
+@pytest.mark.slow
 def test_two_versions_of_a_file_are_never_joined(store):
     bucket = of_command(store)
     bucket.put("a/b", DATA)

@@ -66,6 +66,7 @@ def test_a_local_peer_url_is_refused_unless_the_cluster_is_local_too(host):
         check_peer_urls([FIRST], urls)
 
 
+@pytest.mark.slow
 def test_the_mark_for_promotion_survives_in_etcds_form_of_a_member():
     for second in range(1000):
         plain = new_member(HERE, is_learner=True, unix_seconds=second)

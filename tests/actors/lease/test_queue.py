@@ -166,6 +166,7 @@ def test_a_demotion_forgets_every_deadline():
     assert queue.due(now=30.0) == [7]
 
 
+@pytest.mark.slow
 def test_deadlines_of_many_promoted_leases_are_spread_and_not_too_early():
     queue = LeaseQueue()
     queue.load((lease_id, 10 if lease_id % 2 else 11, 0) for lease_id in range(1, 3001))

@@ -102,6 +102,7 @@ def test_pages_equal_the_models_whatever_happens_between_their_steps(seed: int, 
         world.check(request, cursor.body)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(4))
 def test_streamed_pages_equal_the_models(seed: int):
     world = World(seed)
@@ -131,6 +132,7 @@ def test_a_page_does_not_see_a_deletion_that_is_not_published():
     assert (response.count, [kv.key for kv in response.kvs]) == (2000, [b"0000", b"0001"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_a_page_examines_neither_later_keys_nor_earlier_deletions(is_restarted: bool, monkeypatch):
     store = new_store()
@@ -152,6 +154,7 @@ def test_a_page_examines_neither_later_keys_nor_earlier_deletions(is_restarted: 
     assert ranges.keys_to_read(store.index, request) < 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "key"), [({"sort_order": "DESCEND"}, b"4999"), ({"min_mod_revision": 5}, b"0003")]
 )
@@ -165,6 +168,7 @@ def test_a_limit_ends_a_reversed_or_filtered_range(options: dict, key: bytes):
     assert ([kv.key for kv in response.kvs], response.count, response.more) == ([key], 5000, True)
 
 
+@pytest.mark.slow
 def test_a_short_page_passes_many_newer_keys_in_few_steps():
     store = new_store()
     for number in range(4000):

@@ -110,6 +110,7 @@ def test_no_result_contains_a_change_after_the_moment():
         assert nearest(record, 21) == ((20, 5), None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [DAY, -DAY, 30, -30])
 @pytest.mark.parametrize("seconds", [3, 300])
 def test_a_clock_that_was_wrong_for_a_while_changes_nothing(error, seconds):
@@ -168,6 +169,7 @@ def test_a_suspend_counts_as_time():
     assert times.at(START + 1000).revision == 100
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("errors", [(0, 3600, -40), (DAY, 0, 7), (-DAY, 20, 0)])
 def test_leaders_whose_clocks_differ_are_joined_by_an_entry_that_both_applied(errors):
     cluster = Cluster(*errors)

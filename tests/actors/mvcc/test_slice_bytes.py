@@ -143,6 +143,7 @@ def test_history_is_read_a_limited_number_of_bytes_at_a_time(filled: tuple[Store
     assert found == [b"k%04d" % number for number in range(KEYS)]
 
 
+@pytest.mark.slow
 def test_hashing_and_startup_read_a_limited_number_of_bytes_per_step(
     filled: tuple[Store, CountingEngine],
 ):

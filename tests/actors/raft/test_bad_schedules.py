@@ -86,6 +86,7 @@ def test_figure_8_once_an_entry_of_its_own_term_is_on_a_majority_the_old_one_is_
     assert [e.data for e in cluster[cluster.leader].log.slice(two, two, 999, 9)] == [b"two"]
 
 
+@pytest.mark.slow
 def test_2015_two_leaders_each_with_a_single_server_change():
     """The bug Ongaro published in raft-dev in 2015: add in one term, remove in the next.
 
@@ -276,6 +277,7 @@ def test_a_leader_that_can_receive_but_not_send_is_replaced():
     assert cluster[1].role is Role.FOLLOWER, "it hears of the later term"
 
 
+@pytest.mark.slow
 def test_a_partial_partition_does_not_move_the_leadership_to_and_fro():
     """Cloudflare, 2 November 2020: one member does not hear the leader, the third hears both.
 
@@ -593,6 +595,7 @@ def test_a_leader_whose_disk_hangs_gives_way():
     assert cluster.applied_data(1) == [b"x"]
 
 
+@pytest.mark.slow
 def test_a_leader_whose_disk_is_slow_stays():
     cluster = Cluster(3)
     cluster.elect(1)
@@ -606,6 +609,7 @@ def test_a_leader_whose_disk_is_slow_stays():
     assert cluster.leader == 1
 
 
+@pytest.mark.slow
 def test_a_leader_stays_if_the_other_disks_are_just_as_slow():
     cluster = Cluster(3)
     cluster.elect(1)

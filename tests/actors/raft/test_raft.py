@@ -537,6 +537,7 @@ def test_what_follows_a_snapshot_is_kept_until_its_receiver_has_caught_up():
     assert cluster[1].log.offset == 4
 
 
+@pytest.mark.slow
 def test_log_is_kept_for_a_snapshot_for_a_time_up_to_a_limit_and_only_if_it_arrived():
     cluster = on_its_way()
     cluster.act(1, lambda raft: raft.report_snapshot(3, cluster.now, arrived=False))

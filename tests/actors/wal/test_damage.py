@@ -257,6 +257,7 @@ def test_random_bytes_are_rejected(disk: SimulatedDisk):
             read(disk)
 
 
+@pytest.mark.slow
 def test_garbage_after_a_whole_log_is_refused_or_cut_off(disk: SimulatedDisk):
     log = new_log(disk)
     entries: list[Entry] = [entry(1), entry(2)]

@@ -293,6 +293,7 @@ def test_a_simulated_disk_fills_up_and_empties():
     disk.create("d/c", 100)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", ["released", "killed"])
 def test_a_child_process_does_not_inherit_the_lock(how: str, tmp_path: Path):
     """Such as one of multiprocessing's, which may live longer than what its parent has open."""

@@ -282,6 +282,7 @@ async def test_watchers_continue_after_a_snapshot(member, autojump_clock):
         assert await client.lines(1) == ["4 #0 +a=v@4"]
 
 
+@pytest.mark.slow
 async def test_the_watchers_of_one_key_are_served_in_slices(member, autojump_clock):
     async with member.running() as hub:
         client = Waiter(hub, limit=10**6)

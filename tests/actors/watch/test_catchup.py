@@ -153,6 +153,7 @@ def test_a_reader_of_much_history_does_not_block_one_of_little(world, monkeypatc
     assert sum(len(response.events) for response in world.responses(slow)) == 5000
 
 
+@pytest.mark.slow
 def test_large_values_are_read_few_at_a_time(world, monkeypatch):
     for _ in range(100):
         world.put((b"a", b"x" * 100_000))

@@ -253,6 +253,7 @@ class Run:
                 assert got == (before if watch.prev_kv else None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(150))
 def test_every_watch_receives_exactly_its_changes(seed, monkeypatch):
     run = Run(seed, monkeypatch)

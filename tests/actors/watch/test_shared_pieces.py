@@ -17,6 +17,7 @@ def test_the_pieces_of_any_selection_have_exactly_its_events(seed):
         assert b"".join(shared.join(selected)) == b"".join(selected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", [1, -1])
 def test_overlapping_runs_of_events_share_all_but_their_ends(order):
     shared, events = SharedPieces(), [b"%01000d" % number for number in range(10_000)]

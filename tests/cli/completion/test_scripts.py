@@ -47,6 +47,7 @@ TYPED = {
 }
 
 
+@pytest.mark.slow
 def test_bash_completes():
     lines = [script("bash"), TRY, *(f"try '{line}'" for line in TYPED)]
     done = subprocess.run(
@@ -60,6 +61,7 @@ def test_bash_completes():
     assert dict(zip(TYPED, done.stdout.split("\n"), strict=False)) == TYPED
 
 
+@pytest.mark.slow
 def test_bash_registers_the_completion():
     done = subprocess.run(
         ["bash", "--norc"],

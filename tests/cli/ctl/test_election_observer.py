@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from io import BytesIO
 
+import pytest
 import trio
 import trio.testing
 
@@ -34,6 +35,7 @@ class Follower(BytesIO):
             await run_ctl(["elect", "-l", "chief"], console, self.network)
 
 
+@pytest.mark.slow
 async def test_a_leader_is_followed_past_a_compaction_during_a_disconnection(autojump_clock):
     follower = Follower()
     async with open_node() as node, node.client() as client, trio.open_nursery() as nursery:

@@ -27,6 +27,7 @@ async def terminal():
         yield terminal
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line",
     [

@@ -32,6 +32,7 @@ def records(monkeypatch) -> dict[str, list[ServiceTarget]]:
 HERE = ServiceTarget("127.0.0.1", 2379)
 
 
+@pytest.mark.slow
 async def test_a_domains_services_are_asked(records):
     records["_etcd-client._tcp.example.com"] = [HERE]
     async with open_terminal() as terminal:
@@ -89,6 +90,7 @@ async def test_secure_discovery_ignores_insecure_endpoints(records):
     )
 
 
+@pytest.mark.slow
 async def test_a_comma_too_many_is_no_endpoint():
     """`etcdctl member list | awk … | paste -sd,` leaves some."""
     async with open_terminal() as terminal:

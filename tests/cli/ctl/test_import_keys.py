@@ -66,6 +66,7 @@ async def test_an_older_file_needs_force(terminal, export):
     assert await keys(terminal) == "a=1 b=1"
 
 
+@pytest.mark.slow
 async def test_changes_may_overlap_but_none_may_be_missing(terminal, export):
     await imported(terminal, export("a=1", 10))
     assert "import the files in their order" in await imported(terminal, export("a=3", 30, 20))
@@ -75,6 +76,7 @@ async def test_changes_may_overlap_but_none_may_be_missing(terminal, export):
     assert await keys(terminal) == "a=3"
 
 
+@pytest.mark.slow
 async def test_keys_that_were_not_imported_need_force(terminal, export):
     file = export("a=1 b=1 c=1", 10)
     for key, value in (("a", "1"), ("b", "mine"), ("d", "mine")):
@@ -91,6 +93,7 @@ async def test_keys_that_were_not_imported_need_force(terminal, export):
     assert await keys(terminal) == "a=1 b=1 c=1 d=mine"
 
 
+@pytest.mark.slow
 async def test_what_was_broken_off_is_begun_again_and_not_followed(terminal, export):
     first = export("a=1 b=1", 10)
     await imported(terminal, first)
@@ -168,6 +171,7 @@ async def test_a_rejected_key_is_named_with_its_line(export):
         assert said.startswith('line 2, key "a" needs a request of ')
 
 
+@pytest.mark.slow
 async def test_a_named_pipe_is_read_once(terminal, export):
     readable, writable = os.pipe()
     os.write(writable, await trio.Path(export("a=1", 5)).read_bytes())

@@ -96,6 +96,7 @@ async def test_only_what_comes_from_a_revision_on_is_mirrored(autojump_clock):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_a_revision_is_one_at_the_destination_too_unless_it_is_too_large(autojump_clock):
     async with two_nodes() as (_, source, copy), trio.open_nursery() as nursery:
         mirror = Mirror(source, copy, Plan(b"", b"", max_operations=4))
@@ -110,6 +111,7 @@ async def test_a_revision_is_one_at_the_destination_too_unless_it_is_too_large(a
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_the_mirror_exits_when_changes_were_compacted(autojump_clock):
     async with two_nodes() as (terminal, source, _):
         for number in range(5):
@@ -146,6 +148,7 @@ async def test_misuse_is_reported(words: tuple[str, ...], why: str):
     assert done == (128, "", f"Error: {why}\n")
 
 
+@pytest.mark.slow
 async def test_an_unreachable_cluster_is_named_while_the_mirror_retries(autojump_clock):
     async with two_nodes() as (terminal, source, _), trio.open_nursery() as nursery:
         await source.put("a", "1")

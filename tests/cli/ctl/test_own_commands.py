@@ -51,6 +51,7 @@ async def test_every_version_of_a_key_is_shown(terminal):
     assert [line.split()[0] for line in bounded.splitlines()] == ["3", "5", "6"]
 
 
+@pytest.mark.slow
 async def test_a_value_does_not_steer_the_terminal(terminal):
     for value in ("one", "\x1b[2Jtwo"):
         await say(terminal, "put", "a", value)
@@ -98,6 +99,7 @@ async def test_what_is_no_text_differs_by_its_bytes(terminal, old: str, new: str
     assert await say(terminal, "diff", "a", "2", "0") == f"~ a\n  {shown}\n"
 
 
+@pytest.mark.slow
 async def test_large_ranges_differ_in_pages(terminal):
     async with terminal.client() as client:
         for first in range(0, 1200, 100):
@@ -251,6 +253,7 @@ async def test_times_survive_a_clock_that_is_set(autojump_clock, monkeypatch):
         assert await say(terminal, "get", "a", "--at", "50s-ago") == "a\nafter\n"
 
 
+@pytest.mark.slow
 async def test_a_dash_alone_is_no_flag(terminal):
     await say(terminal, "put", "-", "-")
     assert await say(terminal, "get", "-") == "-\n-\n"
@@ -282,6 +285,7 @@ async def test_the_live_tree_is_shown(terminal):
     assert shown["Actors"]["name"] == "member"
 
 
+@pytest.mark.slow
 async def test_actor_trees_are_titled_with_their_endpoints(tmp_path):
     urls = [f"unix://{tmp_path}/{name}" for name in "ab"]
     async with open_node(listen=urls[:1]), open_node(listen=urls[1:]):

@@ -30,6 +30,7 @@ async def test_what_is_saved_can_be_restored_and_served(tmp_path: Path):
         assert found.value == b"1"
 
 
+@pytest.mark.slow
 async def test_a_terminal_is_shown_how_much_is_saved(tmp_path: Path):
     async with open_terminal(is_terminal=True) as terminal:
         done = await terminal.run("snapshot", "save", str(tmp_path / "saved"))

@@ -181,6 +181,7 @@ async def test_an_interrupted_undo_is_repeated_and_lost_responses_do_no_harm(
         assert await contents(client) == then
 
 
+@pytest.mark.slow
 async def test_only_leases_that_still_live_get_their_keys_back(monkeypatch):
     async with opened() as (terminal, client):
         names = {1: "live", 2: "ended", 3: "reused", 4: "ends later", 5: "reused later"}
@@ -239,6 +240,7 @@ async def test_keys_of_live_leases_change_only_on_request():
         assert await contents(client) == then
 
 
+@pytest.mark.slow
 async def test_a_lease_is_not_trusted_while_an_endpoint_cannot_be_asked(autojump_clock):
     async with opened() as (terminal, client):
         await client.grant_lease(600, 1)
@@ -325,6 +327,7 @@ async def test_a_user_needs_permissions_for_the_prefix_only():
         assert done.out.endswith(": 1 created, 1 left out\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("may_write", [True, False])
 async def test_the_page_writes_what_it_has_shown_and_only_if_it_may(may_write):
     async with open_pages(may_write=may_write) as browser:
@@ -350,6 +353,7 @@ async def test_the_page_writes_what_it_has_shown_and_only_if_it_may(may_write):
             assert (await browser.read(f"undo?prefix=p&to={to}"))["status"] == 400
 
 
+@pytest.mark.slow
 async def test_the_page_undoes_a_single_key_and_leased_keys_on_request():
     async with open_pages(may_write=True) as browser:
         await browser.client.grant_lease(600, 1)

@@ -60,6 +60,7 @@ async def test_a_line_with_wrong_arguments_exits_the_prompt(line: str, key: str,
     assert (status, said) == (128, f"Error: {answer}\n")
 
 
+@pytest.mark.slow
 async def test_a_watch_without_events_keeps_its_connection(monkeypatch, autojump_clock):
     """`--keepalive-time` is 2 s unless given; servers leave those that ping more than every 5 s."""
     check, checked = PingMonitor.check_client_pings, []

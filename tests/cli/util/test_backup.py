@@ -152,6 +152,7 @@ def test_etcd_restores_the_output_and_the_snapshots_of_an_archive(world, restore
         subprocess.run(command, check=True, capture_output=True, env={"ETCDCTL_API": "3"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("harm", [flip, Path.unlink, lambda path: path.write_bytes(b"")])
 def test_a_bad_log_is_named_with_the_last_point_before_it(run, world, restore, harm):
     file = world.chain.stretches[0].logs[-2]
@@ -232,6 +233,7 @@ def test_the_loss_of_the_newest_log_is_noticed(run, world, restore):
     assert path.name in run("backup", "list", world.directory).out
 
 
+@pytest.mark.slow
 def test_the_age_of_an_archive_is_shown_and_can_be_limited(run, world, tmp_path):
     done = run("backup", "restore", world.directory, f"--output={tmp_path}/out.db")
     assert re.search(rf"ends at revision {LAST} \(2023-.*\), [0-9]{{5}}h.* ago", done.err)

@@ -83,6 +83,7 @@ def test_a_duration_needs_a_clock_that_agrees_with_the_next_file(
     assert (done.status, "set the clock" in done.err) == (status, bool(status)), done.err
 
 
+@pytest.mark.slow
 async def test_undo_compares_the_clock_with_the_members_if_the_backup_has_stopped(
     world, monkeypatch
 ):

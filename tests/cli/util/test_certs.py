@@ -136,6 +136,7 @@ def test_broken_files_are_named(certs):
     assert "no certificate in PEM" in certs("renew", "root").err
 
 
+@pytest.mark.slow
 def test_any_files_can_be_checked(certs, tmp_path):
     folder = certs.folder
     good = certs("check", folder / "infra0.pem", folder / "infra0-key.pem", folder / "ca.pem")

@@ -117,6 +117,7 @@ def test_what_the_log_or_the_checksums_prove_is_saved_without_doubts(salvage, na
     assert salvage(name, damage) == ("", True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("damage", "words"),
     [
@@ -167,6 +168,7 @@ def test_entries_around_the_damage_of_a_log_are_saved(salvage, kind: str, tmp_pa
         assert "are lost" in doubts
 
 
+@pytest.mark.slow
 def test_a_deletion_with_a_damaged_revision_does_not_hide_the_later_rows(salvage, tmp_path: Path):
     def damage(data_dir: Path) -> None:
         deletion = min(row for row in rows_of(data_dir / "beginning.db")["key"] if len(row) == 18)

@@ -115,6 +115,7 @@ async def test_the_remains_of_an_interrupted_restore_are_named(
     assert capsys.readouterr().err == told
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("exists", [True, False])
 def test_a_broken_row_leaves_nothing_of_a_restore(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], exists: bool

@@ -57,6 +57,7 @@ async def program(url, asyncio_run):
     return run
 
 
+@pytest.mark.slow
 async def test_calls_are_awaited(program):
     async def main(client):
         first = await client.put("a", "1")
@@ -71,6 +72,7 @@ async def test_calls_are_awaited(program):
     assert await program(main) == "2"
 
 
+@pytest.mark.slow
 def test_quotas_are_set_enforced_listed_and_removed():
     async def main(url):
         async with trioetcd.aio.open_client(url) as client:
@@ -86,6 +88,7 @@ def test_quotas_are_set_enforced_listed_and_removed():
         assert runner.run(main(server.url)) == []
 
 
+@pytest.mark.slow
 async def test_any_method_is_called_by_its_path(program):
     async def main(client):
         request = etcdserverpb.PutRequest(key=b"a", value=b"1")
@@ -107,6 +110,7 @@ async def test_many_calls_are_under_way_at_once(program):
     assert await program(main) == 100
 
 
+@pytest.mark.slow
 async def test_a_watch_is_a_block_and_is_iterated_over(program):
     async def main(client):
         async with client.watch(prefix="w") as batches:
@@ -138,6 +142,7 @@ async def test_leases_and_locks_are_blocks(program):
     await program(main)
 
 
+@pytest.mark.slow
 async def test_a_lock_that_is_lost_cancels_the_task_in_it(program):
     async def main(client):
         with pytest.raises(LeaseLost):
@@ -169,6 +174,7 @@ async def test_a_task_does_not_wait_for_itself(program):
     await program(main)
 
 
+@pytest.mark.slow
 async def test_an_exception_in_a_block_propagates_unchanged(program):
     async def main(client):
         with pytest.raises(KeyError):
@@ -180,6 +186,7 @@ async def test_an_exception_in_a_block_propagates_unchanged(program):
     await program(main)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("error", [SystemExit(3), StopIteration(), asyncio.CancelledError()])
 async def test_a_job_that_was_not_done_stays_in_the_queue(program, error):
     async def main(client):
@@ -261,6 +268,7 @@ async def test_a_task_cancelled_as_its_answer_comes_is_cancelled(asyncio_run):
     await asyncio_run(main)
 
 
+@pytest.mark.slow
 async def test_what_comes_as_its_reader_is_cancelled_is_there_for_the_next(program):
     """Such as events, where a program waits for them with `asyncio.wait_for`."""
 
@@ -286,6 +294,7 @@ async def test_what_comes_as_its_reader_is_cancelled_is_there_for_the_next(progr
     assert await program(main) == [1, 2]
 
 
+@pytest.mark.slow
 async def test_functions_of_an_stm_are_asyncios(program):
     async def main(client):
         async def work(stm: STM):
@@ -304,6 +313,7 @@ async def test_functions_of_an_stm_are_asyncios(program):
     assert await program(main) == "1"
 
 
+@pytest.mark.slow
 async def test_both_kinds_of_program_may_share_a_server(program, url):
     async with open_client(url) as client:
         await client.put("a", "from Trio")
@@ -347,6 +357,7 @@ async def test_the_asyncio_api_is_rejected_in_trio():
         await enter(trioetcd.aio.open_client("http://127.0.0.1:1"))
 
 
+@pytest.mark.slow
 async def test_a_cache_is_a_mapping(program):
     async def main(client):
         await client.put("a/1", "x")
@@ -357,6 +368,7 @@ async def test_a_cache_is_a_mapping(program):
     await program(main)
 
 
+@pytest.mark.slow
 async def test_a_term_that_is_lost_ends_and_the_next_begins(program):
     async def main(client):
         tokens = []
@@ -374,6 +386,7 @@ async def test_a_term_that_is_lost_ends_and_the_next_begins(program):
     assert first < second
 
 
+@pytest.mark.slow
 async def test_a_task_cancelled_while_its_term_is_lost_stays_cancelled(program):
     async def main(client):
         async def lead():

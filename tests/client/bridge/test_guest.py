@@ -313,6 +313,7 @@ async def test_shared(shared):
     pytester.runpytest_subprocess("-q", *options).assert_outcomes(passed=4)
 
 
+@pytest.mark.slow
 def test_sequential_calls_do_not_wake_trios_helper_thread_to_be_sent(url, monkeypatch):
     """Only the wait for a response may need that thread, so there is one handover back at most."""
     handovers = []

@@ -70,6 +70,7 @@ async def test_closing_the_client_cancels_the_run_and_releases_it(autojump_clock
             client.run_on_schedule("job", print, every=1)
 
 
+@pytest.mark.slow
 async def test_a_plain_function_runs_on_a_thread_and_its_result_is_awaited(client):
     async with client.watch("thread") as watch:
         client.run_on_schedule("job", lambda: client.put("thread", threading.get_ident()), every=9)

@@ -11,6 +11,7 @@ from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
 
+@pytest.mark.slow
 async def test_waiters_continue_when_the_barrier_is_released(client):
     barrier = client.barrier("gate")
     await barrier.wait()  # nobody holds it
@@ -77,6 +78,7 @@ async def test_one_too_many_is_refused(client):
         client.double_barrier("meeting", 0)
 
 
+@pytest.mark.slow
 async def test_what_a_lost_meeting_has_left_begins_no_other(autojump_clock):
     """Nobody takes `ready` away if all fail; a watch that must list anew finds it there."""
     url, network = "http://node:2379", MemoryNetwork()

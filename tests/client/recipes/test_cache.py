@@ -11,6 +11,7 @@ from trioetcd.client.watch import WatchRange
 from trioetcd.testing import open_cluster
 
 
+@pytest.mark.slow
 async def test_a_cache_has_the_current_keys_and_follows_changes(client):
     await client.put("c/a", "1")
     await client.put("d", "not in it")

@@ -66,6 +66,7 @@ async def test_two_take_turns_when_leases_are_lost(autojump_clock):
     assert all(one != next_ for one, next_ in itertools.pairwise(led))
 
 
+@pytest.mark.slow
 async def test_a_block_that_ends_well_gives_the_others_a_turn(autojump_clock):
     rounds = 0
     async with open_node() as node, node.client() as client:

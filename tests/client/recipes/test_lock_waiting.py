@@ -29,6 +29,7 @@ def blocks(client, **named):
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["lock", "leadership"])
 @pytest.mark.parametrize("wait", [0, 2, 100])
 async def test_not_acquired_names_the_holder(client, kind, wait, autojump_clock):
@@ -44,6 +45,7 @@ async def test_not_acquired_names_the_holder(client, kind, wait, autojump_clock)
         pass
 
 
+@pytest.mark.slow
 async def test_the_limit_is_for_the_waiting_and_not_for_the_work(client, autojump_clock):
     async with trio.open_nursery() as nursery:
 
@@ -78,6 +80,7 @@ async def test_an_outage_is_not_reported_as_not_acquired(autojump_clock):
         assert listening
 
 
+@pytest.mark.slow
 async def test_a_server_that_goes_while_one_waits_changes_nothing(autojump_clock):
     async with cut_off() as (direct, client, served), direct.lock("l", ttl=1000):
         before = trio.current_time()
@@ -105,6 +108,7 @@ async def test_a_task_may_look_whether_its_own_lock_is_free(client, autojump_clo
                 pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("wait", [0, 3])
 async def test_a_worker_may_stop_when_the_queue_is_empty(client, wait, autojump_clock):
     jobs = client.queue("jobs")
@@ -163,6 +167,7 @@ async def test_a_holder_is_recognized_where_keys_only_omits_the_lease(client, mo
                 pass
 
 
+@pytest.mark.slow
 async def test_a_lock_keeps_waiting_after_the_warning(client, autojump_clock):
     await client.put("l/x", "")
     async with trio.open_nursery() as nursery:
@@ -177,6 +182,7 @@ async def test_a_lock_keeps_waiting_after_the_warning(client, autojump_clock):
                 assert trio.current_time() >= 100
 
 
+@pytest.mark.slow
 async def test_no_lock_is_warned_of(client, autojump_clock):
     """Nor one whose name is longer: etcd takes it for a holder, too."""
     with warnings.catch_warnings():

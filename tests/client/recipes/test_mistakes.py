@@ -62,6 +62,7 @@ async def test_a_lock_decorates_a_function(local, autojump_clock):
     assert (await leader("x")).create_revision < (await leader("x")).create_revision
 
 
+@pytest.mark.slow
 def test_entering_a_block_twice_leaves_the_first_holder_alone(etcd):
     async def main():
         async with aio.open_client(etcd.url) as client:
@@ -132,6 +133,7 @@ async def test_a_queue_that_takes_a_key_of_another_recipe_says_so(
     assert "rename one of them" in caplog.text
 
 
+@pytest.mark.slow
 def test_two_jobs_of_one_client_with_the_same_name_are_logged(etcd, caplog):
     def start_jobs(client):
         caplog.clear()

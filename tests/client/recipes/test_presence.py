@@ -60,6 +60,7 @@ async def test_an_outage_of_any_length_is_survived(seconds, autojump_clock):
         assert await direct.leases() == []
 
 
+@pytest.mark.slow
 async def test_a_short_outage_does_not_take_the_key_away(autojump_clock):
     async with cut_off() as (direct, client, served), Outlet() as outlet:
         await outlet.plug(served)

@@ -44,6 +44,7 @@ async def test_concurrent_consumers_share_the_items(client):
     assert got == Counter(b"%d" % number for number in range(ITEMS))
 
 
+@pytest.mark.slow
 async def test_the_lowest_number_comes_first(client):
     queue = client.priority_queue("jobs")
     for value, priority in (("late", 9), ("first", 1), ("second", 1), ("soon", 2), ("now", 0)):
@@ -69,6 +70,7 @@ async def test_concurrent_producers_keep_their_order(client):
         assert [one for one in got if one[0] == name] == [f"{name}{number}" for number in range(4)]
 
 
+@pytest.mark.slow
 async def test_a_claimed_item_is_removed_when_its_block_exits(client):
     queue = client.queue("jobs")
     await queue.put("a")
@@ -81,6 +83,7 @@ async def test_a_claimed_item_is_removed_when_its_block_exits(client):
     assert await client.count("__claims/") == 0
 
 
+@pytest.mark.slow
 async def test_a_claimed_item_goes_to_no_other_worker(client):
     queue = client.queue("jobs")
     await queue.put("a")
@@ -91,6 +94,7 @@ async def test_a_claimed_item_goes_to_no_other_worker(client):
     assert await client.count("jobs/") == 0
 
 
+@pytest.mark.slow
 async def test_what_is_not_done_is_given_to_another(client):
     queue = client.queue("jobs")
     await queue.put("a")
@@ -108,6 +112,7 @@ async def test_what_is_not_done_is_given_to_another(client):
         assert job.token > tokens[0]
 
 
+@pytest.mark.slow
 async def test_a_waiting_worker_gets_what_another_gives_up(client):
     queue = client.queue("jobs")
     await queue.put("a")

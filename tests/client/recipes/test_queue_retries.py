@@ -94,6 +94,7 @@ async def test_the_delay_doubles_up_to_its_limit_and_nothing_is_dropped(
         await finish(queue, wait=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("end", "error"), [(cancel, "cancelled"), (crash, "crashed")])
 async def test_a_dead_letter_says_how_its_last_attempt_ended(local, autojump_clock, end, error):
     queue = local.queue("jobs", max_attempts=1)
@@ -105,6 +106,7 @@ async def test_a_dead_letter_says_how_its_last_attempt_ended(local, autojump_clo
     assert error in letter.error
 
 
+@pytest.mark.slow
 async def test_dead_letters_are_paged_and_discarded_and_keep_their_priority(local, autojump_clock):
     queue = local.priority_queue("jobs", max_attempts=1)
     for value in "abc":
@@ -118,6 +120,7 @@ async def test_dead_letters_are_paged_and_discarded_and_keep_their_priority(loca
     assert [await queue.get(), await queue.get()] == [b"urgent", b"b"]
 
 
+@pytest.mark.slow
 @both_kinds
 async def test_a_due_retry_follows_the_items_that_waited_when_it_failed(
     local, autojump_clock, kind
@@ -164,6 +167,7 @@ async def test_competing_workers_make_each_attempt_once(local, autojump_clock):
     assert await queue.dead_count() == await local.count("") == 4
 
 
+@pytest.mark.slow
 async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local, autojump_clock):
     queue = local.queue("jobs", retry_delay=0)
     await local.put("jobs/x", "old")
@@ -173,6 +177,7 @@ async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local, autojum
     assert [(job.text, job.attempt) for job in jobs] == [("old", 2), ("new", 1), ("old", 3)]
 
 
+@pytest.mark.slow
 async def test_a_new_item_does_not_inherit_the_attempts_of_a_deleted_one(local, autojump_clock):
     queue = local.queue("jobs", max_attempts=1)
     await local.put("jobs/x", "old")
@@ -183,6 +188,7 @@ async def test_a_new_item_does_not_inherit_the_attempts_of_a_deleted_one(local, 
     assert await local.count("") == 0
 
 
+@pytest.mark.slow
 async def test_a_claim_without_a_response_costs_no_attempt(local, autojump_clock, monkeypatch):
     queue, send = local.queue("jobs", max_attempts=1), local.txn
     await queue.put("a")
@@ -211,6 +217,7 @@ async def test_the_largest_item_that_fits_is_retried_and_blocks_no_other(local, 
     assert (await finish(queue)).attempt == 2
 
 
+@pytest.mark.slow
 async def test_items_with_arbitrary_keys_are_taken_by_age(local, autojump_clock, monkeypatch):
     monkeypatch.setattr(search, "SORTED_KEYS", 4)
     queue = local.queue("jobs")
@@ -250,6 +257,7 @@ async def test_the_server_examines_few_keys_of_a_long_queue(
     assert 0 < len(examined) < 20
 
 
+@pytest.mark.slow
 async def test_a_longer_queue_of_arbitrary_keys_is_not_sorted_more_often(
     local, autojump_clock, monkeypatch
 ):

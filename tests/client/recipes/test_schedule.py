@@ -36,6 +36,7 @@ async def one_run(client, **options):
             return run
 
 
+@pytest.mark.slow
 async def test_the_last_run_is_kept_in_the_store(client):
     run = await one_run(client, every=86400, offset=3600)
     assert run.due % 86400 == 3600
@@ -66,6 +67,7 @@ async def test_a_long_run_is_not_overlapped_and_missed_periods_are_counted(local
     assert [(run.due, run.missed) for run in runs] == [(0, 0), (20, 1), (50, 2)]
 
 
+@pytest.mark.slow
 async def test_a_run_that_raises_is_not_repeated(local, autojump_clock):
     with pytest.raises(KeyError):
         async with await anext(local.schedule("job", 100)):

@@ -194,6 +194,7 @@ async def test_a_prefix_without_a_slash_follows_the_keys_below_it(kind):
         assert (config.current, config.error) == (kind(low=2), None)
 
 
+@pytest.mark.slow
 async def test_a_prefix_without_a_slash_needs_only_the_right_to_read_below_it():
     async with open_node(NodeSettings(bcrypt_cost=4)) as node, node.client() as client:
         await client.put("c/low", 2)

@@ -160,6 +160,7 @@ def assert_read_everywhere(kind, stored, expected):
     assert [(type(value), value) for value in found] == [(type(expected), expected)] * 5, stored
 
 
+@pytest.mark.slow
 @each_kind
 @pytest.mark.parametrize(("hint", "expected", "texts"), VALID, ids=[str(row[0]) for row in VALID])
 def test_every_type_is_read_in_every_way_of_storing_it(make, hint, expected, texts):

@@ -50,6 +50,7 @@ async def test_calls_take_turns_among_the_servers(autojump_clock):
         assert [asked(node, PUT) for node in cluster] == [10, 10, 10]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("greeting", "most_lost"), [(b"", 0), (EMPTY_SETTINGS, 7)])
 async def test_a_hanging_machine_blocks_no_call(greeting, most_lost, autojump_clock):
     """It takes connections, and says no more than a greeting: one call in 15 s finds that out."""

@@ -89,12 +89,14 @@ async def run_all_kinds_of_calls(opened) -> dict[str, object]:
     return {"outcomes": outcomes, "observed": observed, "counts": counts, "received": received}
 
 
+@pytest.mark.slow
 async def test_errors_counters_and_observers_are_those_of_a_socket():
     local = await run_all_kinds_of_calls(in_process)
     assert local == await run_all_kinds_of_calls(over_http2)
     assert local["counts"][RANGE][0] == 4
 
 
+@pytest.mark.slow
 @both
 async def test_permissions_apply(opened):
     async with open_node(SETTINGS) as node:
@@ -226,6 +228,7 @@ async def test_concurrent_writes_form_one_batch():
         assert batches == [50]
 
 
+@pytest.mark.slow
 async def test_a_watch_that_is_not_read_holds_little_and_loses_nothing():
     async with open_node() as node, node.client() as client, client.watch("a") as watch:
         for _ in range(30):

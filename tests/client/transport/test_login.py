@@ -27,6 +27,7 @@ async def with_users(client) -> None:
     await client.auth.enable()
 
 
+@pytest.mark.slow
 async def test_watches_work_after_authentication_is_enabled(url):
     """There was no token to be had before; and who has no user is told so, as by every call."""
     async with (

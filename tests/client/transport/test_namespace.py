@@ -44,6 +44,7 @@ async def test_every_call_stays_inside_the_namespace(client):
     assert await keys(client) == outside
 
 
+@pytest.mark.slow
 async def test_recipes_work_inside_a_namespace(client):
     shop = client.namespace("shop/")
 

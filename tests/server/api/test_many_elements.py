@@ -114,6 +114,7 @@ def raw(payload: bytes) -> SimpleNamespace:
     return SimpleNamespace(SerializeToString=lambda: payload)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["MemberAdd", "MemberUpdate"])
 async def test_a_member_has_few_urls(method):
     request = getattr(pb, f"{method}Request")(peerURLs=["http://a:1"] * MANY)

@@ -62,6 +62,7 @@ async def test_unary_calls_are_counted_by_method_and_code(autojump_clock):
     assert found.total("etcd_network_client_grpc_sent_bytes_total") == len(answer)
 
 
+@pytest.mark.slow
 async def test_a_stream_counts_as_handled_when_it_closes(autojump_clock):
     """The dashboard's active streams are those started and not handled."""
     async with served() as (node, channel):

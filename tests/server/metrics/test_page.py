@@ -108,6 +108,7 @@ async def work(caller: Caller) -> None:
         )
 
 
+@pytest.mark.slow
 async def test_etcds_metrics_have_their_types_and_labels_unless_absent(autojump_clock):
     async with open_node(NodeSettings(extensive_metrics=True)) as node:
         caller = Caller(node)
@@ -246,6 +247,7 @@ async def test_the_metrics_of_etcds_mixin_exist_and_change(autojump_clock):
         assert name in STILL or found.total(sample) > 0, name
 
 
+@pytest.mark.slow
 async def test_a_client_that_accepts_gzip_gets_it():
     """With Prometheus' own words."""
     asked = ((b"accept-encoding", b"gzip"),)
@@ -287,6 +289,7 @@ async def test_operations_are_counted_as_etcd_counts_them(autojump_clock):
     assert after.total("etcd_debugging_mvcc_keys_total") == 1
 
 
+@pytest.mark.slow
 async def test_a_disabled_quota_is_negative_because_0_fires_an_alert():
     """Alerts compare the size with it: `size / quota * 100 > 95`."""
     async with open_node(NodeSettings(quota_bytes=-1)) as node:
@@ -296,6 +299,7 @@ async def test_a_disabled_quota_is_negative_because_0_fires_an_alert():
         assert status.dbSizeQuota == -1
 
 
+@pytest.mark.slow
 async def test_metrics_keep_their_names_of_3_4():
     async with open_node(NodeSettings()) as node:
         await Caller(node).put(b"a")
@@ -316,6 +320,7 @@ async def test_a_refused_entry_is_counted_as_such(autojump_clock):
     assert found.total("etcd_mvcc_put_total") == before
 
 
+@pytest.mark.slow
 async def test_health_checks_are_counted():
     async with open_node(NodeSettings()) as node:
         await node.web.handle(HTTPRequest("GET", "/health"))
@@ -328,6 +333,7 @@ async def test_health_checks_are_counted():
         assert found.total("etcd_server_health_failures") == 0
 
 
+@pytest.mark.slow
 async def test_feature_gates_are_shown_with_their_stage():
     async with open_node(NodeSettings(gates=all_gates({"LeaseCheckpoint": True}))) as node:
         found = await scrape(node)
@@ -345,6 +351,7 @@ async def test_two_members_in_one_process_count_for_themselves():
         assert puts == [1, 0]
 
 
+@pytest.mark.slow
 async def test_calls_continue_during_a_scrape():
     async with open_node() as node, trio.open_nursery() as nursery:
         steps = 0
@@ -361,6 +368,7 @@ async def test_calls_continue_during_a_scrape():
         assert steps > 3
 
 
+@pytest.mark.slow
 async def test_long_steps_show_by_kind(mock_clock):
     async with open_node(NodeSettings()) as node:
         rows = node.parts.store.backend

@@ -30,6 +30,7 @@ def on_disk(tmp_path: Path, **settings) -> NodeSettings:
     return NodeSettings(data_dir=tmp_path / "n.etcd", **settings)
 
 
+@pytest.mark.slow
 async def test_a_member_in_memory_serves():
     async with open_node(NodeSettings()) as node:
         caller = Caller(node)
@@ -211,6 +212,7 @@ async def test_whenever_the_disk_fails_while_a_member_begins_it_says_so(syncs: i
     assert not failed.group_contains(ActorStopped)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("operations", range(0, 30, 2))
 async def test_a_member_that_loses_power_while_it_begins_begins_again(
     operations: int, autojump_clock
@@ -335,6 +337,7 @@ async def test_a_quota_of_a_few_pages_holds_some_and_again_after_a_defragmentati
         assert (await caller.put(b"small", b"a" * 64)).header.revision == revision + 1
 
 
+@pytest.mark.slow
 async def test_two_members_in_one_process_do_not_meet():
     async with open_node(NodeSettings(name="x")) as one, open_node(NodeSettings(name="y")) as two:
         await Caller(one).put(b"a", b"one")

@@ -33,6 +33,7 @@ from trioetcd.wire.net.network import parse_url
 # -- Addresses
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dead", [1, 2])
 async def test_a_link_finds_the_working_url_among_several(dead: int, autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
@@ -45,6 +46,7 @@ async def test_a_link_finds_the_working_url_among_several(dead: int, autojump_cl
         await two.raft.until(lambda: bool(two.raft.messages))
 
 
+@pytest.mark.slow
 async def test_a_changed_url_is_followed(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -67,6 +69,7 @@ async def test_a_link_whose_member_has_not_changed_is_left_alone(autojump_clock:
         assert one.links.active_since(2) == since
 
 
+@pytest.mark.slow
 async def test_the_link_to_a_removed_member_closes_after_a_delay(autojump_clock: Clock):
     """It should learn from raft that it is a member no longer."""
     async with scene(MemoryNetwork()) as play:
@@ -228,6 +231,7 @@ async def test_a_removed_member_is_notified_when_it_connects(autojump_clock: Clo
         assert Removed.text in one.log.errors_of("lost stream to peer")
 
 
+@pytest.mark.slow
 async def test_a_removed_member_is_notified_when_it_sends_on_an_open_stream(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()

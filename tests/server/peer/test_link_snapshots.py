@@ -65,6 +65,7 @@ async def test_a_snapshot_arrives_whole_and_raft_is_notified_on_both_sides(autoj
         assert two.sink.aborted == 0
 
 
+@pytest.mark.slow
 async def test_the_snapshot_has_the_current_state_not_the_requested_one(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -103,6 +104,7 @@ async def test_a_snapshot_is_not_sent_faster_than_the_limit(autojump_clock: Cloc
         assert took < 2 * 100 * CHUNK_BYTES / BYTES_PER_SECOND
 
 
+@pytest.mark.slow
 async def test_a_snapshot_that_is_slow_to_read_leaves_most_cpu_time_to_other_tasks(
     autojump_clock: Clock,
 ):
@@ -205,6 +207,7 @@ async def test_a_cut_in_the_middle_leaves_nothing_and_the_next_try_succeeds(auto
         assert set(two.sink.kept) == {METADATA.index}
 
 
+@pytest.mark.slow
 async def test_a_database_that_is_found_broken_is_refused(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()

@@ -64,6 +64,7 @@ async def test_members_with_certificates_of_one_authority_reach_each_other(tmp_p
             nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_a_url_without_a_host_is_this_machine(tmp_path: Path):
     authority = Authority(tmp_path)
     one, two = (member(own, settings(authority, f"m{own}")) for own in (1, 2))
@@ -76,6 +77,7 @@ async def test_a_url_without_a_host_is_this_machine(tmp_path: Path):
             nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_a_certificate_of_another_authority_is_rejected(tmp_path: Path):
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"
     ours.mkdir()

@@ -134,6 +134,7 @@ async def test_a_message_for_another_member_is_not_given_to_raft(autojump_clock:
         assert indexes(two.raft.messages) == [2]
 
 
+@pytest.mark.slow
 async def test_a_full_raft_inbox_drops_messages_and_keeps_the_link(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -238,6 +239,7 @@ async def test_reconnection_backs_off_up_to_a_limit(autojump_clock: Clock):
         assert tries > REPORT_FAILURES
 
 
+@pytest.mark.slow
 async def test_messages_for_a_disconnected_member_are_dropped_and_raft_is_notified(
     autojump_clock: Clock,
 ):
@@ -263,6 +265,7 @@ async def test_raft_is_notified_when_a_member_has_no_link(autojump_clock: Clock)
         assert one.raft.snapshots == [(2, False)]
 
 
+@pytest.mark.slow
 async def test_a_stream_that_is_not_read_is_closed_and_reopened(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()
@@ -287,6 +290,7 @@ async def test_a_slow_stream_does_not_count_as_stalled(autojump_clock: Clock):
         assert not one.raft.lost
 
 
+@pytest.mark.slow
 async def test_an_idle_link_to_a_silent_member_is_closed(autojump_clock: Clock):
     async with scene(MemoryNetwork()) as play:
         one, two = await play.pair()

@@ -108,6 +108,7 @@ async def test_a_member_that_returns_at_another_address_is_reached_within_a_seco
         assert one.is_connected(2)
 
 
+@pytest.mark.slow
 async def test_healing_uses_no_tunnel(autojump_clock):
     async with scene(FaultyNetwork("refused")) as play:
         one, two = await linked(play)

@@ -30,6 +30,7 @@ async def compact(node: Node, revision: int) -> None:
     assert not isinstance(answer, str), answer
 
 
+@pytest.mark.slow
 async def test_a_slow_disk_is_named(mock_clock):
     log = LinesLog()
     async with open_node(NodeSettings(), log=log) as node:
@@ -81,6 +82,7 @@ async def test_a_compaction_is_logged_when_its_rows_are_gone(autojump_clock):
     assert fields.keys() == {"compact_revision", "took", *SIZES}
 
 
+@pytest.mark.slow
 async def test_a_defragmentation_is_logged_with_what_it_freed(tmp_path):
     log = LinesLog()
     async with open_node(NodeSettings(data_dir=tmp_path / "n.etcd"), log=log) as node:

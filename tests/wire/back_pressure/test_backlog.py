@@ -131,6 +131,7 @@ def test_a_new_response_does_not_pay_for_many_small_lagging_ones(others_read, ra
     assert set(connections.closed) == {"small"}
 
 
+@pytest.mark.slow
 def test_a_slow_reader_does_not_pay_for_many_small_frozen_ones():
     connections = Connections()
     connections.add("frozen", 1, 0, count=200)

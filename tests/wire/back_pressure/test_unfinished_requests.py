@@ -252,6 +252,7 @@ async def test_an_upload_is_refused_after_a_long_wait_or_when_the_member_is_stuc
         assert trio.current_time() - began == seconds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["body", "chunks", "websocket"])
 async def test_uploads_that_finish_together_are_handled_in_a_pass_each(kind, autojump_clock):
     handled = []

@@ -124,6 +124,7 @@ def test_what_openssl_adds_to_a_certificate_does_not_matter(settings: TLSSetting
     assert certificates_in(done.stdout) == before != []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("asks", [True, False], ids=["asks", "does not ask"])
 @pytest.mark.parametrize("form", ["PKCS8", "TraditionalOpenSSL"])
 @pytest.mark.parametrize("kind", ["RSA-2048", "P-256"])

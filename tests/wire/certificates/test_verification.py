@@ -76,6 +76,7 @@ def test_an_unused_certificate_that_etcd_36_cannot_parse_is_deprecated():
     assert not is_accepted(Sample(f.make("leaf", new).with_others(unused), [new]))  # nor by 3.5
 
 
+@pytest.mark.slow
 def test_a_mesh_of_cross_signed_cas_is_searched_only_up_to_the_limit():
     signers = [f.authority(f"CA {number}") for number in range(6)]
     others = [f.authority(one.subject, by, key=one.key) for one in signers for by in signers]

@@ -348,6 +348,7 @@ async def test_a_slow_preface_times_out(autojump_clock):
                 pytest.fail("a preface may take two minutes")
 
 
+@pytest.mark.slow
 async def test_a_peer_that_keeps_sending_can_read_why_it_was_disconnected():
     """Over TCP: closing while bytes are unread would reset the connection, GOAWAY and all."""
     server = EchoServer()

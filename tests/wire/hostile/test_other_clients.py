@@ -237,6 +237,7 @@ async def test_a_malformed_plain_request_loses_its_stream_alone(autojump_clock):
     assert [request.header(b"host") for request in seen] == [b"a"]
 
 
+@pytest.mark.slow
 @PATHS
 @pytest.mark.parametrize("huffman", [False, True])
 @pytest.mark.parametrize(("count", "size"), [(1, 70_000), (80, 1000), (400, 1000), (5000, 40)])

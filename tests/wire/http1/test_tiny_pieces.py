@@ -37,6 +37,7 @@ async def handle(request: HTTPRequest) -> HTTPResponse:
     return HTTPResponse(200, b"%d" % len(request.body))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "sent",
     [
@@ -74,6 +75,7 @@ async def test_few_pieces_are_decoded_in_one_step(sent: bytes, monkeypatch, auto
     assert max(steps) < 50
 
 
+@pytest.mark.slow
 async def test_a_request_may_follow_a_body_of_many_chunks(autojump_clock):
     request = CHUNKED + b"1\r\nA\r\n" * COUNT + b"0\r\nSum: 1\r\n\r\n"
     async with served(handle) as server:

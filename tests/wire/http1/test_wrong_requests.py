@@ -61,6 +61,7 @@ async def test_an_invalid_request_gets_an_error_and_closes_the_connection(
         assert server.log.lines == []
 
 
+@pytest.mark.slow
 async def test_a_body_too_large_in_chunks_is_cut_off():
     chunk = b"10000\r\n" + bytes(0x10000) + b"\r\n"
     async with served() as server:

@@ -228,6 +228,7 @@ def test_an_unread_response_blocks_only_its_own_stream():
     assert other.body == b"not held up"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("initial_window", [0, 1, 100, 65535])
 def test_a_large_request_follows_the_windows(initial_window: int):
     server = Server(INITIAL_WINDOW_SIZE=initial_window)
@@ -408,6 +409,7 @@ def test_a_cancelled_stream_is_reset_once_and_its_rest_ignored():
     assert other.heads == [((b":status", b"200"), (b"new", b"entry in the table"))]
 
 
+@pytest.mark.slow
 def test_data_for_a_closed_stream_does_not_shrink_the_connections_window():
     server = Server()
     for _ in range(40):

@@ -304,6 +304,7 @@ async def test_two_tasks_may_not_send_on_one_stream():
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_memory_streams_obey_trios_contract_for_streams():
     async def make_pair() -> tuple[MemoryStream, MemoryStream]:
         return memory_stream_pair()

@@ -127,6 +127,7 @@ async def test_the_proxy_gets_credentials_and_the_servers_first_bytes_are_kept()
     assert b"Proxy-Authorization: Basic %b\r\n" % base64.b64encode(b"ann:p@ss") in requests[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("response", "words"),
     [
@@ -221,6 +222,7 @@ async def test_an_unusable_proxy_is_reported_at_once(autojump_clock, monkeypatch
         pass
 
 
+@pytest.mark.slow
 async def test_the_client_and_ctl_use_the_proxy(monkeypatch: pytest.MonkeyPatch):
     async def copy(source: trio.SocketStream, sink: trio.SocketStream) -> None:
         with suppress(trio.BrokenResourceError, OSError):

@@ -163,6 +163,7 @@ def test_a_bug_in_the_verification_rejects_the_peer(
     assert alert == BAD_CERTIFICATE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 def test_an_extension_that_openssl_cannot_parse_breaks_no_connection(
     settings: TLSSettings, version: str
@@ -333,6 +334,7 @@ def test_a_failed_read_is_repeated_although_the_file_is_unchanged(
     assert reloading.refresh() == b"newer"
 
 
+@pytest.mark.slow
 def test_an_endless_file_is_refused(settings: TLSSettings):
     with pytest.raises(TLSError, match="/dev/zero is larger than 64 MiB"):
         ServerTLS(replace(settings, trusted_ca_file="/dev/zero"), NullLog())

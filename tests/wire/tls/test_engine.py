@@ -66,6 +66,7 @@ def join(client: TLSEngine, server: TLSEngine) -> None:
     assert done == [True, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 def test_both_sides_agree_and_know_each_other(engines: Engines, version: str):
     client, server = engines.pair(version)
@@ -78,6 +79,7 @@ def test_both_sides_agree_and_know_each_other(engines: Engines, version: str):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", VERSIONS)
 def test_both_sides_work_with_pythons_ssl(engines: Engines, version: str):
     client, server = engines.pair(version)

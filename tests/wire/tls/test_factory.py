@@ -26,6 +26,7 @@ from trioetcd.wire.tls.factory import ClientTLS, ServerTLS, TLSSettings
 # -- Certificates of clients
 
 
+@pytest.mark.slow
 async def test_a_client_with_a_certificate_of_the_ca_is_known_by_its_common_name(
     authority: Authority, settings: TLSSettings
 ):
@@ -198,6 +199,7 @@ async def test_a_client_sends_its_client_certificate_if_it_has_one(
 # -- Revocation
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", [serialization.Encoding.PEM, serialization.Encoding.DER])
 async def test_a_revoked_certificate_is_refused(
     authority: Authority,

@@ -33,6 +33,7 @@ NOW = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
 # -- Files that change
 
 
+@pytest.mark.slow
 async def test_a_renewed_certificate_is_sent_to_the_next_client(
     authority: Authority, settings: TLSSettings
 ):
@@ -51,6 +52,7 @@ async def test_a_renewed_certificate_is_sent_to_the_next_client(
     assert log.lines == [("info", "reloaded certificates", {"cert": settings.cert_file})]
 
 
+@pytest.mark.slow
 async def test_a_new_authority_counts_from_the_next_handshake(
     authority: Authority, settings: TLSSettings, tmp_path: Path
 ):
@@ -65,6 +67,7 @@ async def test_a_new_authority_counts_from_the_next_handshake(
     assert said.endswith("certificate signed by unknown authority")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("broken", [b"", b"garbage", b"-----BEGIN CERTIFICATE-----\nAAAA"])
 async def test_a_broken_new_certificate_keeps_the_old_and_is_reported_once(
     authority: Authority, settings: TLSSettings, broken: bytes
@@ -78,6 +81,7 @@ async def test_a_broken_new_certificate_keeps_the_old_and_is_reported_once(
     assert [(level, text) for level, text, _ in log.lines] == [("warning", "kept old certificates")]
 
 
+@pytest.mark.slow
 async def test_a_certificate_removed_and_put_back_is_reloaded(
     authority: Authority, settings: TLSSettings
 ):
@@ -94,6 +98,7 @@ async def test_a_certificate_removed_and_put_back_is_reloaded(
     assert log.lines[-1][1] == "reloaded certificates"
 
 
+@pytest.mark.slow
 async def test_a_certificate_ahead_of_its_key_waits_for_it(
     authority: Authority, settings: TLSSettings
 ):

@@ -32,6 +32,7 @@ async def test_a_healthy_cluster_gets_a_clean_bill(terminal):
         assert "\x1b" not in (await coloured.run("doctor", NO_COLOR="1")).out
 
 
+@pytest.mark.slow
 async def test_doctor_does_not_hash_the_keys_of_a_sole_member(terminal, monkeypatch):
     hashed, step = [], KVHash.step
     monkeypatch.setattr(KVHash, "step", lambda run: hashed.append(run) or step(run))

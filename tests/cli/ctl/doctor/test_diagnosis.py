@@ -427,6 +427,7 @@ trioetcd_longest_step_seconds{kind="calls"} 0.05
     assert "decoding" not in said
 
 
+@pytest.mark.slow
 def test_every_kind_of_long_step_has_its_advice():
     """Those that are counted anywhere in the server."""
     told = {

@@ -100,6 +100,7 @@ async def test_a_replica_that_a_new_cluster_has_left_behind_is_reported(autojump
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_a_silent_endpoint_that_is_no_member_is_reported(autojump_clock):
     network, gone = MemoryNetwork(), "http://127.0.0.1:7012"
     async with open_node(network=network, listen=[URL]):

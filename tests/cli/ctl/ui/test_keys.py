@@ -43,6 +43,7 @@ async def all_of(browser: Browser, prefix: str = "") -> list[tuple[str, int]]:
             return found
 
 
+@pytest.mark.slow
 async def test_a_level_has_folders_and_keys(browser: Browser):
     await fill(browser, "a", "a/1", "a/2/x", "a/2/y", "b", "/c/d/e", "/c/f", "//", "z/")
     assert await all_of(browser) == [
@@ -54,6 +55,7 @@ async def test_a_level_has_folders_and_keys(browser: Browser):
     assert await all_of(browser, "none") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("sizes", [[1000], [60, 1, 300, 2], [3] * 130, [49, 50, 51, 100]])
 async def test_folders_are_passed_however_full_they_are(browser: Browser, sizes: list[int]):
     names = [f"f{n:03}/{key}" for n, size in enumerate(sizes) for key in range(size)]
@@ -114,6 +116,7 @@ async def test_every_key_comes_back_as_it_went(browser: Browser):
     assert found.value == b"new"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "value", [bytes(range(256)) * 1000, "é€😀".encode() * 50_000, b"", b"\xe2\x82", b"a" * 65537]
 )
@@ -148,6 +151,7 @@ async def test_a_key_that_is_not_there_is_reported_as_absent(browser: Browser):
 # -- Changes
 
 
+@pytest.mark.slow
 async def test_a_change_overwrites_nothing_unseen(browser: Browser):
     await browser.client.put("a", "1")
     shown = (await browser.read("key?key=a"))["revision"]
@@ -192,6 +196,7 @@ async def test_a_change_that_makes_no_sense_is_refused(
 # -- History
 
 
+@pytest.mark.slow
 async def test_history_and_differences(browser: Browser):
     for value in ('{"a": 1, "b": 2}', '{"a": 1, "b": 3}'):
         await browser.client.put("k", value)
@@ -233,6 +238,7 @@ async def test_a_search_tells_how_far_it_is(browser: Browser):
     assert found == [f"k/{number:04}" for number in range(2500) if "77" in f"{number:04}"]
 
 
+@pytest.mark.slow
 async def test_a_watch_resumes_at_its_revision(browser: Browser):
     await browser.client.put("a/1", "1")
     asked = Asked()
@@ -252,6 +258,7 @@ async def test_a_watch_resumes_at_its_revision(browser: Browser):
     assert [one["type"] for one in saved] == ["PUT", "DELETE"]
 
 
+@pytest.mark.slow
 async def test_a_watch_reports_compacted_changes(browser: Browser):
     for number in range(5):
         await browser.client.put("a", str(number))
@@ -267,6 +274,7 @@ async def test_a_watch_reports_compacted_changes(browser: Browser):
 # -- Locks
 
 
+@pytest.mark.slow
 async def test_a_lock_is_shown_with_its_holder_and_waiters(browser: Browser):
     async with (
         browser.client.leadership("jobs/chief", "me"),
@@ -286,6 +294,7 @@ async def test_a_lock_is_shown_with_its_holder_and_waiters(browser: Browser):
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slow
 async def test_when_a_revision_was_made(browser: Browser):
     """What was before the member started is not known."""
     made = (await browser.client.put("a", "1")).revision

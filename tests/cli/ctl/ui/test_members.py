@@ -29,6 +29,7 @@ async def test_the_actors_that_wait_for_each_other_exist():
     assert set(WAITS_ON).union(*WAITS_ON.values()) - running <= {"compactor"}  # off by default
 
 
+@pytest.mark.slow
 async def test_the_overview_has_members_and_recent_samples():
     async with open_pages() as browser:
         payload = await browser.read("overview")
@@ -42,6 +43,7 @@ async def test_the_overview_has_members_and_recent_samples():
         assert (await browser.read("actors?member=elsewhere:1"))["status"] == 404
 
 
+@pytest.mark.slow
 async def test_the_overview_checks_a_corruption_alarm_against_hashes():
     network = MemoryNetwork()
     async with open_node(NodeSettings()) as node, serve_clients(node, URL, network=network):

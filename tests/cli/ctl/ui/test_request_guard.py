@@ -37,6 +37,7 @@ async def test_a_token_opens_the_only_cluster(browser: Browser):
     )
 
 
+@pytest.mark.slow
 async def test_a_cluster_may_have_any_name():
     """Profiles are named by people, as `eu/production`."""
     async with open_pages(name="büro/1 & 2") as browser:
@@ -158,6 +159,7 @@ async def test_only_files_of_the_page_are_served(browser: Browser):
         assert (await browser.ask(f"/static/{name}")).status == 404
 
 
+@pytest.mark.slow
 async def test_without_write_nothing_is_changed():
     async with open_pages(may_write=False) as browser:
         for what in ("put", "delete"):
@@ -167,6 +169,7 @@ async def test_without_write_nothing_is_changed():
         assert await browser.client.get("a") is None
 
 
+@pytest.mark.slow
 async def test_a_form_of_another_page_changes_nothing(browser: Browser):
     body = b'{"key": "a", "value": "1", "revision": 0}'
     plain = (b"content-type", b"text/plain")

@@ -113,6 +113,7 @@ async def test_a_pass_of_the_loop_reads_one_slice_however_many_lists_wait(
     assert {error for one in greedy for error in one.errors} == {""}
 
 
+@pytest.mark.slow
 async def test_a_modest_client_waits_for_few_slices_of_256_lists(node, slices, autojump_clock):
     modest = Caller(node)
     await modest.get(b"k", b"l")
@@ -151,6 +152,7 @@ async def test_a_list_does_not_wait_for_a_whole_crowd_that_came_before_it(
     assert finished.index("late") <= 2 * LONG_READS
 
 
+@pytest.mark.slow
 async def test_short_lists_of_one_chunk_take_turns_once_their_time_is_spent(
     node, monkeypatch, autojump_clock
 ):
@@ -165,6 +167,7 @@ async def test_short_lists_of_one_chunk_take_turns_once_their_time_is_spent(
     assert greedy.errors == [""] * 50
 
 
+@pytest.mark.slow
 async def test_lists_of_many_leases_take_turns(node, monkeypatch, autojump_clock):
     monkeypatch.setattr(lease, "SLICE_LEASES", 10)
     await Greedy(node).flood(GRANT, pb.LeaseGrantRequest(TTL=600), 95)
@@ -218,6 +221,7 @@ async def test_a_call_that_waits_in_a_task_is_refused_when_the_member_stops(monk
     assert greedy.errors == [Stopped.text]
 
 
+@pytest.mark.slow
 async def test_a_pass_of_the_loop_encodes_one_slice_of_json(node, monkeypatch, autojump_clock):
     monkeypatch.setattr(responses, "PIECE_BYTES", 1000)
     encoded, bodies = [], []
@@ -297,6 +301,7 @@ async def test_a_call_through_other_members_waits_for_few_slices(
 # -- Writes
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "asked", "count", "ahead"),
     [
@@ -332,6 +337,7 @@ async def test_a_client_has_about_one_window_in_flight(node, autojump_clock):
     assert set(greedy.errors) == {""}
 
 
+@pytest.mark.slow
 async def test_a_clients_revoke_overtakes_its_own_writes(node, autojump_clock):
     await Caller(node).put(b"a")
     greedy = Greedy(node)
@@ -386,6 +392,7 @@ async def test_all_clients_together_have_one_window_in_flight(node, monkeypatch,
     assert [greedy.errors for greedy in crowd] == [["", ""]] * 40
 
 
+@pytest.mark.slow
 async def test_past_the_bound_only_the_longer_queues_are_refused(node, monkeypatch, autojump_clock):
     monkeypatch.setattr(request_limits, "QUEUED_BYTES", 100_000)
     await Caller(node).put(b"a")
@@ -421,6 +428,7 @@ async def test_a_pass_of_the_loop_decodes_one_large_body(node, monkeypatch, auto
     assert statuses == [200] * 16
 
 
+@pytest.mark.slow
 async def test_a_large_json_request_delays_uploads_until_it_is_answered(
     node, monkeypatch, autojump_clock
 ):
@@ -447,6 +455,7 @@ async def test_a_lost_proposal_only_delays_the_next_writes(node, autojump_clock)
     assert greedy.client.waited == pytest.approx(RECHECK_SECONDS)
 
 
+@pytest.mark.slow
 async def test_writes_that_take_long_to_apply_are_proposed_one_at_a_time(
     node, monkeypatch, autojump_clock
 ):
@@ -464,6 +473,7 @@ async def test_writes_that_take_long_to_apply_are_proposed_one_at_a_time(
     assert greedy.errors == [""] * 4
 
 
+@pytest.mark.slow
 async def test_applying_counts_as_time_used(node, monkeypatch, autojump_clock):
     applier, greedy = node.parts.applier, Greedy(node)
     apply = applier.apply

@@ -153,6 +153,7 @@ async def test_a_deadline_ends_a_list_that_waits(node: Node, autojump_clock):
             assert (await peer.response(late)).text == "context deadline exceeded"
 
 
+@pytest.mark.slow
 async def test_a_server_that_stops_waits_for_no_list(autojump_clock):
     async with trio.open_nursery() as nursery, open_node(NodeSettings()) as node:
         await fill(node)
@@ -313,6 +314,7 @@ async def test_a_compaction_during_a_list_removes_no_key_from_it(
 # -- Ranges in pieces
 
 
+@pytest.mark.slow
 async def test_a_stalled_range_stream_gives_its_pin_back(node: Node, autojump_clock):
     stream = FakeStream(reading=False)
     stream.ask(EVERYTHING.SerializeToString())

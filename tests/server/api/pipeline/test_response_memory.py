@@ -134,6 +134,7 @@ async def test_all_connections_together_are_bounded(node, protocol, autojump_clo
         assert len((await modest.response(1)).body) > VALUE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 @pytest.mark.parametrize("kind", ["put and get", "get"])
 async def test_a_client_that_reads_late_gets_every_response(node, kind, protocol, autojump_clock):
@@ -145,6 +146,7 @@ async def test_a_client_that_reads_late_gets_every_response(node, kind, protocol
             assert len((await peer.response(stream)).body) > VALUE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 async def test_a_frozen_connection_delays_no_other_of_its_user(node, protocol, autojump_clock):
     await fill(node)
@@ -266,6 +268,7 @@ async def test_watches_wait_for_their_connection(
         assert node.parts.hub.watches.events_total == WATCHES * HISTORY
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("protocol", ["grpc", "json"])
 async def test_unread_watches_starve_no_watch_that_is_read(
     node, protocol, monkeypatch, autojump_clock
@@ -307,6 +310,7 @@ async def test_a_closed_json_watch_keeps_no_events(node, autojump_clock):
         assert hasattr(gc, "hooks") or large_objects() < LIMIT  # PyPy counts no references
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(hasattr(gc, "hooks"), reason="PyPy counts no references")
 async def test_a_closed_watch_leaves_no_connection_to_the_garbage_collector(node, autojump_clock):
     gc.collect()
@@ -398,6 +402,7 @@ async def test_writes_that_wait_for_a_quorum_delay_no_member_list(autojump_clock
                 assert (await peer.response(stream)).status == 0
 
 
+@pytest.mark.slow
 async def test_a_count_waits_for_no_large_response(node, autojump_clock):
     await fill(node)
     count = pb.RangeRequest(key=b"k", range_end=b"l", count_only=True)

@@ -135,6 +135,7 @@ async def test_a_malformed_token_is_rejected(node: Node, token: str):
     assert await caller.put(b"a") == InvalidAuthToken.text
 
 
+@pytest.mark.slow
 async def test_the_wait_for_a_token_that_is_not_applied_yet_times_out(node: Node, autojump_clock):
     alice = with_token(node, "abcdefghijklmnop.1000000")
     started = trio.current_time()
@@ -223,6 +224,7 @@ async def test_a_signed_token_of_another_time_is_refused_in_every_call():
                 assert answer == AuthOldRevision.text
 
 
+@pytest.mark.slow
 async def test_a_new_password_invalidates_signed_tokens():
     tokens = JWTSettings("HS256", private_key=b"of all members, and of nobody else at all")
     settings = NodeSettings(bcrypt_cost=CHEAP, tokens=tokens)
@@ -251,6 +253,7 @@ async def test_a_member_without_the_private_key_gives_no_tokens():
 # -- What somebody may do
 
 
+@pytest.mark.slow
 async def test_both_branches_and_every_depth_of_a_transaction_count(node: Node):
     alice = await log_in(node, "alice")
     bad = [put(b"z"), get(b"z"), delete(b"z"), put(b"a", lease=0, prev_kv=True)]
@@ -315,6 +318,7 @@ async def test_using_a_lease_requires_write_permission_for_all_its_keys(node: No
     assert (await alice.get(b"a1")).count == 0
 
 
+@pytest.mark.slow
 async def test_leases_expire_regardless_of_permissions(node: Node, autojump_clock):
     root = await log_in(node, "root")
     await lease(root, "Grant", ID=7, TTL=5)
@@ -456,6 +460,7 @@ async def test_a_password_that_bcrypt_would_truncate_is_rejected(node: Node):
     await log_in(node, "long", "x" * 72)
 
 
+@pytest.mark.slow
 async def test_the_queue_of_password_checks_is_bounded():
     class Stuck:
         async def run(self, function, *args):

@@ -93,6 +93,7 @@ class Later:
         self.done.set()
 
 
+@pytest.mark.slow
 async def test_a_lock_is_a_key_with_the_lease_in_its_name(node: Node):
     await grant(node, 0xABC)
     held = await lock(node, 0xABC)
@@ -238,6 +239,7 @@ async def test_an_observer_sees_every_leader_and_what_it_proclaims(node: Node):
         assert await seen() == b"two"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "request_type", "response"),
     [

@@ -47,6 +47,7 @@ async def test_a_large_transaction_is_checked_and_applied_in_slices():
         assert [one.key for one in found] == [put.key for put in PUTS]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("last", "error"), [(PUTS[0], DuplicateKey), (Put(key=b"a", ignore_value=True), EtcdError)]
 )

@@ -277,6 +277,7 @@ async def test_kubernetes_pages_tell_how_many_remain(caller: Caller, limit: int)
     assert found == [b"k%06d" % number for number in range(120)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["VERSION", "CREATE", "MOD", "VALUE"])
 async def test_a_sort_target_without_an_order_sorts_as_range_does(caller: Caller, target: str):
     await fill(caller, [300_000 - number for number in range(12)])

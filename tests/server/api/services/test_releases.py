@@ -21,6 +21,7 @@ async def hash_at(caller: Caller, revision: int):
     return found if isinstance(found, str) else (found.hash, found.compact_revision)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("physical", [False, True])
 async def test_the_hash_at_a_compacted_revision_stays_for_ten_compactions(physical: bool):
     async with open_node(NodeSettings(compact_hash_check_interval=60)) as node:

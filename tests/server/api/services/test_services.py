@@ -57,6 +57,7 @@ async def kv(caller: Caller, name: str, request):
 NOT_IN_ETCD = ("/grpc.reflection.", "/learnerpb.", "/quotapb.")
 
 
+@pytest.mark.slow
 async def test_every_rpc_of_etcd_is_there_and_of_its_kind(node: Node):
     served = {one.path: one.kind for one in node.registry.methods.values()}
     assert {path: kind for path, kind in served.items() if not path.startswith(NOT_IN_ETCD)} == {

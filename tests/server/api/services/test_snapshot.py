@@ -44,6 +44,7 @@ def caller(node: Node) -> Caller:
     return Caller(node)
 
 
+@pytest.mark.slow
 async def test_a_snapshot_is_sent_in_blobs_followed_by_its_checksum(caller: Caller):
     for number in range(20):
         await caller.put(b"%d" % number, bytes(10_000))

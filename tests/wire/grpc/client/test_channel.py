@@ -154,6 +154,7 @@ async def test_many_calls_are_sent_in_groups(monkeypatch: pytest.MonkeyPatch):
         assert sum(groups) == 2 * connection.GROUP + 1
 
 
+@pytest.mark.slow
 async def test_an_answer_in_many_frames_is_reassembled():
     body = bytes(range(256)) * 20_000  # 5 MB: windows must be given back too
     async with scene() as play:

@@ -44,6 +44,7 @@ async def test_a_cancelled_call_gives_its_slot_to_the_next():
         assert second.result == b"its turn"
 
 
+@pytest.mark.slow
 async def test_a_slot_that_comes_too_late_for_a_call_goes_to_the_next(autojump_clock: Clock):
     async with scene(settings={MAX_STREAMS: 1}) as play:
 

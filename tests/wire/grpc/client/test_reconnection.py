@@ -85,6 +85,7 @@ def test_backoff_survives_any_number_of_failures():
     assert all(4 <= pause <= 6 for pause in pauses[1:])
 
 
+@pytest.mark.slow
 async def test_pauses_between_attempts_grow_and_calls_meanwhile_fail_at_once(
     autojump_clock: Clock,
 ):

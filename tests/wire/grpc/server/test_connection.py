@@ -171,6 +171,7 @@ async def test_a_smaller_header_table_is_acknowledged_by_an_answer_that_waits(au
         assert (await peer.response(1)).body == message(bytes(100))
 
 
+@pytest.mark.slow
 @EITHER
 async def test_clients_may_compress_headers_in_any_valid_way(path, autojump_clock):
     """Through the dynamic table, evicting, resizing; for both paths by one decoder."""

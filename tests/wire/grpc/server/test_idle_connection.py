@@ -172,6 +172,7 @@ async def test_connections_that_close_together_close_a_few_at_a_time(said: bytes
         assert 0 < passes.steepest <= 2 * TURNS
 
 
+@pytest.mark.slow
 async def test_http_1_requests_that_come_together_are_answered_a_few_at_a_time():
     """Those that begin a connection, and those on connections that were kept."""
     passes = Answers()

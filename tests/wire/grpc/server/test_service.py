@@ -593,6 +593,7 @@ async def test_a_consumer_gets_each_message_however_it_comes(autojump_clock):
     assert seen == [b"alone", b"two", b"together", b"in parts", b"beside a call", b"", b"last"]
 
 
+@pytest.mark.slow
 async def test_a_consumer_gets_more_messages_than_the_windows_hold(autojump_clock):
     seen: list[bytes] = []
     frame_of_one = message(bytes(16384 - 5))
