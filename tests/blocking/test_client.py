@@ -177,6 +177,23 @@ def test_the_next_call_reports_a_lost_lock(client):
     assert client.get("a") is None
 
 
+@pytest.mark.parametrize("kind", ["lease", "lock", "job"])
+def test_no_call_is_sent_once_is_lost_is_true(client, kind, monkeypatch):
+    """The task that holds the block learns of the loss one pass of Trio's loop later."""
+    monkeypatch.setattr(blocking.client.Block, "_lose", lambda _: None)
+    queue = client.queue("jobs")
+    queue.put("item")
+    block = {"lease": client.lease(60), "lock": client.lock("a"), "job": queue.take()}[kind]
+    held = block.__enter__()
+    getattr(held, "lease", held).lose("it was revoked")
+    assert held.is_lost
+    with pytest.raises(errors.LeaseLost):
+        client.put("b", "written without the lease")
+    with pytest.raises(errors.LeaseLost):
+        block.__exit__(None, None, None)
+    assert client.get("b") is None
+
+
 def lose(client, lock):
     client.delete(lock.key)
     while not lock.is_lost:

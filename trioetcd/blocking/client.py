@@ -76,8 +76,12 @@ class Leased(Proxy):
     @property
     def is_lost(self) -> bool:
         """Whether the lease has expired or may expire soon: stop the work that depends on it."""
+        return bool(self._lease.lost_because) or self._portal.loop.has_ended
+
+    @property
+    def _lease(self) -> Lease:
         lease: Lease = getattr(self._target, "lease", self._target)
-        return bool(lease.lost_because) or self._portal.loop.has_ended
+        return lease
 
 
 class Reopened(Proxy):
@@ -188,6 +192,7 @@ class Block(limits.Limit):
         self._portal = portal
         self._held = HeldBlock(manager)
         self._is_held = self._is_lost = False
+        self._lease: Lease | None = None  # on which the block's value depends
         self._ended = trio.Event()
         self._caller: object  # the thread or greenlet that entered the block
         self._holder: object  # identifies the block as the holder of a lock
@@ -200,7 +205,9 @@ class Block(limits.Limit):
         try:
             value = self._portal.run(partial(self._portal.loop.nursery.start, self._hold))
             limits.enter(self)
-            return blocking(self._portal, value)
+            proxy = blocking(self._portal, value)
+            self._lease = proxy._lease if isinstance(proxy, Leased) else None
+            return proxy
         except BaseException as error:
             if self._is_held:  # Ctrl-C came after the Trio task had entered it
                 self.__exit__(type(error), error, error.__traceback__)
@@ -242,6 +249,8 @@ class Block(limits.Limit):
 
     def _check(self) -> None:
         """Raises the manager's error, such as LeaseLost, if it was cancelled from inside."""
+        if self._lease is not None and self._lease.lost_because and not self._held.is_left:
+            self._is_lost = True  # `Leased.is_lost` shows this before Trio has called `_lose`
         if self._is_lost:
             self._end(None)
             if self._held.failure is not None:
