@@ -7,6 +7,7 @@ import traceback
 
 import pytest
 import trio
+import trio.testing
 
 from tests.client.conftest import cut_off
 from trioetcd import errors, open_client
@@ -76,6 +77,14 @@ async def test_and_one_whose_client_is_closed(name, autojump_clock):
     await trio.lowlevel.checkpoint()
     with pytest.raises(errors.NoAnswer):
         await CALLS[name](client)
+
+
+@pytest.mark.parametrize("call", CALLS.values(), ids=CALLS)
+async def test_a_retry_loop_on_a_closed_client_lets_other_tasks_run(call):
+    async with open_client("http://nowhere:1", network=MemoryNetwork()) as client:
+        pass
+    with trio.testing.assert_checkpoints(), pytest.raises(errors.NoAnswer):
+        await call(client)
 
 
 @pytest.mark.parametrize(

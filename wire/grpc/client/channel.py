@@ -282,6 +282,7 @@ class Channel:
         """
         while True:
             if self._closed:
+                await trio.lowlevel.checkpoint()  # a caller's retry loop must not block Trio
                 raise ChannelClosed(maybe_sent=False)
             connection = self._connection
             if connection is not None and connection.is_accepting:
