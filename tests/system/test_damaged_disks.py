@@ -109,7 +109,7 @@ async def test_no_write_is_lost_and_the_member_heals(faults, stopped_members, tm
 
 @pytest.mark.parametrize("database", ["missing", "empty"])
 async def test_a_new_database_is_no_witness_at_the_next_startup(database, tmp_path: Path):
-    async with cluster_of("trioetcd", tmp_path, 1, ["--auto-repair=false"]) as cluster:
+    async with cluster_of("trioetcd", tmp_path, 2, [*FLAGS, "--auto-repair=false"]) as cluster:
         member = await cluster.leader()
         await member.end()
         files = member.home / "data/member"

@@ -150,3 +150,28 @@ async def test_a_log_that_ends_before_its_database_is_refused(settings):
     replace_folders(settings, copy, ["wal"])
     with pytest.raises(StartError, match="util salvage"):
         await run(settings)
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+async def test_a_single_member_that_keeps_only_its_log_replays_it(settings, is_forced, caplog):
+    settings = replace(settings, wal_dir=settings.data_dir.with_name("wal"))
+    await run(settings, "a", "b")
+    shutil.rmtree(settings.data_dir)
+    assert await run(replace(settings, force_new_cluster=is_forced), "c") == "abc"
+    assert "later writes may be missing" in caplog.text
+
+
+@pytest.mark.parametrize("is_forced", [False, True])
+@pytest.mark.parametrize("keeps_small_files", [False, True])
+async def test_a_log_that_began_with_a_restore_is_not_replayed_on_an_empty_database(
+    settings, keeps_small_files, is_forced
+):
+    snapshot = settings.data_dir.parent / "saved.db"
+    await run(settings, "a", snapshot=snapshot)
+    replace_folders(settings, restored(snapshot, settings))
+    await run(settings, "b")
+    shutil.rmtree(settings.data_dir / "member/snap")
+    for name in () if keeps_small_files else ("identity", "log-end"):
+        (settings.data_dir / "member" / name).unlink()
+    with pytest.raises(StartError, match="util salvage"):
+        await run(replace(settings, force_new_cluster=is_forced))

@@ -70,8 +70,8 @@ def _with_log(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan:
         return _forced(settings, disk, survey)
     if disk.condition is Condition.LOG_INCOMPLETE:
         reason = (
-            "its log and its database fit together and no other member has more, although later "
-            f"writes may be missing, as in a copy of a running member ({disk.problem})"
+            "its log is readable and it has no peers to recover from; later writes may be missing, "
+            f"as in a copy of a running member ({disk.problem})"
         )
         action = Action.RECOVER if disk.database_problem else Action.RESUME
         return Plan(action, "earlier-copy", reason, is_warning=True)

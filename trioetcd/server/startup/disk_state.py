@@ -122,11 +122,14 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
     )
     if log is None:
         return replace(state, condition=Condition.LOG_INCOMPLETE, problem=facts.log_error)
-    lacking = _entries_lacking(facts, log, needs_witness=not settings.force_new_cluster)
+    lacking = _entries_lacking(facts, log)
     if problem := _shorter_than_recorded(facts, log) or lacking:
         fits = not lacking and database.position.term > FIRST_TERM and not _is_foreign(facts, log)
         members = state.members if database.members else ()  # a cut log may lack additions
         state = replace(state, members=members, log_fits_database=fits)
+        return replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem)
+    if problem := _without_witness(facts, log):
+        state = replace(state, log_fits_database=True)
         return replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem)
     if state.database_problem:
         return replace(state, condition=Condition.DATABASE_DAMAGED, problem=state.database_problem)
@@ -204,18 +207,29 @@ def _shorter_than_recorded(facts: Facts, log: Recovered) -> str:
     return ""
 
 
-def _entries_lacking(facts: Facts, log: Recovered, *, needs_witness: bool) -> str:
+def _has_witness(facts: Facts) -> bool:
+    """Whether the database or `log-end` shows how far the log has reached."""
+    return bool(facts.database.position.index) or facts.log_end not in (None, LogEnd())
+
+
+def _without_witness(facts: Facts, log: Recovered) -> str:
+    database, paths = facts.database, facts.paths
+    # Earlier releases have no `log-end`, and an empty database if they were killed early.
+    is_lost = facts.log_end is not None or not database.exists
+    has_run = log.hard_state.term > FIRST_TERM
+    if _has_witness(facts) or not (database.damage or (is_lost and has_run)):
+        return ""
+    return (
+        f"{paths.wal}/{log.log.segments[-1].name} may be cut or an older copy: the database and "
+        f"{paths.log_end}, which would show that, are both missing or damaged"
+    )
+
+
+def _entries_lacking(facts: Facts, log: Recovered) -> str:
     """Compare the log with the database, or with a snapshot file if there is nothing better."""
     database, paths, contents = facts.database, facts.paths, log.log
     index, term, _ = database.position
-    if not index and facts.log_end in (None, LogEnd()):
-        # Earlier releases have no `log-end`, and an empty database if they were killed early.
-        is_lost = database.damage or facts.log_end is not None or not database.exists
-        if needs_witness and is_lost and (log.hard_state.term > FIRST_TERM or database.damage):
-            return (
-                f"{paths.wal}/{contents.segments[-1].name} may be cut or an older copy: the "
-                f"database and {paths.log_end}, which would show that, are both missing or damaged"
-            )
+    if not _has_witness(facts):
         index = facts.newest_snapshot  # a weak witness: a leader's is saved before the log has it
     if _is_foreign(facts, log):
         return ""
