@@ -3,8 +3,8 @@
 A stored row is a KeyValue message, and a RangeResponse consists of such messages, each behind a tag
 and a length.  So a range is a search in the index and a join of bytes.  Rows are parsed only for
 sorting, filters and `keys_only`.  Of keys that have not changed since the range's revision, the
-index knows all but the values: it answers `keys_only`, and rules out rows that a filter or a sorted
-limit would drop.
+index knows all but the values: it answers `keys_only`, sorts a short range, and rules out rows that
+a filter or a sorted limit would drop.
 Source: etcd server/etcdserver/txn/range.go.
 """
 
@@ -115,7 +115,6 @@ class RangePlan:
         self.descending = request.sort_order == _DESCEND
         sorts = self.descending or self.sort_target != _KEY
         self.sort_key = _SORT_KEYS[self.sort_target] if sorts else None
-        self.is_in_key_order = self.filter is None and not sorts  # and no row is left out
         # The number of rows that are read, in key order.
         if not sorts:
             self.max_rows = self.limit
@@ -305,7 +304,8 @@ class RangeCursor:
         if is_current or _are_unchanged(index, examined, records, self.revision):
             found = len(examined)
             if not self._count_only:
-                self._unread = response.add_from_index(examined, records, self._pin is None)
+                is_short, is_whole = self._pin is None, self._counted and found == self._count
+                self._unread = response.add_from_index(examined, records, is_short, is_whole)
         else:
             entries = revisions_at(index, self.revision, examined)
             found = len(entries)
@@ -371,6 +371,7 @@ class _ResponseBody:
         self._store = store
         self._matched = 0  # number of rows that passed the filter
         self.pieces: list[bytes] = []  # encoded rows: one each if they are sorted
+        self._sort_key = plan.sort_key  # None if the rows come in the order of the response
         self._order: list[Any] = []  # sort key of each piece
 
     @property
@@ -385,15 +386,18 @@ class _ResponseBody:
         return self._matched >= self._plan.max_rows + (self._plan.filter is not None)
 
     def add_from_index(
-        self, keys: list[bytes], records: list[Record], is_short: bool
+        self, keys: list[bytes], records: list[Record], is_short: bool, is_whole: bool
     ) -> list[Record]:
         """Add the next keys if their rows are not needed; return the records of rows to read.
 
         Only a range that `is_short` uses the cache: a long one would evict everything else.
+        `is_whole` says that the range has no other keys.
         """
         plan, store = self._plan, self._store
-        if plan.filter is not None or plan.limit < plan.max_rows == NO_LIMIT:
+        if plan.filter is not None or (plan.sort_key is not None and plan.max_rows == NO_LIMIT):
             chosen = _candidates(plan, keys, records)
+            if is_whole and plan.filter is None and plan.sort_target != _VALUE:
+                self._sort_key = None
             keys, records = [keys[at] for at in chosen], [records[at] for at in chosen]
         elif len(keys) > (remaining := plan.max_rows - self._matched):
             keys, records = keys[:remaining], records[:remaining]
@@ -416,7 +420,8 @@ class _ResponseBody:
 
     def add_framed(self, rows: list[bytes], size: int, *, is_stripped: bool = False) -> None:
         """Like `add`, for framed rows of `size` bytes in total."""
-        if self._plan.is_in_key_order and (is_stripped or not self._plan.keys_only):
+        plan = self._plan
+        if self._sort_key is None and plan.filter is None and (is_stripped or not plan.keys_only):
             self._matched += len(rows)
             if size >= LARGE_ROW_BYTES * len(rows):
                 self.pieces += rows
@@ -426,18 +431,18 @@ class _ResponseBody:
             self.add(unframe_rows(rows), is_stripped=is_stripped)
 
     def add(self, kvs: list[bytes], *, is_stripped: bool = False) -> None:
-        """Add the next rows, which are in key order and at most `remaining`."""
+        """Add at most `remaining` further rows.  Rows with equal sort keys come in key order."""
         plan = self._plan
         if plan.filter is not None:
             kvs = list(filter(plan.filter.passes, kvs))
         remaining = max(0, plan.max_rows - self._matched)
         self._matched += len(kvs)
         kvs = kvs[:remaining]
-        if plan.sort_key is not None:
-            self._order += map(plan.sort_key, map(parse_row, kvs))
+        if self._sort_key is not None:
+            self._order += map(self._sort_key, map(parse_row, kvs))
         if plan.keys_only and not is_stripped:
             kvs = list(map(stripper(plan.request, self._store), kvs))
-        if plan.sort_key is not None:
+        if self._sort_key is not None:
             self.pieces += frame_rows(kvs)
         else:
             rows = [b""] * (2 * len(kvs))
@@ -496,17 +501,17 @@ _RECORD_FIELDS: dict[int, Callable[[Record], int]] = {
 
 
 def _candidates(plan: RangePlan, keys: list[bytes], records: list[Record]) -> Sequence[int]:
-    """Return, in order, the positions of the keys whose rows may be needed."""
+    """Return the positions of the keys whose rows may be needed, sorted unless that is by value."""
     chosen: Sequence[int] = range(len(keys))
     count, target = plan.limit, plan.sort_target
     if plan.filter is not None:
         mods, creates = plan.filter.mods, plan.filter.creates
         chosen = [at for at in chosen if records[at][0] in mods and records[at][2] in creates]
         count += 1  # a row beyond the limit shows that there are more
-    if len(chosen) <= count or target == _VALUE:
+    if target == _VALUE:
         return chosen
     order = keys if target == _KEY else list(map(_RECORD_FIELDS[target], records))
-    return sorted(sorted(chosen, key=order.__getitem__, reverse=plan.descending)[:count])
+    return sorted(chosen, key=order.__getitem__, reverse=plan.descending)[:count]
 
 
 class _RevisionFilter:
