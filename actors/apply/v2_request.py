@@ -30,9 +30,9 @@ class UnknownEntry(Exception):
 
     def __init__(self, index: int, what: str) -> None:
         super().__init__(
-            f"log entry {index} cannot be applied: {what}; nothing of it is stored, and the data "
-            "directory is as it was: start the member with a release that knows the entry, or "
-            "replace it by one that does"
+            f"log entry {index} cannot be applied: {what}; the entry has not changed the data "
+            "directory: upgrade or replace this member, so that it runs a release that supports "
+            "the entry"
         )
 
 

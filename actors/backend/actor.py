@@ -220,8 +220,8 @@ class BackendActor:
                     self._impatient.remove(scope)
         raise Refused(
             Status.RESOURCE_EXHAUSTED,
-            "etcdserver: no space left on device for the database's latest changes; free some, "
-            "or ask another member",
+            "etcdserver: no space left on device for the database's latest changes; free disk "
+            "space, or use another member",
         )
 
     async def flush(self) -> int:
@@ -528,7 +528,8 @@ class _Committer:
         until that entry is applied, or a `Flush` would return without the changes before the entry.
         """
         self._log.warning(
-            "the disk is full; the database's changes wait in memory", error=str(error)
+            "the disk is full; database changes are kept in memory until space is freed",
+            error=str(error),
         )
         await self._worker.run(self._engine.abort)
         self._handle.stall()

@@ -166,7 +166,7 @@ class StoredSums(NamedTuple):
         """Raises DatabaseDamaged."""
         row, crc = value[:-4], int.from_bytes(value[-4:], "big")
         if key != ROW_KEY or len(row) != _ROW.size or crc32c(row) != crc:
-            raise damaged("the row of its checksums is unreadable")
+            raise damaged("its stored checksums are unreadable")
         transaction, index, *sums = _ROW.unpack(row)
         return StoredSums(transaction, index, dict(zip(ALL, sums, strict=True)))
 

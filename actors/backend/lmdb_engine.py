@@ -403,7 +403,7 @@ class LMDBEngine:
         with naming(self._path), _mapped(self._opened.file) as data:
             file = DatabaseFile(data)
             if file.transaction != max(self._recent_sums):
-                raise damaged("its meta pages have changed")
+                raise damaged("its meta pages have changed unexpectedly")
             yield from self._checksums.scrub(file.parts)
 
     def checksums(self) -> Sums:

@@ -38,7 +38,9 @@ MAX_READERS = 64  # snapshots that are streamed at the same time, and the member
 LOCK_BYTES = 8192  # of the table of readers: enough for MAX_READERS
 SHARED_MEMORY = "/dev/shm"
 MIN_MAP_GROWTH_BYTES = 16 << 20  # of a map; a smaller step could not hold one commit
-NO_ADDRESS_SPACE = "no address space for its map: raise the limit (ulimit -v, LimitAS=)"
+NO_ADDRESS_SPACE = (
+    "no address space left to memory-map the database: raise the limit (ulimit -v, LimitAS=)"
+)
 
 
 @dataclass(eq=False)
@@ -215,7 +217,7 @@ class LMDBSnapshot:
         """
         with naming(self._name):
             if self._sums is None:
-                raise damaged("its meta pages have changed")
+                raise damaged("its meta pages have changed unexpectedly")
             try:
                 yield from verified(bucket, self._stored_rows(bucket), self._sums[bucket])
             except lmdb.Error as error:
@@ -259,7 +261,7 @@ class LMDBSnapshot:
         if 2 * self.size <= free:
             self.copy = SnapshotCopy(self, path)
         elif must or self.opened.size() - self.size > free:
-            self.abort(f"{free} bytes are free on its disk")
+            self.abort(f"only {free} bytes are free on the database's disk")
 
     def copied(self) -> None:
         """Continue after a step of the copy: read the copy if it is complete."""

@@ -66,7 +66,7 @@ class Tree(NamedTuple):
     @staticmethod
     def of(record: bytes) -> Tree:
         if len(record) != _TREE.size:
-            raise damaged("the record of a tree")
+            raise damaged("a B-tree record has the wrong size")
         return Tree(*_TREE.unpack(record))
 
 
@@ -99,7 +99,7 @@ def _page_size(data: bytes | mmap) -> int:
     """Raises UnusableDatabase."""
     if not is_meta(data, 0):
         if any(is_meta(data, size) for size in PAGE_SIZES):
-            raise damaged("page 0 is no meta page")
+            raise damaged("page 0 is not a meta page")
         if len(data) < META_RECORD.size or META_RECORD.unpack_from(data)[0] != MAGIC:
             raise DatabaseDamaged("is not an LMDB database")
         raise UnusableDatabase(
@@ -108,7 +108,7 @@ def _page_size(data: bytes | mmap) -> int:
         )
     page_bytes = Tree.of(META_RECORD.unpack_from(data)[3]).pad
     if page_bytes not in PAGE_SIZES:
-        raise damaged(f"it claims pages of {page_bytes} bytes")
+        raise damaged(f"its page size of {page_bytes} bytes is invalid")
     return page_bytes
 
 
@@ -133,20 +133,20 @@ class DatabaseFile:
         self._trees = {name: Tree.of(row) for name, row in self._rows(main, IS_TREE)}
         names = {name.encode() for name in TREES}
         if self._trees.keys() - names and names - self._trees.keys():
-            raise damaged("the name of a tree")
+            raise damaged("a B-tree has an unexpected name")
 
     def _newest_meta(self) -> tuple[int, int, Tree, Tree]:
         if self._pages < META_PAGES:
-            raise damaged("it ends inside its first two pages")
+            raise damaged("the file is truncated within its first two pages")
         if not is_meta(self._data, self._page_bytes):
-            raise damaged("page 1 is no meta page")
+            raise damaged("page 1 is not a meta page")
         even, odd = (META_RECORD.unpack_from(self._data, at) for at in (0, self._page_bytes))
         # Commits write the pages in turn; a new file has 0 in both.
         if (even[-1], odd[-1]) != (0, 0) and (even[-1] % 2 or abs(even[-1] - odd[-1]) != 1):
-            raise damaged("the transaction numbers of its meta pages")
+            raise damaged("its meta pages have inconsistent transaction numbers")
         *_, free, main, last_page, transaction = odd if odd[-1] > even[-1] else even
         if Tree.of(free).pad != self._page_bytes:
-            raise damaged("the page sizes of its meta pages")
+            raise damaged("its meta pages have different page sizes")
         return transaction, last_page, Tree.of(free), Tree.of(main)
 
     # -- Trees
@@ -184,7 +184,7 @@ class DatabaseFile:
         for key, value in self._rows(self._free):
             count = int.from_bytes(value[: NUMBER.size], "little")
             if int.from_bytes(key, "little") > self.transaction or len(value) < 8 * (count + 1):
-                raise damaged("a row of its free list")
+                raise damaged("its free list has an invalid row")
             free += struct.unpack_from(f"<{count}Q", value, NUMBER.size)
         seen = self._seen
         # The last pages may be free without ever having been written.
@@ -211,7 +211,7 @@ class DatabaseFile:
             or (tree.root == NO_PAGE) != (tree.depth == 0)
             or tree.depth > MAX_DEPTH
         ):
-            raise damaged("the record of a tree")
+            raise damaged("a B-tree record is invalid")
         if tree.depth:
             order = -1 if is_free_list else 1  # little-endian numbers compare from their end
             yield from self._subtree(tree.root, tree.depth, b"", None, before, order)
@@ -243,7 +243,7 @@ class DatabaseFile:
         children = [NODE.unpack_from(self._data, at + node) for node in nodes]
         used = sum(NODE.size + key_bytes + key_bytes % 2 for _, _, key_bytes in children)
         if min(nodes) + used != self._page_bytes:
-            raise damaged(f"a node of page {number}")
+            raise damaged(f"page {number} has an invalid node")
         for position in reversed(range(len(nodes))):
             key = self._key(at, nodes[position])[::order] if position else low
             if before is None or key < before:
@@ -256,11 +256,11 @@ class DatabaseFile:
     def _page(self, number: int, kind: int) -> int:
         """Mark a page as reached, and return its position in the file."""
         if not META_PAGES <= number < self._pages:
-            raise damaged(f"page {number} is needed, but it ends after {self._pages} pages")
+            raise damaged(f"page {number} is out of range: the file has {self._pages} pages")
         at = number * self._page_bytes
         own, _, flags, _, _ = PAGE.unpack_from(self._data, at)
         if own != number or flags != kind or self._seen[number] or number > self._last_page:
-            raise damaged(f"page {number} is not what it should be")
+            raise damaged(f"page {number} has an invalid header or is referenced incorrectly")
         self._seen[number] = 1
         self._counts[kind] += 1
         return at
@@ -270,10 +270,10 @@ class DatabaseFile:
         at = self._page(number, kind)
         _, _, _, lower, upper = PAGE.unpack_from(self._data, at)
         if not PAGE.size < lower <= upper <= self._page_bytes or lower % 2:
-            raise damaged(f"the bounds of page {number}")
+            raise damaged(f"page {number} has invalid bounds")
         nodes = struct.unpack_from(f"<{(lower - PAGE.size) // 2}H", self._data, at + PAGE.size)
         if min(nodes) != upper or max(nodes) > self._page_bytes - NODE.size:
-            raise damaged(f"a node of page {number}")
+            raise damaged(f"page {number} has an invalid node")
         return at, nodes
 
     def _key(self, at: int, node: int) -> bytes:
@@ -286,7 +286,7 @@ class DatabaseFile:
         if flags == VALUE_ELSEWHERE and value + NUMBER.size <= end:
             value = self._large(NUMBER.unpack_from(self._data, value)[0], size)
         elif flags != expected_flags or value + size > end:
-            raise damaged(f"a row of page {at // self._page_bytes}")
+            raise damaged(f"page {at // self._page_bytes} has an invalid row")
         return self._key(at, node), self._data[value : value + size]
 
     def _large(self, number: int, size: int) -> int:
@@ -299,7 +299,7 @@ class DatabaseFile:
             or rest.stop > min(self._pages, self._last_page + 1)
             or any(self._seen[rest])
         ):
-            raise damaged(f"a large value in page {number}")
+            raise damaged(f"the large value in page {number} has invalid overflow pages")
         self._seen[rest] = b"\1" * (pages - 1)
         self._counts[LARGE] += pages - 1
         return at + PAGE.size

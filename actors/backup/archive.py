@@ -92,7 +92,11 @@ class Archive:
         chains = [chain for chain in chains if chain.stretches]
         if not chains:
             is_inside = parse_history(url.rpartition("/")[2]) is not None
-            hint = ", but is a history: give the folder above it" if is_inside else ""
+            hint = (
+                ", but is one history within an archive: specify its parent folder"
+                if is_inside
+                else ""
+            )
             raise BackupError(f"{url} has no backup{hint}")
         return sorted(chains, key=_began)
 

@@ -15,7 +15,7 @@ from trioetcd.actors.backup.destination import BackupError
 
 _URL = re.compile(r"([A-Za-z][A-Za-z0-9+.-]+):/(/?)(.*)", re.DOTALL)
 _FORMS = "give a directory, or s3://BUCKET/PREFIX"
-_SERVER = "AWS_ENDPOINT_URL names a server other than Amazon's"
+_SERVER = "for an S3 server other than Amazon's, set AWS_ENDPOINT_URL"
 _MOUNT = "mount another machine's directory, and give the mount point"
 
 # Patterns that are searched for, and what they mean.
@@ -23,9 +23,9 @@ _SLIPS = {
     r"\A\s*\Z": f"it is empty; {_FORMS}",
     r"\A\s|\s\Z": "it begins or ends with a blank or a line break",
     r"[\0\n]": "it contains a control character",
-    r"\A[\"'`\u2018-\u201f]|[\"'`\u2018-\u201f]\Z": "it has quotes, which no shell has removed",
+    r"\A[\"'`\u2018-\u201f]|[\"'`\u2018-\u201f]\Z": "it has literal quotes, which must be removed",
     r"\s#": "it contains a comment, which belongs on a line of its own",
-    r"\s--?[A-Za-z]": "it contains another flag, which must be a word of its own",
+    r"\s--?[A-Za-z]": "it contains another flag, which must be a separate argument",
     r"[,;]\s*/(?!/)|://.*://|[\s,;]\w+://|[,;]\Z": "it is a list, and an archive has one location",
 }
 _NO_RELATIVE_PATHS = {
@@ -37,7 +37,7 @@ _NO_RELATIVE_PATHS = {
         f"it begins with a host name; {_FORMS}"
     ),
     r"(?i)(0|1|true|false|yes|no|on|off|none|null|disabled|s3)\Z": (
-        f"it is no switch: {_FORMS}, or leave it out"
+        f"it must be a location, not an on/off value: {_FORMS}, or leave it out"
     ),
     r"(?![\w.][\w .+-]*(/|\Z))": _FORMS,
 }
@@ -68,7 +68,9 @@ def parse_location(text: str) -> Location:
 
 def _directory(path: str) -> str:
     if os.sep == "/" and re.match("//[^/]", path) and not os.path.isdir("/" + path.split("/")[2]):
-        raise BackupError(f"bad location: two slashes name another machine; {_MOUNT}")
+        raise BackupError(
+            f"bad location: a path that begins with two slashes refers to another machine; {_MOUNT}"
+        )
     if not (os.path.isabs(path) or path.startswith((f".{os.sep}", f"..{os.sep}"))):
         for pattern, cause in _NO_RELATIVE_PATHS.items():
             if re.match(pattern, path.replace(os.sep, "/")):
@@ -91,7 +93,9 @@ def _bucket(rest: str) -> Location:
         )
     bucket, _, prefix = rest.partition("/")
     if not re.fullmatch(r"[\w.-]{1,255}", bucket, re.ASCII):
-        raise BackupError("s3:// is followed by a bucket's name; AWS_ENDPOINT_URL names the server")
+        raise BackupError(
+            "s3:// must be followed by a bucket name; set the server in AWS_ENDPOINT_URL"
+        )
     return Location(bucket, prefix.strip("/"))
 
 

@@ -152,7 +152,9 @@ class BoltReader:
             if kind == LEAF:
                 leaf = _leaf(node, f"page {page}", page)
                 if leaf.rows and not _is_between(low, leaf.rows, high):
-                    raise BoltCorrupt(f"page {page}: a key is outside of what its parent says")
+                    raise BoltCorrupt(
+                        f"page {page}: a key is outside the key range of its parent page"
+                    )
                 yield leaf
                 continue
             children = _children(node, page)
@@ -160,7 +162,7 @@ class BoltReader:
             if any(one >= other for one, other in pairwise(keys)):
                 raise BoltCorrupt(f"page {page}: keys are not in order")
             if keys[0] < low or (high is not None and keys[-1] >= high):
-                raise BoltCorrupt(f"page {page}: a key is outside of what its parent says")
+                raise BoltCorrupt(f"page {page}: a key is outside the key range of its parent page")
             bounds = [*keys[1:], high]
             pending += reversed(
                 [_Pending(at, key, end) for (key, at), end in zip(children, bounds, strict=True)]
@@ -181,20 +183,20 @@ class BoltReader:
             raise BoltCorrupt(f"page {page}: out of bounds, there are {meta.pages}")
         node = self._source.read(page * meta.page_bytes, meta.page_bytes)
         if len(node) < meta.page_bytes:
-            raise BoltCorrupt(f"page {page}: the file ends")
+            raise BoltCorrupt(f"page {page}: unexpected end of file")
         number, _, _, overflow = HEADER.unpack_from(node)
         if number != page:
             raise BoltCorrupt(f"page {page}: says that it is page {number}")
         count = overflow + 1
         if page + count > meta.pages or count * meta.page_bytes > MAX_NODE_BYTES:
-            raise BoltCorrupt(f"page {page}: cannot have {overflow} more")
+            raise BoltCorrupt(f"page {page}: cannot have {overflow} overflow pages")
         if any(self._visited[page : page + count]):
             raise BoltCorrupt(f"page {page}: multiple references")
         self._visited[page : page + count] = b"\1" * count
         if overflow:
             node = self._source.read(page * meta.page_bytes, count * meta.page_bytes)
             if len(node) < count * meta.page_bytes:
-                raise BoltCorrupt(f"page {page}: the file ends")
+                raise BoltCorrupt(f"page {page}: unexpected end of file")
         return node
 
     # -- Unused pages
@@ -253,7 +255,7 @@ def _leaf(node: bytes, where: str, page: int) -> _Leaf:
     middles = list(map(add, starts, key_sizes))
     ends = list(map(add, middles, value_sizes))
     if count and (min(starts) < table or max(ends) > len(node) or not all(key_sizes)):
-        raise BoltCorrupt(f"{where}: a row of {count} is not in it")
+        raise BoltCorrupt(f"{where}: one of its {count} rows is out of bounds or has no key")
     rows = [
         (node[start:middle], node[middle:end])
         for start, middle, end in zip(starts, middles, ends, strict=True)
@@ -282,7 +284,7 @@ def _children(node: bytes, page: int) -> list[tuple[bytes, int]]:
         position, key_bytes, child = struct.unpack_from("<IIQ", node, element)
         start = element + position
         if start < table or start + key_bytes > len(node):
-            raise BoltCorrupt(f"page {page}: child {len(found)} of {count} is not in it")
+            raise BoltCorrupt(f"page {page}: child {len(found)} of {count} is out of bounds")
         found.append((node[start : start + key_bytes], child))
     return found
 

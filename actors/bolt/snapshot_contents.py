@@ -211,14 +211,14 @@ def _check_meta(name: bytes, value: bytes) -> None:
     elif (
         is_quota((name, value)) and name != QUOTA_ROW + quotapb.SetRequest.FromString(value).prefix
     ):
-        raise ValueError("the quota has another prefix")
+        raise ValueError("the quota's prefix does not match the row's key")
 
 
 def _check_lease(row: bytes, value: bytes) -> None:
     if len(row) != 8:
         raise ValueError("not a lease id")
     if int.from_bytes(row, "big", signed=True) != leasepb.Lease.FromString(value).ID:
-        raise ValueError("the lease has another id")
+        raise ValueError("the lease's ID does not match the row's key")
 
 
 def _check_alarm(row: bytes, _: bytes) -> None:
@@ -233,13 +233,13 @@ def _check_auth(name: bytes, value: bytes) -> None:
 def _check_user(name: bytes, value: bytes) -> None:
     name.decode()
     if authpb.User.FromString(value).name != name:
-        raise ValueError("the user has another name")
+        raise ValueError("the user's name does not match the row's key")
 
 
 def _check_role(name: bytes, value: bytes) -> None:
     name.decode()
     if authpb.Role.FromString(value).name != name:
-        raise ValueError("the role has another name")
+        raise ValueError("the role's name does not match the row's key")
 
 
 _CHECKS: dict[str, Callable[[bytes, bytes], None]] = {

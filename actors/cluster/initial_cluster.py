@@ -113,7 +113,7 @@ def check_founders(founders: InitialCluster, name: str, advertised: Collection[s
         listed = set(map(canonical_url, urls))
         if listed != own if founder == name else listed & own:
             raise BadInitialCluster(
-                f"the founders have {_pairs(founder, urls) or founder}, but this member is "
+                f"the list of founders has {_pairs(founder, urls) or founder}, but this member is "
                 f"{_pairs(name, sorted(advertised))}: correct its name or its peer URLs"
             )
 

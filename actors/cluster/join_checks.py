@@ -56,8 +56,8 @@ def predecessors(members: Sequence[Member], own: Member, *, replace: bool) -> li
         elif has_url:
             raise JoinRefused(
                 f"member {member.name!r} ({member.id:x}) already has the peer URL "
-                f"{','.join(member.peer_urls)}: correct --initial-advertise-peer-urls, or take "
-                "its --name and add --replace"
+                f"{','.join(member.peer_urls)}: correct --initial-advertise-peer-urls, or, to "
+                "replace that member, use its --name and add --replace"
             )
     if sum(member.is_started and not member.is_replica for member in found) > 1:
         raise JoinRefused(

@@ -70,7 +70,7 @@ class Member:
         """
         fields = json.loads(data)
         if not isinstance(fields, dict):
-            raise ValueError("a member is a JSON object")
+            raise ValueError("a member must be a JSON object")
         return cls(
             int(fields["id"]),
             tuple(fields.get("peerURLs") or ()),

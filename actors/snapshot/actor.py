@@ -169,7 +169,7 @@ class _Saver:
         try:
             await self.worker.run(files.save, self.disk, self.directory, Snapshot(metadata))
         except DiskFull as error:  # nothing depends on the file yet
-            self.log.warning("failed to save snapshot; it is tried again", error=str(error))
+            self.log.warning("failed to save snapshot; retrying", error=str(error))
             handle.drops_log |= not kept_entries
             await trio.sleep(FULL_DISK_PAUSE)
             return

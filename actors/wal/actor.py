@@ -268,7 +268,10 @@ class _Wal:
                 return await self._on_worker(function)
             except full as error:
                 if not is_logged:
-                    self._log.warning("the disk is full; the log waits for space", error=str(error))
+                    self._log.warning(
+                        "the disk is full; WAL writes are paused until space is freed",
+                        error=str(error),
+                    )
                 is_logged = True
             await trio.sleep(FULL_DISK_PAUSE)
 

@@ -177,9 +177,9 @@ def _read(disk: Disk, directory: str, start: _Start, reader: _LogReader) -> None
             is_cut = successor is not None and (remainder.data or _differs(disk, successor, scan))
             if not scan.offset or is_cut:
                 # A segment gets its name after its first sync, and a successor after its last.
-                raise _ImpossibleRecord("records that were synced are gone")
+                raise _ImpossibleRecord("records that were synced to disk are missing")
             if remainder.shows_damage(None if reader.names_syncs else contents.last_index):
-                raise _ImpossibleRecord("later records show that synced ones are gone")
+                raise _ImpossibleRecord("later records show that synced records are missing")
             if is_last and reader.matched:
                 reader.finish()
         chain = scan.crc
@@ -281,9 +281,7 @@ class _LogReader:
         elif position > len(entries):
             raise _ImpossibleRecord(f"entry {entry.index} follows a gap")
         if entry.term < (entries[-1].term if entries else self._term_at_start or 0):
-            raise _ImpossibleRecord(
-                f"entry {entry.index} is of an earlier term than the one before"
-            )
+            raise _ImpossibleRecord(f"entry {entry.index} has a lower term than the previous entry")
         entries.append(entry)
         self._new_bytes += len(entry.data)
         if self._new_bytes > RECENT_BYTES // 2:
@@ -307,14 +305,14 @@ class _LogReader:
 
     def _replace(self, entry: Entry, old: Sequence[Entry]) -> None:
         if entry.index <= self.contents.hard_state.commit and entry.term != old[0].term:
-            raise _ImpossibleRecord(f"entry {entry.index} changes though it is committed")
+            raise _ImpossibleRecord(f"committed entry {entry.index} is overwritten")
 
     def state(self, state: HardState) -> None:
         before = self.contents.hard_state
         if state.term < before.term:
-            raise _ImpossibleRecord(f"term {state.term} follows a later one")
+            raise _ImpossibleRecord(f"the term decreases to {state.term}")
         if state.commit < before.commit:
-            raise _ImpossibleRecord(f"commit index {state.commit} follows a later one")
+            raise _ImpossibleRecord(f"the commit index decreases to {state.commit}")
         self.contents.hard_state = state
 
     def snapshot(self, record: SnapshotRecord) -> None:
@@ -328,7 +326,7 @@ class _LogReader:
         if record.index != self._start.index:
             return
         if record.term != self._start.term:
-            raise _ImpossibleRecord("a snapshot of another term")
+            raise _ImpossibleRecord("snapshot term mismatch")
         if self._term_at_start != record.term:
             self._truncate(0)
         self._term_at_start = record.term
@@ -338,14 +336,16 @@ class _LogReader:
         """Make the checks that need the whole log."""
         contents = self.contents
         if not self._has_metadata:
-            raise _ImpossibleRecord("no metadata until the end")
+            raise _ImpossibleRecord("no metadata record before the end of the log")
         commit, last = contents.hard_state.commit, self._start.index + len(contents.entries)
         if commit > last:
             raise _ImpossibleRecord(
-                f"entries up to {commit} are committed, but there are {last}, the end"
+                f"entries up to {commit} are committed, but the log ends with entry {last}"
             )
         for record in contents.later_snapshots:
             if record.index > commit:
                 continue  # its installation was interrupted
             if contents.entries[record.index - self._start.index - 1].term != record.term:
-                raise _ImpossibleRecord(f"the log does not lead to the snapshot at {record.index}")
+                raise _ImpossibleRecord(
+                    f"the log's term does not match the snapshot of index {record.index}"
+                )

@@ -201,7 +201,7 @@ class SegmentScan:
         size, top = length & LENGTH_MASK, length >> 56
         padding = top - PADDED if top else 0
         if padding != -size & 7 or top == PADDED:
-            raise self._corrupt("an impossible length")
+            raise self._corrupt("an invalid record length")
         available = self._file.size - self.offset - FRAME.size
         body = self._read(self.offset + FRAME.size, min(size + padding, available))
         if len(body) < size + padding:
@@ -225,7 +225,7 @@ class SegmentScan:
             record = parse_record(body[:size])
         except DecodeError as error:
             self._raise_if_torn(body, size)
-            raise self._corrupt(f"no record ({error})") from error
+            raise self._corrupt(f"an undecodable record ({error})") from error
         if record.kind == Kind.CRC:
             if self._chain is not None and record.crc != self.crc:
                 raise self._corrupt("crc mismatch between segments")

@@ -456,7 +456,11 @@ def rewrite_tail(disk: Disk, directory: str, contents: LogContents) -> None:
     finally:
         scan.close()
     if (scan.offset, scan.crc) != (contents.end, contents.crc):
-        raise LogCorrupt(path, scan.offset, "the disk has lost what was read from it; start again")
+        raise LogCorrupt(
+            path,
+            scan.offset,
+            "restart the member: data that were just read from the WAL are missing on disk",
+        )
 
 
 def _write_back(disk: Disk, path: str, end: int) -> None:

@@ -207,7 +207,9 @@ class ArchiveAccess:
                 write_own_histories, source.disk, source.wal_directory, *notes
             )
         except OSError as error:
-            self.log.warning("failed to note the backup's history", error=str(error))
+            self.log.warning(
+                "failed to record the backup history on this member's disk", error=str(error)
+            )
 
     def failed(self, activity: str, error: Exception) -> None:
         """Count a failure, and log it unless it repeats the previous one."""

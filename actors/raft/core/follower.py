@@ -198,7 +198,10 @@ class Follower:
         # The leader names no index beyond what it knows to be in this log: see
         # `Replication.send_heartbeats`.
         if message.commit > (last := self._raft.log.last_index):
-            reason = f"it has acknowledged entry {message.commit}, but its log ends with {last}"
+            reason = (
+                f"this member has acknowledged entry {message.commit}, but its log ends at entry "
+                f"{last}"
+            )
             self._raft.abstain(reason, now)
             return
         self._is_log_checked = True

@@ -104,7 +104,10 @@ def test_a_defragmentation_uses_a_smaller_map_if_address_space_is_short(tmp_path
 def test_a_defragmentation_without_address_space_is_refused_without_effect(tmp_path: Path):
     refusal, again, files = run(DEFRAGMENT, tmp_path, 30)
     assert "cannot copy" in refusal
-    assert "no address space for its map: raise the limit (ulimit -v, LimitAS=)" in refusal
+    assert (
+        "no address space left to memory-map the database: raise the limit (ulimit -v, LimitAS=)"
+        in refusal
+    )
     assert again == refusal
     assert files == "['db.lmdb', 'db.lmdb-lock']"
 

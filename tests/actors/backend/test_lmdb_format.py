@@ -57,19 +57,19 @@ def test_a_database_that_was_never_written_to_is_valid(tmp_path: Path):
 
 @pytest.mark.parametrize("pages", [2, 3, 10, 200])
 def test_a_file_that_was_cut_short_is_refused(database: bytes, pages: int):
-    assert "it ends after" in refusal(database[: pages * PAGE])
+    assert "is out of range: the file has" in refusal(database[: pages * PAGE])
 
 
 def test_a_file_cut_inside_its_first_pages_is_refused(database: bytes):
     assert refusal(database[:100]) == "is not an LMDB database"
-    assert "inside its first two pages" in refusal(database[:PAGE])
+    assert "within its first two pages" in refusal(database[:PAGE])
 
 
 def test_a_file_of_another_kind_or_engine_is_refused(database: bytes):
     assert refusal(bytes(PAGE)) == "is not an LMDB database"
     other = bytearray(database)
     other[20:24] = (3).to_bytes(4, "little")
-    assert refusal(bytes(other)) == "is damaged: page 0 is no meta page"
+    assert refusal(bytes(other)) == "is damaged: page 0 is not a meta page"
     other[PAGE + 20 : PAGE + 24] = (3).to_bytes(4, "little")
     assert "data version 3" in refusal(bytes(other))
 

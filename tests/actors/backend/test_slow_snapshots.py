@@ -201,7 +201,9 @@ async def test_without_disk_space_for_a_copy_a_snapshot_keeps_pages_until_half_o
         assert next(reading)
         for number in range(ROUNDS):
             await overwrite(handle, number)
-        with pytest.raises(Refused, match=r"cannot be copied: \d+ bytes are free on its disk"):
+        with pytest.raises(
+            Refused, match=r"cannot be copied: only \d+ bytes are free on the database's disk"
+        ):
             next(reading)
         assert engine.size() - began < 30 * MIB
         snapshot.close()

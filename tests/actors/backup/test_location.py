@@ -42,7 +42,7 @@ REFUSED = {
     "another flag": ["hunter2 --backup-retention 7d", "/hunter2 -x", "s3://b/hunter2 --name=a"],
     "begins with a host name": ["nas.example/hunter2", "hunter2.de/x"],
     "home directory": ["~hunter2/etcd"],
-    "s3://BUCKET/PREFIX; AWS_ENDPOINT_URL": [
+    "s3://BUCKET/PREFIX; for an S3 server .* set AWS_ENDPOINT_URL": [
         *("s3:/hunter2", "s3:hunter2/a", "s3//hunter2", "s3;//hunter2", "s3:\\\\hunter2"),
         *("https://user:hunter2@host/bucket", "gs://hunter2", "arn:aws:s3:::hunter2"),
     ],
@@ -51,9 +51,9 @@ REFUSED = {
         *("hunter2:9000/bucket", "//hunter2/share", "\\\\hunter2\\share", "C:\\hunter2"),
     ],
     "a host name": ["s3.amazonaws.com/hunter2", "10.0.0.1/hunter2", "hunter2.local/etcd"],
-    "no switch": ["off", "False", "none", "0"],
+    "not an on/off value": ["off", "False", "none", "0"],
     "give a directory": ["\ufeffs3://hunter2", "--hunter2", "=/hunter2", "[s3://hunter2]"],
-    "a bucket's name": ["s3://", "s3://hunter2:9000/bucket"],
+    "a bucket name": ["s3://", "s3://hunter2:9000/bucket"],
     "no credentials": ["s3://key:hunter2@b/a", "s3://key:hun/hunter2@b/a", "s3://b?key=hunter2"],
     "three slashes": ["file://hunter2/a"],
 }

@@ -135,12 +135,15 @@ def root_of(content: bytes) -> int:
         (encode_branch(3, [(b"a", 1 << 60)], 0), "out of bounds"),
         (encode_branch(3, [], 0), "page 3: a branch cannot have 0 children"),
         (encode_leaf(3, [(b"b", b""), (b"a", b"")], 0, 0), "page 3: keys are not in order"),
-        (encode_leaf(3, [(b"a", b"")], 0, 1 << 30), "page 3: cannot have 1073741824 more"),
+        (
+            encode_leaf(3, [(b"a", b"")], 0, 1 << 30),
+            "page 3: cannot have 1073741824 overflow pages",
+        ),
         (encode_leaf(4, [(b"a", b"")], 0, 0), "page 3: says that it is page 4"),
         (encode_leaf(3, [(b"a", bytes(16))], 1, 0), "has a bucket inside"),
         (HEADER.pack(3, 2, 60000, 0), "page 3: 60000 rows do not fit"),
         (HEADER.pack(3, 16, 0, 0), "page 3: kind 0x10"),
-        (HEADER.pack(3, 2, 1, 0) + b"\xff" * 16, "page 3: a row of 1 is not in it"),
+        (HEADER.pack(3, 2, 1, 0) + b"\xff" * 16, "page 3: one of its 1 rows is out of bounds"),
     ],
 )
 def test_the_error_names_the_damaged_page(page: bytes, words: str):

@@ -217,17 +217,17 @@ def entry_record(index: int, term: int) -> tuple[int, bytes]:
         ([WHOSE, (9, b"")], "a record of unknown type 9"),
         ([WHOSE, (Kind.ENTRY, b"\xff")], "a malformed record"),
         ([WHOSE, entry_record(2, 1)], "entry 2 follows a gap"),
-        ([WHOSE, entry_record(1, 2), entry_record(2, 1)], "entry 2 is of an earlier term"),
-        ([WHOSE, state(3, 1, 0), state(2, 1, 0)], "term 2 follows a later one"),
+        ([WHOSE, entry_record(1, 2), entry_record(2, 1)], "entry 2 has a lower term"),
+        ([WHOSE, state(3, 1, 0), state(2, 1, 0)], "the term decreases to 2"),
         (
             [WHOSE, entry_record(1, 1), state(1, 1, 1), state(1, 1, 0)],
-            "commit index 0 follows a later one",
+            "the commit index decreases to 0",
         ),
         (
             [WHOSE, entry_record(1, 1), state(1, 1, 1), entry_record(1, 2)],
-            "entry 1 changes though it is committed",
+            "committed entry 1 is overwritten",
         ),
-        ([WHOSE, state(1, 1, 7)], "entries up to 7 are committed, but there are 0"),
+        ([WHOSE, state(1, 1, 7)], "entries up to 7 are committed, but the log ends with entry 0"),
         ([entry_record(1, 1)], "no metadata"),
     ],
 )

@@ -70,7 +70,7 @@ def test_reading_starts_at_the_snapshot(disk: SimulatedDisk):
     assert read(disk, record).entries == [entry(4), entry(5), entry(6)]
     with pytest.raises(SnapshotUnknown, match="no record of the snapshot at 4"):
         read(disk, SnapshotRecord(4, 1))
-    with pytest.raises(LogCorrupt, match="another term"):
+    with pytest.raises(LogCorrupt, match="snapshot term mismatch"):
         read(disk, SnapshotRecord(3, 2))
 
 
@@ -126,7 +126,7 @@ def test_without_the_leaders_snapshot_the_log_after_it_is_refused(disk: Simulate
     write(log, *(entry(n, 3) for n in range(1, 51)), state=HardState(3, 0, 20))
     log.append([], HardState(5, 0, 40), SnapshotRecord(40, 5))
     write(log)
-    with pytest.raises(LogCorrupt, match="does not lead to the snapshot at 40"):
+    with pytest.raises(LogCorrupt, match="does not match the snapshot of index 40"):
         read(disk)
 
 

@@ -85,7 +85,9 @@ def test_pages_that_are_lost_during_startup_are_detected(disk: SimulatedDisk):
     fail_to_write(disk, log, entry(2, 1, b"y" * 700), state=HardState(1, 1, 1))
     contents = read(disk)
     disk.evict()
-    with pytest.raises(LogCorrupt, match="the disk has lost what was read from it; start again"):
+    with pytest.raises(
+        LogCorrupt, match="restart the member: data that were just read from the WAL are missing"
+    ):
         resume(disk, contents)
     log = resume(disk, read(disk))
     write(log, entry(2, 1, b"another"))

@@ -112,7 +112,10 @@ class ArchiveCleaner:
             while not is_checked and await self._access.call(next, pieces, False):
                 pass
         except BadFile as error:
-            self._access.log.warning("retention keeps an earlier snapshot", error=str(error))
+            self._access.log.warning(
+                "a backup snapshot is damaged or missing; retention keeps an earlier snapshot",
+                error=str(error),
+            )
             self._damaged.add(snapshot)
             if self._shipment.snapshot == snapshot.end:
                 self._shipment.snapshot = None

@@ -281,7 +281,11 @@ class ArchiveWriter:
             log.info("beginning a new backup history")
         else:
             self._status.gaps += 1
-            log.warning("the backup has a gap: the log has moved on", after_revision=head.revision)
+            log.warning(
+                "the backup has a gap: log entries were discarded before they were archived; "
+                "continuing from a new snapshot",
+                after_revision=head.revision,
+            )
 
     # -- Log files
 
