@@ -45,7 +45,10 @@ class StreamHolder(ResponseHolder, Protocol):
 
 def evict(scope: trio.CancelScope, log: Log, peer: Peer, held: int) -> None:
     """Close a connection that `Backlogs` has chosen, by cancelling its scope, and say why."""
-    message = "closed a connection whose client sends or reads too slowly; clients hold too much"
+    message = (
+        "closed a connection whose client sends or reads too slowly, because client buffers have "
+        "reached their memory limit"
+    )
     log.warning(message, remote_addr=peer.address, held_bytes=held)
     scope.cancel()
 

@@ -61,7 +61,10 @@ def _server_flaws(certificate: Certificate) -> Iterator[Flaw]:
         yield Flaw("subjectAltName", "names no host, and the common name does not count")
     is_rsa = isinstance(certificate.public_key, rsa.RSAPublicKey)
     if not certificate.extensions.allows_key_usage(DIGITAL_SIGNATURE) and not is_rsa:
-        problem = "lacks digitalSignature: grpcio refuses it, and OpenSSL with TLS 1.2"
+        problem = (
+            "lacks digitalSignature: grpcio rejects the certificate, and so does OpenSSL with "
+            "TLS 1.2"
+        )
         yield Flaw("keyUsage", problem, is_fatal=False)
 
 
@@ -70,7 +73,7 @@ def _key_flaws(certificate: Certificate) -> Iterator[Flaw]:
     if key is None:
         yield Flaw("the key", "is of a type that etcd does not support")
     elif isinstance(key, rsa.RSAPublicKey) and MIN_RSA_BITS <= key.key_size < OPENSSL_MIN_RSA_BITS:
-        limit = f"programs that use OpenSSL refuse less than {OPENSSL_MIN_RSA_BITS}"
+        limit = f"programs that use OpenSSL reject keys of fewer than {OPENSSL_MIN_RSA_BITS} bits"
         yield Flaw("the RSA key", f"has {key.key_size} bits: {limit}", is_fatal=False)
 
 

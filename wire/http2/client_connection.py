@@ -596,7 +596,7 @@ class ClientConnection(Generic[H]):
         if name == Setting.HEADER_TABLE_SIZE:
             self.resize_table(value)
         elif name == Setting.ENABLE_PUSH and value:
-            raise ConnectionFault(Code.PROTOCOL_ERROR, "a server cannot be pushed to")
+            raise ConnectionFault(Code.PROTOCOL_ERROR, "the server set SETTINGS_ENABLE_PUSH")
         elif name == Setting.MAX_CONCURRENT_STREAMS:
             self.max_streams = value
         elif name == Setting.INITIAL_WINDOW_SIZE:
@@ -624,7 +624,7 @@ class ClientConnection(Generic[H]):
         increment = int.from_bytes(payload, "big") & STREAM_MASK
         if not stream_id:
             if not increment:
-                raise ConnectionFault(Code.PROTOCOL_ERROR, "WINDOW_UPDATE by nothing")
+                raise ConnectionFault(Code.PROTOCOL_ERROR, "WINDOW_UPDATE with an increment of 0")
             self.open_window(increment)
             return
         self._check_known(stream_id)
@@ -660,7 +660,7 @@ class ClientConnection(Generic[H]):
         last = int.from_bytes(payload[:4], "big") & STREAM_MASK
         code = int.from_bytes(payload[4:8], "big")
         if self.goaway is not None and last > self.goaway.last:
-            raise ConnectionFault(Code.PROTOCOL_ERROR, "GOAWAY takes streams back")
+            raise ConnectionFault(Code.PROTOCOL_ERROR, "GOAWAY increases the last stream ID")
         self.goaway = Goaway(last, code, payload[8:].decode("utf-8", "replace"))
         self.is_accepting = False
         for stream in [one for one in self.streams.values() if one.stream_id > last]:

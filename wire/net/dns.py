@@ -74,7 +74,7 @@ class SystemNameService:
         try:
             resolver = dns.asyncresolver.Resolver(configure=not self._servers)
         except (dns.exception.DNSException, ValueError) as error:
-            why = f"no usable name server in /etc/resolv.conf ({error})"
+            why = f"no usable DNS server in /etc/resolv.conf ({error})"
             raise NameNotFound(None, f"lookup {name}: {why}") from error
         if self._servers:
             resolver.nameservers = list(self._servers)

@@ -115,9 +115,9 @@ def parse_url(url: str) -> Address:
 def _slip(url: str) -> str:
     """The likely reason why a URL's port is no number; empty if none is known."""
     if '"' in url or "'" in url:
-        return "URL has quotes, which no shell has removed"
+        return "URL has literal quotes, which must be removed"
     if ";" in url or len(url.split()) > 1:
-        return "URLs are separated by commas"
+        return "URLs must be separated by commas"
     if url.count(":") > 2 and "[" not in url and "@" not in url:
         return "an IPv6 address needs brackets, as in [::1]:2379"
     return ""

@@ -52,7 +52,7 @@ from trioetcd.wire.tls.settings import (
 
 MAX_PEER_CERTIFICATES = 128  # limits the CPU time that a stranger can cause
 MAX_CA_NAME_BYTES = 60_000  # the list of acceptable CAs must fit a 16-bit length
-KEPT_OLD = "kept old certificates"
+KEPT_OLD = "failed to reload TLS files; kept old certificates"
 CRL_UNUSABLE = "rejecting all certificates until the revocation list is usable"
 
 _VERSIONS = {"TLS1.2": SSL.TLS1_2_VERSION, "TLS1.3": SSL.TLS1_3_VERSION}

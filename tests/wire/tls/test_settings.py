@@ -78,7 +78,9 @@ async def test_a_broken_new_certificate_keeps_the_old_and_is_reported_once(
     await trio.Path(settings.cert_file).write_bytes(broken)
     await talk(server, client)
     await talk(server, client)
-    assert [(level, text) for level, text, _ in log.lines] == [("warning", "kept old certificates")]
+    assert [(level, text) for level, text, _ in log.lines] == [
+        ("warning", "failed to reload TLS files; kept old certificates")
+    ]
 
 
 @pytest.mark.slow
@@ -90,7 +92,7 @@ async def test_a_certificate_removed_and_put_back_is_reloaded(
     client = context_of(authority, authority.issue("client"))
     os.rename(settings.key_file, f"{settings.key_file}.away")
     await talk(server, client)
-    assert log.errors_of("kept old certificates") == [
+    assert log.errors_of("failed to reload TLS files; kept old certificates") == [
         f"open {settings.key_file}: no such file or directory"
     ]
     os.rename(f"{settings.key_file}.away", settings.key_file)
