@@ -90,7 +90,9 @@ async def test_a_member_without_quotas_joins_only_after_they_are_removed(kind, s
             await client.cluster.add(late.peer_url, learner=True)
             cluster.kind, cluster.flags = kind, []
             late.start(joins=True)
-            await said(first, "Go's etcd" if flags else "refused a member of an older release")
+            await said(
+                first, "both etcd and trioetcd" if flags else "refused a member of an older release"
+            )
             with pytest.raises(EtcdError, match="Go's etcd" if flags else "an older release"):
                 await client.maintenance.set_quota("b", max_keys=0)
             await client.maintenance.remove_quota("a")

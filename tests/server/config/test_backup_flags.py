@@ -47,7 +47,7 @@ def test_a_number_in_the_file_is_read_like_the_flag():
 
 @pytest.mark.parametrize("retention", ["7d", -1, math.nan])
 async def test_a_member_does_not_start_with_a_retention_that_is_no_seconds(tmp_path, retention):
-    with pytest.raises(StartError, match="backup_retention is a number of seconds"):
+    with pytest.raises(StartError, match="backup_retention must be a number of seconds"):
         async with open_node(NodeSettings(backup_to=tmp_path, backup_retention=retention)):
             pass
 

@@ -82,14 +82,14 @@ MANY = (
             "--feature-gates=LeaseCheckpoint=true",
         ),
         (["--name=\udce9"], "--name is not valid UTF-8"),
-        (["--proxy=on"], "--proxy is not offered: this server has no v2 proxy"),
+        (["--proxy=on"], "--proxy is not supported: this server has no v2 proxy"),
         (
             ["--discovery-fallback=proxy"],
             'v2 proxy is deprecated, and --discovery-fallback can\'t be configured as "proxy"',
         ),
         (
             ["--discovery=http://h:1"],
-            "--discovery is not offered: the v2 discovery service is gone",
+            "--discovery is not supported: the v2 discovery service has been removed",
         ),
     ],
 )

@@ -119,7 +119,10 @@ async def test_what_is_wrong_at_the_start_is_said(tmp_path: Path):
         address = taken.removeprefix("http://")
         assert await fails(listen=[taken]) == f"listen tcp {address}: bind: address already in use"
     assert "scheme" in await fails(listen=["ftp://127.0.0.1:0"])
-    assert await fails(listen=["https://127.0.0.1:0"]) == "an https URL needs a certificate: `tls`"
+    assert (
+        await fails(listen=["https://127.0.0.1:0"])
+        == "an https URL needs a certificate: pass `tls`"
+    )
     missing = TLSSettings(cert_file="/nowhere.crt", key_file="/nowhere.key")
     assert "nowhere" in await fails(listen=["https://127.0.0.1:0"], tls=missing)
     (tmp_path / "file").touch()

@@ -179,14 +179,20 @@ async def test_a_member_of_another_major_version_is_refused(autojump_clock: Cloc
 async def test_a_call_for_another_member_is_refused(autojump_clock: Clock):
     """Its address was another member's before, or is mistaken."""
     _, refusal = await introduce(Introduction(CLUSTER, 1, 3))
-    assert (refusal.status, str(refusal)) == (Status.FAILED_PRECONDITION, "member 3 is not here")
+    assert (refusal.status, str(refusal)) == (
+        Status.FAILED_PRECONDITION,
+        "this peer URL does not belong to member 3",
+    )
 
 
 @pytest.mark.parametrize("missing", range(5))
 async def test_a_call_without_member_metadata_is_refused(missing: int, autojump_clock: Clock):
     headers = Introduction(CLUSTER, 1, 2).headers()
     _, refusal = await introduce(headers[:missing] + headers[missing + 1 :])
-    assert (refusal.status, str(refusal)) == (Status.INVALID_ARGUMENT, "not a call of a member")
+    assert (refusal.status, str(refusal)) == (
+        Status.INVALID_ARGUMENT,
+        "the request lacks valid peer metadata; only cluster members can call this method",
+    )
 
 
 async def test_malformed_messages_close_only_their_stream(autojump_clock: Clock):

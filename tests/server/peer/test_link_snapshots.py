@@ -379,7 +379,7 @@ async def test_a_snapshot_from_a_silent_sender_is_aborted(autojump_clock: Clock)
     async with scene(MemoryNetwork()) as play:
         two = await play.add(2)
         refusal = await hand_over(two, ANNOUNCED, CHUNK + b"da")
-        assert str(refusal) == "snapshot: the sender is silent: i/o timeout"
+        assert str(refusal) == "snapshot: the sender has stopped sending: i/o timeout"
         assert two.sink.aborted == 1
 
 

@@ -103,7 +103,7 @@ async def test_the_log_of_a_restored_member_does_not_replace_its_database(tmp_pa
     async with open_node(settings) as node:
         path = database_of(node)
     flip(path)
-    with pytest.raises(StartError, match=f"^{path} is damaged: .* begins with the restore"):
+    with pytest.raises(StartError, match=f"^{path} is damaged: .* begins at a snapshot restore"):
         async with open_node(settings):
             pass
     assert b"amount=9000" in path.read_bytes()

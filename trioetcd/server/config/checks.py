@@ -51,7 +51,10 @@ def check(given: Given) -> None:
 def _check_audit_log(path: str) -> None:
     """Such a text would silently become a file in the working directory."""
     if path in ("-", "stdout", "stderr", "default", "true", "false") or "://" in path:
-        raise ConfigError("--audit-log takes the path of a file; for such a name, begin with ./")
+        raise ConfigError(
+            "--audit-log takes the path of a file; if the file really has this name, prefix it "
+            "with ./"
+        )
     if path != path.strip().strip("\"'"):
         raise ConfigError(f"--audit-log {path!r} has quotes or blanks around the path")
 
@@ -98,13 +101,18 @@ def _check_join(given: Given) -> None:
             "password in ETCD_JOIN_PASSWORD or --join-password"
         )
     if any(url.count("://") > 1 or "," in url for url in given.get("join")):
-        raise ConfigError("separate the URLs of --join by commas, or list each by itself in a file")
+        raise ConfigError(
+            "separate the URLs of --join by commas; in a configuration file's list, give one URL "
+            "per item"
+        )
     if bool(given.get("join-cert")) != bool(given.get("join-key")):
         raise ConfigError("both --join-cert and --join-key must be set")
     if given.get("replica") and not (given.get("join") or given.get("founders")):
         raise ConfigError("--replica needs --join, with the client URL of another member")
     if given.get("replica") and given.get("replace"):
-        raise ConfigError("--replace is for voters: a --replica takes its old place without it")
+        raise ConfigError(
+            "--replace is for voters: a --replica replaces its previous membership automatically"
+        )
 
 
 def _check_times(given: Given) -> None:
@@ -408,7 +416,7 @@ GATES_WITHOUT_EFFECT = (
 def check_supported(given: Given) -> None:
     """Raises ConfigError for a flag whose function trioetcd does not have."""
     if given.get("proxy") != "off":
-        raise ConfigError("--proxy is not offered: this server has no v2 proxy")
+        raise ConfigError("--proxy is not supported: this server has no v2 proxy")
     # etcd accepts this in a file without a check, and its own sample file has it.
     if given.get("discovery-fallback") == "proxy" and not given.from_file:
         raise ConfigError(
@@ -416,7 +424,9 @@ def check_supported(given: Given) -> None:
         )
     for flag in REFUSED[1:]:
         if given.get(flag):
-            raise ConfigError(f"--{flag} is not offered: the v2 discovery service is gone")
+            raise ConfigError(
+                f"--{flag} is not supported: the v2 discovery service has been removed"
+            )
 
 
 def without_effect(given: Given) -> list[Remark]:

@@ -176,7 +176,7 @@ def _convert(name: str, value: Any, where: str) -> Any:
             return tuple(str(item) for item in value)
         if isinstance(value, str) or parse is parse_days:  # YAML reads its 0 as a number
             return parse(str(value))
-        raise BadValue("must be a text")
+        raise BadValue("must be a string")
     except BadValue as error:
         raise ConfigError(f"cannot parse {where}: {value!r}: {error}") from error
 

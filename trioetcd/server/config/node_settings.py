@@ -235,13 +235,13 @@ class NodeSettings:
 
 def _urls(setting: str, urls: Iterable[str]) -> tuple[str, ...]:
     if isinstance(urls, str):
-        raise TypeError(f"the URLs in {setting} are a tuple: ({urls!r},)")
+        raise TypeError(f"the URLs in {setting} must be a tuple: ({urls!r},)")
     return tuple(urls)
 
 
 def _urls_by_name(setting: str, members: object) -> dict[str, tuple[str, ...]]:
     if not isinstance(members, Mapping):
-        raise TypeError(f"{setting} is a dict of URLs by name: {{'a': ('http://a:2380',), …}}")
+        raise TypeError(f"{setting} must be a dict of URLs by name: {{'a': ('http://a:2380',), …}}")
     return {name: _urls(f"{setting}[{name!r}]", urls) for name, urls in members.items()}
 
 
@@ -259,4 +259,4 @@ def require_tls_urls(urls: Iterable[str]) -> None:
     """Raise ValueError for a peer URL without TLS, which certificates would not protect."""
     for url in urls:
         if not url.lower().startswith(("https:", "unixs:")):
-            raise ValueError(f"traffic to {url} would be plain: use https in all peer URLs")
+            raise ValueError(f"traffic to {url} would be unencrypted: use https in all peer URLs")

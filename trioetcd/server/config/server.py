@@ -175,7 +175,10 @@ def _overridden(
     ignored = [name for name in ignored if name not in ("--config-file", variable("config-file"))]
     if not ignored:
         return []
-    message = "ignored settings beside the configuration file; write them into it"
+    message = (
+        "ignored flags and environment variables because a configuration file is used; move "
+        "these settings into the file"
+    )
     return [Remark(message, {"path": path, "ignored": ignored})]
 
 
@@ -241,7 +244,7 @@ def _check_backup(given: Given) -> None:
     elif given.get("backup-key-file") or any(
         map(given.is_set, ("backup-retention", "backup-interval"))
     ):
-        message = "there is no backup without --backup-to"
+        message = "the backup flags have no effect without --backup-to; backup is disabled"
         given.remarks.append(Remark(message, {}))
 
 

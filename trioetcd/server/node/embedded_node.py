@@ -178,9 +178,9 @@ async def accepting(
     """
     is_secure = any(one.is_secure for one in sockets)
     if is_secure and tls is None:
-        raise StartError("an https URL needs a certificate: `tls`")
+        raise StartError("an https URL needs a certificate: pass `tls`")
     if tls is not None and not is_secure:
-        raise StartError("`tls` is for https URLs, and there is none to listen at")
+        raise StartError("`tls` was given, but none of the listen URLs uses https")
     limits = _limits(node)
     access = OriginPolicy(
         node.web.handle,

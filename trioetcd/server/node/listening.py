@@ -36,7 +36,7 @@ async def bound(network: Network, urls: Sequence[str]) -> AsyncIterator[list[Bou
         StartError: a URL is malformed, or its address is in use.
     """
     if isinstance(urls, str):
-        raise TypeError(f"URLs to listen at are a list: [{urls!r}]")
+        raise TypeError(f"the listen URLs must be a list: [{urls!r}]")
     found: dict[Address, Bound] = {}
     try:
         for url in urls:

@@ -22,7 +22,10 @@ from trioetcd.wire.support.log import Log
 
 RETRY_SECONDS = 1.0
 LEADERLESS_SECONDS = 10.0  # without a leader at startup; then a warning is logged, repeatedly
-NO_LEADER_YET = "no leader yet: most members must run, and reach this one at its peer URLs"
+NO_LEADER_YET = (
+    "no leader yet: a majority of the members must be running and able to reach this member at "
+    "its peer URLs"
+)
 
 
 @dataclass(frozen=True)

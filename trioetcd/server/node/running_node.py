@@ -138,7 +138,10 @@ class Node:
                     await self.leave()
                     self.stopped.set()  # no member needs its last responses
                 if not self._is_leaving:
-                    self.log.warning("this replica failed to leave; its next startup replaces it")
+                    self.log.warning(
+                        "this replica failed to leave the cluster; its stale membership is "
+                        "replaced when it next starts"
+                    )
 
     async def _try_to_leave(self, deadline: float) -> bool:
         """Return whether this member is removed.  Raises EtcdError after the deadline."""
@@ -149,8 +152,8 @@ class Node:
             raise RuntimeError("the only voter cannot leave: stop it, and delete its data")
         if is_last_founder(parts.settings, parts.membership, self.member_id):
             raise RuntimeError(
-                "the last founder cannot leave, since founders without data would found a second "
-                f"cluster: {NEW_FOUNDERS}"
+                "the last founder cannot leave, because founders that start without data would "
+                f"bootstrap a second cluster: {NEW_FOUNDERS}"
             )
         # The other founders may be leaving, too; only the leader sees in which order.
         is_founder = parts.settings.name in parts.settings.founders
@@ -162,7 +165,7 @@ class Node:
         except EtcdError as error:
             if trio.current_time() >= deadline:
                 if missing := self.publisher.missing_voters:
-                    error.text += f": this member does not reach {missing}"  # type: ignore[misc]
+                    error.text += f": this member cannot reach {missing}"  # type: ignore[misc]
                 raise
         return parts.membership.is_removed(self.member_id)
 
@@ -177,10 +180,15 @@ class Node:
         if self.parts.settings.replica and self.parts.settings.data_dir is None:
             remedy = "start it again"
         if is_last_founder(self.parts.settings, self.parts.membership, self.member_id):
-            remedy = f"{NEW_FOUNDERS}, or it would found a second cluster; then {remedy}"
+            remedy = (
+                f"{NEW_FOUNDERS}, or this member would bootstrap a second cluster; then {remedy}"
+            )
         if not (self.parts.settings.replica or self.parts.membership.is_removed(self.member_id)):
             # A forced member that has dropped its log cannot tell which writes it lacks.
-            remedy += "; if --force-new-cluster removed it, keep a copy: it may have later writes"
+            remedy += (
+                "; if --force-new-cluster removed this member, keep a copy of the directory, "
+                "which may have writes that the cluster lacks"
+            )
         return f"{Removed.text}; to join as a new member, {remedy}"
 
     @property

@@ -80,12 +80,15 @@ def _backup(settings: NodeSettings) -> tuple[Archive, Worker] | None:
 
     retention = settings.backup_retention
     if not (isinstance(retention, int | float) and retention >= 0):
-        why = f"backup_retention is a number of seconds, or 0 for ever, not {retention!r}"
+        why = (
+            "backup_retention must be a number of seconds, or 0 to keep everything, not "
+            f"{retention!r}"
+        )
         raise StartError(f"cannot back up: {why}")
     interval = settings.backup_interval
     if not (isinstance(interval, int | float) and 0.1 <= interval <= 3600):
         raise StartError(
-            f"cannot back up: the backup's interval is 0.1 to 3600 s, not {interval!r}"
+            f"cannot back up: the backup interval must be 0.1 to 3600 s, not {interval!r}"
         )
     try:
         for directory in filter(None, (settings.data_dir, settings.wal_dir)):

@@ -137,7 +137,7 @@ class Replay:
                 store_all(engine, self._rows(open_database(source)))
             disk.unlink(copy)
             if engine.get(META, CONSISTENT_INDEX) != file.end.index.to_bytes(8, "big"):
-                raise BoltCorrupt("it is a snapshot of another moment")
+                raise BoltCorrupt("the snapshot's log index does not match its file name")
             conf_state = conf_state_from_json(engine.get(META, CONF_STATE) or b"{}")
             cluster_id = self._history.cluster_id
             self.offline = OfflineState(engine, cluster_id, conf_state, *[SHORTEST_TIMEOUT] * 2)
@@ -189,8 +189,9 @@ class Replay:
         self._progress("replaying entries", total, total)
         if earlier is not None and (changed := _differences(earlier, self._beyond_keys())):
             raise BackupError(
-                f"no leader recorded when the {changed} changed around that time; the keys were "
-                f"those of revision {store.revision}: give that revision"
+                f"the {changed} changed around that time, but the backup does not record exactly "
+                f"when; the keys were at revision {store.revision}, so restore to that revision "
+                "instead"
             )
 
     def _room(self, target: Target) -> int:
@@ -252,7 +253,10 @@ class Replay:
                 self._load(file)
                 report.snapshots += 1
                 if expected is not None and (different := _differences(expected, self._summary())):
-                    why = f"the entries before it lead to other {different}"
+                    why = (
+                        "replaying the entries before this snapshot results in different "
+                        f"{different}"
+                    )
                     report.faults.append(BadFile(self._archive, self._history, file, why))
                 expected = None
                 self._apply(file.end, Target(end.index))

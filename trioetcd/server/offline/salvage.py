@@ -48,7 +48,7 @@ MAX_SUSPECTS = 5  # keys that are named for a flipped bit
 _END = b"\xff"  # after all rows of bucket KEY
 _CONSEQUENCES = {
     META: "the log position and the compaction may be wrong",
-    buckets.LEASE: "leases may be missing, whose keys then never expire, or have wrong TTLs",
+    buckets.LEASE: "leases may be missing or have wrong TTLs; keys of missing leases never expire",
     buckets.ALARM: "quotas and alarms may be missing or wrong",
     buckets.AUTH: "authentication may be off: check `auth status`",
     buckets.AUTH_USERS: "users may be missing, or have wrong passwords or roles",
@@ -85,9 +85,9 @@ class Salvager:
         found = self._from_best_source()
         if len(found.members) > 1:
             found.doubts.append(
-                f"the cluster has {len(found.members)} members: others may have later writes, and "
-                "may have dropped this one's last; use the member with the highest term, and of "
-                "those the one with the highest log entry"
+                f"the cluster has {len(found.members)} members: other members may have later "
+                "writes, and may have discarded this member's last writes; use the member with "
+                "the highest term and, if the terms are equal, the highest log entry"
             )
         return found
 
@@ -120,8 +120,9 @@ class Salvager:
             require_beginning(self.disk, self.wal)
         except CannotRebuild as error:
             found.doubts.append(
-                f"no database is readable, and the log cannot replace it ({error}): earlier data "
-                "are missing, revisions are too low, and transactions may have other outcomes"
+                f"no database is readable, and none can be rebuilt from the log ({error}): "
+                "earlier data are missing, revisions are too low, and transactions may have "
+                "other outcomes"
             )
 
     # -- The database
@@ -344,11 +345,11 @@ class _ReadableLog:
         recorded = read_end(self._disk, self._log_end, metadata)
         if not (applied or self._damage or is_short) and recorded == LogEnd():
             self.doubts.append(
-                f"no database and no {self._log_end} show that the log is whole: the last writes "
-                "may be missing"
+                f"cannot verify that the log is complete without a database or {self._log_end}: "
+                "the last writes may be missing"
             )
         elif self._damage or is_short or self._end < recorded:
-            why = self._damage or f"the log in {self._directory} is cut or missing"
+            why = self._damage or f"the log in {self._directory} is truncated or missing"
             self.doubts.append(f"{why}: the last writes may be missing")
 
     def _records(self, first: int) -> Iterator[tuple[int, bytes]]:

@@ -259,7 +259,9 @@ class PeerLink(MemberLink):
             return True
         if not change_quotas(entries) and (known >= LONG_NAMES or not make_long_names(entries)):
             return True
-        self._log.debug("an entry waits until the member runs a later release")
+        self._log.debug(
+            "an entry cannot be sent until the peer is upgraded to a release that supports it"
+        )
         return False
 
     @property
@@ -384,7 +386,7 @@ class PeerLink(MemberLink):
             while True:
                 await queue.wait()
                 if not await makes_progress(stream, stall):
-                    ended = "the peer does not read: i/o timeout"
+                    ended = "the peer has stopped reading: i/o timeout"
                     nursery.cancel_scope.cancel()
                 try:
                     await stream.send(await queue.take())

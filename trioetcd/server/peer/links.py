@@ -115,11 +115,12 @@ class Links:
         before, self._logged_etcd = self._logged_etcd, list(self.etcd_members)
         if self._logged_etcd and self._logged_etcd != before:
             self._settings.log.warning(
-                "the cluster has members of Go's etcd: mixed operation is for the time of a move",
+                "the cluster has both etcd and trioetcd members; a mixed cluster is meant only "
+                "for migration",
                 etcd_members=[f"{member:x}" for member in self._logged_etcd],
             )
         elif before and not self._logged_etcd:
-            self._settings.log.info("all members of the cluster are trioetcd's")
+            self._settings.log.info("all members of the cluster run trioetcd")
 
     def link(self, peer: NodeID) -> AnyLink | None:
         return self._links.get(peer)
@@ -162,7 +163,7 @@ class Links:
         """
         channel = self.channel(peer)
         if channel is None:
-            raise Refused(Status.UNAVAILABLE, "it is not connected")
+            raise Refused(Status.UNAVAILABLE, "the member is not connected")
         return await channel.unary(path, request, metadata=self.introduction(peer), timeout=seconds)
 
     async def call(
@@ -177,7 +178,7 @@ class Links:
         """Make an RPC to a trioetcd member, connected or not.  Raises EtcdError."""
         link = self._links.get(peer)
         if link is None:
-            raise Refused(Status.UNAVAILABLE, "its address is not known")
+            raise Refused(Status.UNAVAILABLE, "the member's address is unknown")
         if not isinstance(link, PeerLink):
             raise Refused(Status.UNIMPLEMENTED, "it runs etcd")
         return await link.call(path, request, seconds, may_tunnel=may_tunnel)

@@ -102,7 +102,10 @@ class Introduction(NamedTuple):
             listed = tuple(filter(None, urls.split(",")))
             return cls(cluster, sender, to, listed, version, known, standing)
         except (KeyError, IndexError, ValueError):
-            raise Refused(Status.INVALID_ARGUMENT, "not a call of a member") from None
+            raise Refused(
+                Status.INVALID_ARGUMENT,
+                "the request lacks valid peer metadata; only cluster members can call this method",
+            ) from None
 
 
 class ClusterMismatch(Refused):

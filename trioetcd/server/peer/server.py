@@ -158,7 +158,7 @@ class PeerService:
         if self._members.is_removed(caller.sender):
             raise Removed
         if caller.to != self._own:
-            raise ClusterMismatch(f"member {caller.to:x} is not here")
+            raise ClusterMismatch(f"this peer URL does not belong to member {caller.to:x}")
         self._formats.note(caller.sender, caller.format)
         if caller.format < FORMAT and caller.format < self._needed_format():
             refusal = TooOld()
@@ -181,7 +181,7 @@ class PeerService:
         """Confirm that this is the member that the caller means."""
         caller = Introduction.of(call.context.metadata)
         if (caller.cluster_id, caller.to) != (self._cluster_id, self._own):
-            raise ClusterMismatch(f"member {caller.to:x} is not here")
+            raise ClusterMismatch(f"this peer URL does not belong to member {caller.to:x}")
         return b""
 
     async def tunnel(self, stream: ServerStream) -> None:

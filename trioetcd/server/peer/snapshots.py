@@ -99,7 +99,7 @@ async def _send_chunks(
         size += len(chunk)
         cpu_time = trio.current_time() - began
         if not await makes_progress(stream, stall):
-            raise Unavailable("the receiver does not read: i/o timeout", maybe_sent=True)
+            raise Unavailable("the receiver has stopped reading: i/o timeout", maybe_sent=True)
         await stream.send(CHUNK + chunk)
         due = max(due, began - MAX_CATCH_UP) + len(chunk) / BYTES_PER_SECOND
         next_at = max(due, began + (1 + PAUSE_FACTOR) * cpu_time)
@@ -187,4 +187,4 @@ async def _next(stream: ServerStream, stall: float) -> bytes:
         if data is None:
             raise _Incomplete("the stream closed before the last chunk")
         return data
-    raise _Incomplete("the sender is silent: i/o timeout")
+    raise _Incomplete("the sender has stopped sending: i/o timeout")

@@ -127,7 +127,8 @@ class DataDirectory:
         """Raises StartError."""
         if others := self.disk.list(self.paths.wal):
             raise StartError(
-                f"no log in {self.paths.wal}, but {others[0]}: a new log needs an empty directory"
+                f"no log in {self.paths.wal}, but the directory contains {others[0]}: a new log "
+                "needs an empty directory"
             )
 
     def remove(self, *paths: str) -> None:

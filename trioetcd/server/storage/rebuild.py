@@ -120,20 +120,22 @@ class Rebuilder:
             for entries in slices:
                 for entry in entries:
                     if entry.index != wanted:
-                        raise CannotRebuild(f"it lacks entry {wanted}")
+                        raise CannotRebuild(f"the log lacks entry {wanted}")
                     if entry.index == start and entry.term != start_term:
-                        raise CannotRebuild(f"it has another entry {start} than the database")
+                        raise CannotRebuild(
+                            f"the log and the database disagree on the term of entry {start}"
+                        )
                     wanted += 1
                 yield [entry for entry in entries if entry.index > start]
         if not index or (rows.applied_index, rows.applied_term) != (index, term):
-            raise CannotRebuild(f"it lacks entry {wanted}")
+            raise CannotRebuild(f"the log lacks entry {wanted}")
 
 
 def require_beginning(disk: Disk, directory: str) -> None:
     """Check that a log begins with a cluster that had no data.  Raises CannotRebuild."""
     found = contiguous_tail(segments(disk.list(directory)))
     if not found or found[0].first_index > 1:
-        raise CannotRebuild("its first segments have been removed")
+        raise CannotRebuild("the log's first segments have been removed")
     path = f"{directory}/{found[0].name}"
     with _explained(), closing(SegmentScan(disk, path, None, is_last=True)) as scan:
         states = (parse_state(data) for kind, _, data in scan.records() if kind == Kind.STATE)
@@ -142,7 +144,7 @@ def require_beginning(disk: Disk, directory: str) -> None:
         raise CannotRebuild(f"{path} has no hard state")
     # `snapshot restore` writes a vote in the first term, and so does etcd's.
     if state.term == FIRST_TERM and state.vote:
-        raise CannotRebuild("it begins with the restore of a snapshot")
+        raise CannotRebuild("the log begins at a snapshot restore, so it lacks the restored data")
 
 
 @contextmanager
@@ -152,4 +154,4 @@ def _explained() -> Iterator[None]:
     except (LogCorrupt, OSError, UnknownEntry) as error:
         raise CannotRebuild(str(error)) from error
     except (DecodeError, ConfChangeRefused, ValueError) as error:
-        raise CannotRebuild(f"it has a record that cannot be applied: {error}") from error
+        raise CannotRebuild(f"the log has a record that cannot be applied: {error}") from error

@@ -53,14 +53,18 @@ _REPAIRED = "repaired the database; check the disk"
 
 def without_repairs(damage: str) -> str:
     """The message with which a member exits if repairs are turned off."""
-    return f"{damage}; --auto-repair is off: start the member with it, or replace the member"
+    return (
+        f"{damage}; --auto-repair is off: restart the member with --auto-repair, or replace the "
+        "member"
+    )
 
 
 def without_peers(damage: str, error: CannotRebuild) -> str:
     """The message with which a sole member exits if its log cannot replace its database."""
     return (
-        f"{damage}; the log cannot replace it ({error}), and this member has no peers to repair "
-        "it from: restore a backup, or what `trioetcd util salvage` saves of this member"
+        f"{damage}; the database cannot be rebuilt from the log ({error}), and this member has no "
+        "peers to repair it from: restore a backup, or recover this member's readable data with "
+        "`trioetcd util salvage`"
     )
 
 
@@ -171,8 +175,8 @@ class Repair:
                 return await self._rebuild()
             except CannotRebuild as error:
                 self._rebuild_at = trio.current_time() + REBUILD_PAUSE
-                self._log.warning("the log cannot replace the database", reason=str(error))
-        reasons = failures or "none has called this member"
+                self._log.warning("the database cannot be rebuilt from the log", reason=str(error))
+        reasons = failures or "no peer has connected to this member"
         self._log.warning("no member has sent its database yet", reasons=reasons)
         return None
 
@@ -264,7 +268,10 @@ class Repair:
             why = f"it has a CORRUPT alarm, and {', '.join(better)} may have better data"
             raise Refused(Status.UNAVAILABLE, why)
         if applied < max(first_index, 1):
-            raise Refused(Status.UNAVAILABLE, f"it is at entry {applied}, before {first_index}")
+            raise Refused(
+                Status.UNAVAILABLE,
+                f"it has only applied entry {applied}, but entry {first_index} is needed",
+            )
         if not isinstance(link, PeerLink) or peer not in self._membership.members:
             raise Refused(Status.UNAVAILABLE, "it does not know this member yet")
         own, term = self._core.id, self._core.term

@@ -98,16 +98,20 @@ class IncomingBackend:
 
     def finish(self) -> None:
         if self._received is None:
-            raise SnapshotBroken("it is empty")
+            raise SnapshotBroken("the received snapshot is empty")
         snapshot = self._received.snapshot()
         try:
             held = metadata_of(snapshot)
         except (KeyError, ValueError) as error:
-            raise SnapshotBroken(f"it has no valid log position: {error}") from error
+            raise SnapshotBroken(
+                f"the received snapshot has no valid log position: {error}"
+            ) from error
         finally:
             snapshot.close()
         if held != self._metadata:
-            raise SnapshotBroken(f"it holds {held} and was announced as {self._metadata}")
+            raise SnapshotBroken(
+                f"the received snapshot holds {held}, but was announced as {self._metadata}"
+            )
         received, self._received = self._received, None
         self._rows.engine.keep(received, held.index)
 

@@ -176,7 +176,7 @@ async def test_stalled_receivers_are_dropped_and_concurrent_snapshots_are_limite
     (text, waited), *others = receivers.ends
     assert f"sends {at_once} snapshots at a time" in text
     assert RATE_SECONDS <= waited <= RATE_SECONDS + 1
-    stalled = "the snapshot's receiver takes nothing"
+    stalled = "the client has stopped reading the snapshot"
     assert others == [(stalled, STALL_SECONDS)] * (at_once - 1) + [
         (stalled, waited + STALL_SECONDS)
     ]

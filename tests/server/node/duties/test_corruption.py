@@ -94,7 +94,7 @@ async def test_a_member_begins_to_serve_only_with_the_data_of_a_majority(autojum
         falsify(leader)
         await healthy.node.services.corruption.check_initially()
         falsify(other, b"other")
-        with pytest.raises(Inconsistent, match="no majority shows which data are right"):
+        with pytest.raises(Inconsistent, match="no majority to decide which data are correct"):
             await healthy.node.services.corruption.check_initially()
 
 
@@ -194,7 +194,7 @@ async def test_a_check_that_a_compaction_overtakes_is_repeated_without_a_warning
         await trio.sleep(is_repeated_within)
         assert await alarms(leader) == [(follower.node.member_id, etcdserverpb.CORRUPT)]
         logged = str(leader.log.lines)
-        assert "a compaction has overtaken" in logged
+        assert "a compaction interrupted" in logged
         assert "failed to check for corruption" not in logged
 
 

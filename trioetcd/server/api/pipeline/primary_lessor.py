@@ -313,7 +313,7 @@ class PrimaryLessor:
         leader = self._status.leader
         channel = self._links.channel(leader)
         if channel is None:
-            raise Unavailable("the leader is not reached", maybe_sent=False)
+            raise Unavailable("the leader is unreachable", maybe_sent=False)
         with trio.move_on_after(self._timeout) as scope:
             self._calls[scope] = leader
             try:

@@ -173,7 +173,7 @@ class AuthService:
     async def _check_new_name(self, name: bytes) -> None:
         """Raises Refused: etcd, or a member of an older release, could not store this name."""
         if len(name) > MAX_NAME_BYTES:
-            words = f"etcdserver: the name has {len(name)} bytes; {MAX_NAME_BYTES} are the most"
+            words = f"etcdserver: the name has {len(name)} bytes; the limit is {MAX_NAME_BYTES}"
             raise Refused(Status.INVALID_ARGUMENT, words)
         if not is_long(name):
             return
@@ -183,8 +183,8 @@ class AuthService:
         if self._formats.common(self._others()) < LONG_NAMES:
             raise Refused(
                 Status.FAILED_PRECONDITION,
-                f"etcdserver: names of more than {MAX_KEY_BYTES} bytes need every member to be "
-                "reached and to run a later release than the oldest does",
+                f"etcdserver: names of more than {MAX_KEY_BYTES} bytes need every member to "
+                "support them, but a member is unreachable or runs an older release",
             )
 
     async def user_change_password(self, call: UnaryCall) -> bytes:

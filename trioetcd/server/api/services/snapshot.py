@@ -80,7 +80,7 @@ class SnapshotService:
                 yield transfer
             if scope.cancelled_caught:
                 self._log.warning(
-                    "ended a slow snapshot, because another one waits",
+                    "aborted a slow snapshot download, because another snapshot request is waiting",
                     remote_addr=client.peer.address,
                     sent_bytes=transfer.sent,
                 )
@@ -133,4 +133,4 @@ async def _send(stream: ServerStream, blob: bytes, remaining: int) -> None:
     try:
         await send_unless_stalled(stream, message)
     except ClientStalled:
-        raise Refused(Status.UNAVAILABLE, "the snapshot's receiver takes nothing") from None
+        raise Refused(Status.UNAVAILABLE, "the client has stopped reading the snapshot") from None

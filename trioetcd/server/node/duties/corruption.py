@@ -104,12 +104,15 @@ class CorruptionChecks:
             return await self.check_initially()
         found = f"{self._own:x} found data inconsistency with peers"
         if self._own in blamed:
-            raise Inconsistent(f"{found}: a majority has other data than this member")
+            raise Inconsistent(f"{found}: this member's data differ from the majority's")
         if NO_MEMBER in blamed:
-            raise Inconsistent(f"{found}: no majority shows which data are right; keep all copies")
+            raise Inconsistent(
+                f"{found}: there is no majority to decide which data are correct; keep every "
+                "member's data directory"
+            )
         if blamed:
             self._log.warning(
-                "other members differ from the majority, which includes this member",
+                "found data inconsistency on other members; this member agrees with the majority",
                 peer_ids=[f"{member:x}" for member in blamed],
             )
         else:
@@ -188,7 +191,9 @@ class CorruptionChecks:
         try:
             await check()
         except Compacted:
-            self._log.info("a compaction has overtaken the corruption check; it will be repeated")
+            self._log.info(
+                "a compaction interrupted the corruption check; the check will be repeated"
+            )
         except (EtcdError, ActorStopped) as error:
             self._log.warning("failed to check for corruption", error=str(error))
         else:
@@ -401,14 +406,16 @@ class CorruptionChecks:
         try:
             return Hash.FromString(await self._links.call_connected(other, path, request, seconds))
         except EtcdError as error:
-            self._log.debug("no hash of a member", peer_id=f"{other:x}", error=str(error))
+            self._log.debug("failed to get a member's hash", peer_id=f"{other:x}", error=str(error))
             raise
 
     async def _alarm(self, member: int) -> None:
         if self._alarms.is_raised(member, CORRUPT):
             return
         if member == NO_MEMBER:
-            self._log.error("found hash mismatch: no majority shows which data are right")
+            self._log.error(
+                "found hash mismatch: there is no majority to decide which data are correct"
+            )
         else:
             self._log.error("found hash mismatch: data corruption", member_id=f"{member:x}")
         await self._propose(etcdserverpb.AlarmRequest.ACTIVATE, member)

@@ -10,7 +10,7 @@ from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.wire.support.log import Log
 
 LOOK_SECONDS = 5.0  # between requests to founders that are no members
-NEW_FOUNDERS = "first give all processes a list of founders that names members which stay"
+NEW_FOUNDERS = "first give all processes a list of founders that will remain in the cluster"
 
 
 def is_last_founder(settings: NodeSettings, membership: Membership, member_id: int) -> bool:
@@ -66,12 +66,12 @@ class OtherClusters:
                 continue
             reason = (
                 f"the founder {names[url]} runs another cluster at {url}, and two clusters cannot "
-                "be merged: keep the data directory of one process or cluster, and move the "
-                "others away; processes without data then join it"
+                "be merged: choose the cluster to keep, and move away the data directories of "
+                "the other cluster's members, which then join the remaining cluster"
             )
             if reason not in self._logged:
                 self._logged.add(reason)
-                self._log.error("the founders do not share one cluster", reason=reason)
+                self._log.error("the founders belong to different clusters", reason=reason)
             if _size(other) >= _size(own):
                 return reason
         return ""

@@ -209,7 +209,10 @@ class _Monitor:
         if is_aside:
             parts.monitor.steps_aside += 1
             parts.dispatcher.pending.give_up()
-            text = "the disk is nearly full; this member stops writing and refuses clients"
+            text = (
+                "the disk is nearly full; this member stops writing and refuses clients until "
+                "disk space is freed"
+            )
             self._log.warning(text, **self._disk_fields())
         else:
             self._log.info("this member writes and serves clients again", **self._disk_fields())
@@ -229,7 +232,7 @@ class _Monitor:
     async def _update_disk_alarm(self) -> None:
         while (is_raised := self._space.check().alarm) is not None:
             if is_raised:  # name the cause: the clients' error speaks of the database
-                text = "no majority of the members has disk space; raising NOSPACE"
+                text = "too few members have enough disk space to form a quorum; raising NOSPACE"
                 self._log.warning(text, **self._disk_fields())
             if not await change_no_space(self._parts.proposals, DISKS, is_raised, self._log):
                 await trio.sleep(CHECK_SECONDS)
@@ -254,7 +257,9 @@ class _Monitor:
         except EtcdError as error:  # its last report counts for as long as it is connected
             if error.status is Status.UNIMPLEMENTED:
                 self._space.heard(peer, None)
-            self._log.debug("no report of disk space", peer_id=f"{peer:x}", error=str(error))
+            self._log.debug(
+                "failed to get a member's free disk space", peer_id=f"{peer:x}", error=str(error)
+            )
 
     async def _free_log(self) -> None:
         """Remove obsolete segments now: a full disk may allow no snapshot, which would do so."""
@@ -273,4 +278,4 @@ def _decode(data: bytes) -> tuple[NodeID, Report]:
         sender, level, room = _REPORT.unpack_from(data)
         return sender, Report(SpaceLevel(level), room)
     except (struct.error, ValueError):
-        raise Refused(Status.INVALID_ARGUMENT, "not a report of disk space") from None
+        raise Refused(Status.INVALID_ARGUMENT, "malformed disk space report") from None

@@ -163,7 +163,9 @@ class Reclaimer:
         """Take the next action.  Raises EtcdError."""
         parts = self._parts
         if parts.links.etcd_members or parts.alarms.corrupt:
-            self._cannot("a member runs etcd" if parts.links.etcd_members else "CORRUPT is raised")
+            self._cannot(
+                "a member runs etcd" if parts.links.etcd_members else "a CORRUPT alarm is active"
+            )
             return
         states = await self._ask_members()
         is_tight = any(one.database.is_above(NEARLY_FULL_SHARE) for one in states.values())
@@ -179,7 +181,7 @@ class Reclaimer:
     def _cannot(self, reason: str) -> None:
         if reason != self._obstacle:
             self._obstacle = reason
-            self._log.warning("auto reclaim discards nothing", reason=reason)
+            self._log.warning("auto reclaim cannot free any space", reason=reason)
 
     # -- Actions
 

@@ -204,7 +204,7 @@ async def _announcement(body: AsyncIterator[bytes]) -> tuple[Message, bytes]:
         if len(data) >= LENGTH_BYTES:
             size = LENGTH_BYTES + int.from_bytes(data[:LENGTH_BYTES], "big")
             if size > MAX_MESSAGE_BYTES:
-                raise SnapshotUnusable(f"a raft message of {size} bytes")
+                raise SnapshotUnusable(f"a raft message of {size} bytes is too large")
             if len(data) >= size:
                 break
     else:

@@ -160,5 +160,5 @@ def _frame_end(buffer: bytearray, at: int) -> int:
         return start
     (size,) = _NUMBER.unpack_from(buffer, at)
     if size > MAX_BYTES:
-        raise BadMessage(f"a message of {size} bytes")
+        raise BadMessage(f"a message of {size} bytes is too large")
     return start + int(size)
