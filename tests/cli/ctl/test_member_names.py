@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
 from tests.cli.ctl.terminal import open_terminal, say
 from trioetcd.cli.ctl.session import Session
+from trioetcd.wire.errors import PermissionDenied
 from trioetcd.wire.pb import etcdserverpb as pb
 
 MEMBERS = {0xA: "first", 0xB: "a", 0xC: "beef", 0xD: "twin", 0xE: "twin", 0xF: ""}
@@ -56,3 +58,28 @@ async def test_a_name_and_its_id_give_the_same_output():
         number = (await say(terminal, "member", "list")).partition(",")[0]
         words = ("member", "update", "--peer-urls=http://a:1")
         assert await say(terminal, *words, "infra1") == await say(terminal, *words, number)
+
+
+@pytest.mark.parametrize("command", COMMANDS)
+@pytest.mark.parametrize("failure", ["denied", "timeout"])
+async def test_an_id_works_without_the_member_list(
+    command, failure, targets, monkeypatch, autojump_clock
+):
+    respond, listings = Session.call, []
+
+    async def call(self, path, request, kind, **options):
+        if kind is pb.MemberListResponse:
+            listings.append(request)
+            if failure == "denied":
+                raise PermissionDenied
+            with self.limit():
+                await trio.sleep_forever()
+        return await respond(self, path, request, kind, **options)
+
+    monkeypatch.setattr(Session, "call", call)
+    async with open_terminal() as terminal:
+        await say(terminal, *command.split(), "8e9e05c52164694d")
+        assert listings == []  # so a cluster that is down costs one timeout, as with etcdctl
+        await say(terminal, *command.split(), "b")
+        assert (await terminal.run(*command.split(), "first")).status == 1
+    assert targets == [0x8E9E05C52164694D, 0xB]

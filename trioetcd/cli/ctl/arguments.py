@@ -9,7 +9,7 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from trioetcd.cli.errors import Misused
+from trioetcd.cli.errors import CommandFailed, Misused
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
 
@@ -62,6 +62,9 @@ def lease_id(text: str) -> int:
 
 
 BY_NAME = "The member is given by its ID or its name.  If both match, the ID is used."
+# Digits of a hexadecimal argument that may be a name, such as `a` or a container's hostname.
+# Longer arguments are ids, and are sent without listing the members first.
+_MAX_HEX_NAME = 12
 
 
 async def find_member(session: Session, text: str) -> int:
@@ -69,7 +72,7 @@ async def find_member(session: Session, text: str) -> int:
 
     Raises:
         BadNumber: the text is neither an id nor a member's name.
-        CommandFailed: several members have the name, or no server responds.
+        CommandFailed: several members have the name, or the name cannot be looked up.
         EtcdError: the text is not an id, and the server refuses to list its members.
     """
     try:
@@ -82,9 +85,16 @@ async def find_member(session: Session, text: str) -> int:
             names = ", ".join(sorted({member.name for member in members if member.name}))
             session.console.complain(f'no member is named "{text}"; the members are {names}')
         raise
+    if len(text) > _MAX_HEX_NAME:
+        return number
     try:
         members = await _members(session)
     except EtcdError:  # the command's own call gets the error that etcdctl would show
+        return number
+    except CommandFailed:
+        if not session.silent:  # not a timeout: the flags or the password are wrong
+            raise
+        session.silent.clear()  # the command's own call may still get a response
         return number
     if any(number == member.ID for member in members):
         return number
@@ -119,9 +129,9 @@ def parse_limits(size: str, keys: str) -> tuple[int | None, int | None]:
     """
     size, keys = size.strip(), keys.strip()
     if not size and not keys:
-        raise Misused("a quota needs a limit of bytes, of keys, or both (--bytes, --keys)")
+        raise Misused("a quota needs at least one limit: pass --bytes, --keys, or both")
     if keys and not re.fullmatch("[0-9]{1,18}", keys):
-        raise Misused(f"{keys!r} is no number of keys; write it like 10000")
+        raise Misused(f"{keys!r} is not a valid number of keys; use a whole number such as 10000")
     return _parse_size(size) if size else None, int(keys) if keys else None
 
 
@@ -129,11 +139,11 @@ def _parse_size(text: str) -> int:
     """Bytes of a size: kB, MB, GB and TB are powers of 1000, KiB to TiB powers of 1024."""
     found = _SIZE.fullmatch(text)
     if found is None:
-        raise Misused(f"{text!r} is no size; write it like 4096, 500kB or 100MiB")
+        raise Misused(f"{text!r} is not a valid size; use a size such as 4096, 500kB or 100MiB")
     number, unit, binary = found.groups()
     whole, _, fraction = number.partition(".")
     if fraction and not unit:  # 1.000 may mean a thousand
-        raise Misused(f"{text!r} is a fraction of bytes; write it like 1000 or 1.5GiB")
+        raise Misused(f"{text!r} is a fraction without a unit; use a size such as 1000 or 1.5GiB")
     factor = (1024 if binary else 1000) ** (" kmgt".index(unit.lower()) if unit else 0)
     size: int = int(whole + fraction) * factor // 10 ** len(fraction)
     if size > MAX_LIMIT:
