@@ -131,7 +131,7 @@ async def test_every_view_opens(page: Page, place: Place):
         await page.click("nav a", "Leases")
         await page.shows("worker-1")
         await page.click("nav a", "Users")
-        await page.shows("Nobody must log in")
+        await page.shows("Authentication is disabled")
         await page.click("nav a", "Actors")
         await page.shows("snapshotter" if at == "/c/three" else "There are no actors to show")
 
@@ -184,11 +184,11 @@ async def test_an_edit_overwrites_nothing_unseen(page: Page, place: Place):
     await page.write("textarea", "mine")
     await client.put("edited", "theirs")
     await page.click("button", "Save")
-    await page.shows("Somebody has changed this key")
+    await page.shows("Another client changed this key")
     found = await client.get("edited")
     assert found is not None
     assert found.text == "theirs"
-    await page.click("button", "Save over it")
+    await page.click("button", "Overwrite")
     await page.until("document.querySelector('pre')?.textContent == 'mine'")
     await page.click("button", "Delete")
     await page.click(".confirm button", "Delete")
@@ -250,7 +250,7 @@ async def test_a_lost_connection_is_reported_and_resumed(page: Page, place: Plac
     await go(page, f"{at}/watch?prefix=lost/")
     await page.shows("Live; 0 changes")
     await offline(page, is_offline=True)
-    await page.shows("The page has lost its server")
+    await page.shows("The page cannot reach its server.")
     await client.put("lost/a", "1")
     await offline(page, is_offline=False)
     await page.until("document.querySelector('.lost').hidden")

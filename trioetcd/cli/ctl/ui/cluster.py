@@ -55,7 +55,9 @@ async def open_cluster(
 def parsed_of(profile: str, parsed: Parsed, console: Console) -> Parsed:
     """The flags of the command, with those of a profile.  Raises CommandFailed."""
     if parsed.given & {*REACHING}:
-        raise CommandFailed("name clusters by their profiles or by flags, not by both")
+        raise CommandFailed(
+            "select clusters either with profiles or with connection flags, not both"
+        )
     defaults = {name: GLOBAL[name].default for name in REACHING}
     asked = replace(
         parsed,

@@ -141,13 +141,13 @@ async def differences(cluster: Cluster, query: Query) -> JSONObject:
         return {"lines": [], "note": "Both revisions have the same value."}
     texts = [readable(side) if side else "" for side in sides]
     if texts[0] is None or texts[1] is None:
-        return {"lines": [], "note": f"No text: {len(old)} bytes, then {len(new)} bytes."}
+        return {"lines": [], "note": f"Binary value: {len(old)} bytes before, {len(new)} after."}
     lines = await trio.to_thread.run_sync(compare, texts[0], texts[1])
     if lines is None:
         return {"lines": [], "note": "Too many lines differ to be shown side by side."}
     return {
         "lines": [[one.kind, _line(one.text), one.old, one.new] for one in lines],
-        "note": "" if lines else "Only white space differs, which this view leaves out.",
+        "note": "" if lines else "The values differ only in whitespace, which this view ignores.",
     }
 
 
@@ -257,7 +257,7 @@ def _take(found: Listing, prefix: bytes, entries: list[Entry]) -> int:
 
 # Edits: each succeeds only if the key is still as it was shown
 
-UNKNOWN = "The connection broke: the change may have been made. Look at the key again."
+UNKNOWN = "The connection was lost, so the change may or may not have been applied. Reload the key."
 
 
 async def put(cluster: Cluster, body: JSONObject) -> JSONObject:
@@ -272,7 +272,7 @@ async def put(cluster: Cluster, body: JSONObject) -> JSONObject:
 async def remove(cluster: Cluster, body: JSONObject) -> JSONObject:
     name, revision = _key(body), revision_field(body)
     if not revision:
-        raise Refusal(HTTPStatus.BAD_REQUEST, "Say which revision is to be deleted.")
+        raise Refusal(HTTPStatus.BAD_REQUEST, "Deleting a key requires its current revision.")
     return await _change(cluster, name, revision, delete(name))
 
 
@@ -292,27 +292,27 @@ async def _change(cluster: Cluster, name: bytes, revision: int, change: Operatio
     found = done.results[0]
     assert isinstance(found, Listing)
     if found.items:
-        text = f"Somebody has changed this key: it is at revision {found.items[0].mod_revision}."
+        text = f"Another client changed this key at revision {found.items[0].mod_revision}."
         raise Refusal(HTTPStatus.CONFLICT, text, {"conflict": facts_of(found.items[0])})
-    raise Refusal(HTTPStatus.CONFLICT, "Somebody has deleted this key.", {"conflict": None})
+    raise Refusal(HTTPStatus.CONFLICT, "Another client has deleted this key.", {"conflict": None})
 
 
 def _key(body: JSONObject) -> bytes:
     name = key_of(text_field(body, "key"))
     if not name:
-        raise Refusal(HTTPStatus.BAD_REQUEST, "A key has at least one character.")
+        raise Refusal(HTTPStatus.BAD_REQUEST, "A key cannot be empty.")
     return name
 
 
 def text_field(body: JSONObject, name: str) -> str:
     found = body.get(name)
     if not isinstance(found, str):
-        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is no text")
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is not a string")
     return found
 
 
 def revision_field(body: JSONObject, name: str = "revision") -> int:
     found = body.get(name)
     if not isinstance(found, int) or isinstance(found, bool) or not 0 <= found < 1 << 63:
-        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is no revision")
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is not a valid revision")
     return found

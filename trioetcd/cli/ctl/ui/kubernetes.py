@@ -73,7 +73,7 @@ def decoded(value: bytes) -> dict[str, Any]:
             found = json.loads(value)
             if isinstance(found, dict):
                 return found
-            raise Undecodable("a JSON value that is no object")
+            raise Undecodable("the JSON value is not an object")
         envelope = _raw(value[len(MAGIC) :])
         version, name = _type(envelope)
         fields = _schema().get(f"{_package(version)}.{name}", _OBJECT)
@@ -137,7 +137,7 @@ def _fields(data: bytes) -> Iterator[tuple[int, Any]]:
             size, at = decode(data, at) if tag & 7 == 2 else (_SIZES[tag & 7], at)
             value, at = data[at : at + size], at + size
         if at > len(data):
-            raise ValueError("the data end inside a field")
+            raise ValueError("the data is truncated inside a field")
         yield tag >> 3, value
 
 

@@ -89,7 +89,9 @@ class Monitor:
                 OSError,
                 ValueError,
             ) as error:  # for example, a certificate file was deleted
-                what = Finding(Severity.CRITICAL, "the cluster cannot be looked at", str(error))
+                what = Finding(
+                    Severity.CRITICAL, "cannot read the status of the cluster", str(error)
+                )
                 self._event_json = {
                     "members": [],
                     "findings": [_finding(what, Shell())],

@@ -63,7 +63,7 @@ def query_of(request: HTTPRequest) -> Query:
 def number_of(text: str) -> int:
     """Raises Refusal."""
     if not (text.isascii() and text.isdigit() and len(text) < 20):
-        raise Refusal(HTTPStatus.BAD_REQUEST, f"{text!r} is no revision or number")
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"{text!r} is not a valid revision or number")
     return int(text)
 
 
@@ -72,7 +72,7 @@ def key_of(text: str) -> bytes:
     try:
         return text.encode(errors="surrogateescape")
     except UnicodeEncodeError as error:
-        raise Refusal(HTTPStatus.BAD_REQUEST, "this is not text that a key can have") from error
+        raise Refusal(HTTPStatus.BAD_REQUEST, "the text cannot be encoded as UTF-8") from error
 
 
 def text_of(key: bytes) -> str:

@@ -45,5 +45,5 @@ def _text(body: JSONObject, name: str) -> str:
     """Raises Refusal."""
     text = body.get(name)
     if not isinstance(text, str):
-        raise Refusal(HTTPStatus.BAD_REQUEST, f"the request has no text `{name}`")
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"`{name}` is missing, or is not a string")
     return text

@@ -54,13 +54,13 @@ class Guard:
         """Why a request does not come from this server's page; empty if it does."""
         host = (request.header(b"host") or b"").decode("latin-1")
         if _name_of(host) not in LOOPBACK:
-            return "this page answers at 127.0.0.1 and localhost alone"
+            return "this page is served only at 127.0.0.1 and localhost"
         origin = request.header(b"origin")
         if origin is not None and origin.decode("latin-1") != f"http://{host}":
-            return "requests of other pages are refused"
+            return "cross-origin requests are not allowed"
         site = request.header(b"sec-fetch-site")
         if site is not None and site not in OWN_PAGE and not _is_link(request):
-            return "requests of other pages are refused"
+            return "cross-origin requests are not allowed"
         return ""
 
     def is_token(self, given: str) -> bool:

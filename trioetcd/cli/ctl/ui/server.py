@@ -96,7 +96,9 @@ class Pages:
                 raise Refusal(HTTPStatus.UNAUTHORIZED, text, {"locked": True})
             return await self._answer_api(request, parts[1:])
         if request.method not in ("GET", "HEAD"):
-            raise Refusal(HTTPStatus.METHOD_NOT_ALLOWED, "pages are only read")
+            raise Refusal(
+                HTTPStatus.METHOD_NOT_ALLOWED, "only GET and HEAD are allowed at this address"
+            )
         if parts[0] == "static":
             has_edition = parts[1:2] == [self._guard.edition]
             return static_files.file_response(
@@ -151,10 +153,12 @@ class Pages:
     def _check_change(self, request: HTTPRequest) -> None:
         """Raises Refusal unless the body is JSON, which forms of other pages cannot send."""
         if not self._may_write:
-            text = "This page only reads. Start it with `trioetcd ctl ui --write` to change keys."
+            text = "This page is read-only. Start it with `trioetcd ctl ui --write` to change keys."
             raise Refusal(HTTPStatus.FORBIDDEN, text)
         if request.header(b"content-type") != b"application/json":
-            raise Refusal(HTTPStatus.UNSUPPORTED_MEDIA_TYPE, "a change is sent as JSON")
+            raise Refusal(
+                HTTPStatus.UNSUPPORTED_MEDIA_TYPE, "the Content-Type must be application/json"
+            )
 
     def _cluster(self, parts: list[str]) -> Cluster:
         """The cluster that a path names; the name may contain slashes."""

@@ -55,7 +55,7 @@ async def undo(cluster: Cluster, body: JSONObject) -> JSONObject:
 def _selection(key: bytes, exact: object, leased: object) -> Selection:
     """Raises Refusal."""
     if any(switch not in (True, "true", False, "false", "") for switch in (exact, leased)):
-        raise Refusal(HTTPStatus.BAD_REQUEST, "`exact` and `leased` are true or false")
+        raise Refusal(HTTPStatus.BAD_REQUEST, "`exact` and `leased` must be true or false")
     selection = Selection(key, exact in (True, "true"), leased in (True, "true"))
     if selection.is_exact and not key:
         raise Refusal(HTTPStatus.BAD_REQUEST, "A key cannot be empty.")

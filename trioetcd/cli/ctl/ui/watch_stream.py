@@ -42,7 +42,10 @@ class Wanted:
         kind, _, rest = text.partition(":")
         revision, _, name = rest.partition(":")
         if kind not in ("key", "prefix") or (kind == "key" and not name):
-            raise Refusal(HTTPStatus.BAD_REQUEST, f"{text!r} is nothing to watch")
+            raise Refusal(
+                HTTPStatus.BAD_REQUEST,
+                f"invalid watch {text!r}: expected key:REVISION:KEY or prefix:REVISION:PREFIX",
+            )
         start, end = prefix_range(key_of(name)) if kind == "prefix" else (key_of(name), b"")
         return cls(number, start, end, number_of(revision or "0"))
 
@@ -55,7 +58,7 @@ async def watch(cluster: Cluster, query: Query, send_line: Send) -> None:
     """
     wanted = [Wanted.parse(number, text) for number, text in enumerate(query.all("watch"))]
     if not 0 < len(wanted) <= MAX_WATCHES:
-        raise Refusal(HTTPStatus.BAD_REQUEST, f"a page watches 1 to {MAX_WATCHES} things")
+        raise Refusal(HTTPStatus.BAD_REQUEST, f"a request must have 1 to {MAX_WATCHES} watches")
     sending, receiving = trio.open_memory_channel[JSONObject | EtcdError](0)
     failure: EtcdError | None = None
     async with trio.open_nursery() as nursery:
@@ -126,7 +129,10 @@ async def save(cluster: Cluster, query: Query, send_line: Send) -> None:
     start, end = prefix_range(query.key("prefix"))
     last, wanted = query.number("to"), query.key("text").lower()
     if not 0 < query.number("from") <= last:
-        raise Refusal(HTTPStatus.BAD_REQUEST, "say from which revision to which")
+        raise Refusal(
+            HTTPStatus.BAD_REQUEST,
+            "`from` and `to` must be revisions, and `from` must not be after `to`",
+        )
     watching = cluster.client.watch(start, end=end, start_revision=query.number("from"))
     async with watching as batches:
         async for batch in cluster.session.each(batches):

@@ -47,9 +47,9 @@ async function start() {
 
 function showLocked(error) {
   const isLocked = error instanceof Refused && error.told.locked;
-  const title = isLocked ? "This page is closed" : "The page cannot reach its server";
+  const title = isLocked ? "This page is locked" : "The page cannot reach its server";
   const detail = isLocked
-    ? "Each start of the page has its own key. Open the address that this command prints; this place then opens, too:"
+    ? "The access token changes each time the page's server starts. To unlock this tab, open the address that this command prints:"
     : "Start it again, and open the address that it prints:";
   header.remove();
   navigation.remove();
@@ -73,7 +73,7 @@ async function show() {
   main.className = `view-${view}`;
   if (cluster && !about.clusters.includes(cluster)) {
     const links = about.clusters.map((name) => el("a", { class: "button", href: address(name, view, parameters) }, name));
-    fill(main, notice("empty", `This page was not started with a cluster named “${cluster}”`, "Show the same place in:", ...links));
+    fill(main, notice("empty", `This page was not started with a cluster named “${cluster}”`, "Open the same view in:", ...links));
     return;
   }
   const [, load] = view === "clusters" ? ["", async () => allClusters] : (VIEWS[view] ?? VIEWS.overview);
@@ -84,7 +84,7 @@ async function show() {
   if (ended.signal.aborted) return;
   isIncomplete = !open;
   if (open) shown.page = open(place) ?? null;
-  else fill(main, notice("error", "This view cannot be loaded", "The page has lost its server."));
+  else fill(main, notice("error", "This view cannot be loaded", "The page cannot reach its server."));
 }
 
 function frame(cluster, view) {
@@ -98,7 +98,7 @@ function frame(cluster, view) {
     el("a", { class: "brand", href: "/", "aria-label": "All clusters" }, el("span", { class: "mark", "aria-hidden": "true" }), "trioetcd"),
     el("div", { class: "tabs", role: "navigation", "aria-label": "Clusters" }, tabs),
     el("span", { class: about.write ? "badge warn" : "badge", title: about.write ? "Keys can be changed here" : "Started without --write" }, about.write ? "can write" : "read-only"),
-    el("button", { class: "quiet", "aria-label": "Light or dark", title: "Light, dark, or as the system", onclick: nextTheme, "data-focus": "theme" }, icon("theme")),
+    el("button", { class: "quiet", "aria-label": "Light or dark", title: "Theme: light, dark or system", onclick: nextTheme, "data-focus": "theme" }, icon("theme")),
   );
   navigation.hidden = !cluster;
   const links = Object.entries(VIEWS).map(([name, [label]]) =>
@@ -120,7 +120,7 @@ function nextTheme() {
 }
 
 server.addEventListener("lost", () => {
-  fill(lost, el("strong", {}, "The page has lost its server."), " Is ", el("code", {}, "trioetcd ctl ui"), " still running? Trying again…");
+  fill(lost, el("strong", {}, "The page cannot reach its server."), " Is ", el("code", {}, "trioetcd ctl ui"), " still running? Trying again…");
   lost.hidden = false;
 });
 server.addEventListener("back", async () => {

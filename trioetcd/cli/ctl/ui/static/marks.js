@@ -29,11 +29,11 @@ function toggle(cluster, kind, name) {
 /** A star that marks, or takes the mark away. */
 export function markButton(cluster, kind, name) {
   const what = kind === "key" ? "this key" : "all keys here";
-  const button = el("button", { class: "quiet mark-button", title: `Announce changes of ${what}` }, icon("star"));
+  const button = el("button", { class: "quiet mark-button", title: `Notify me of changes to ${what}` }, icon("star"));
   const show = () => {
     const isOn = isMarked(cluster, kind, name);
     button.setAttribute("aria-pressed", isOn);
-    button.setAttribute("aria-label", `Announce changes of ${what}`);
+    button.setAttribute("aria-label", `Notify me of changes to ${what}`);
   };
   button.addEventListener("click", () => (toggle(cluster, kind, name), show()));
   show();

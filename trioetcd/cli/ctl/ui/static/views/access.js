@@ -14,7 +14,7 @@ export async function access({ cluster, main, signal }) {
     const told = await read(cluster, "access", {}, signal);
     const state = told.enabled === null ? null : told.enabled
       ? el("p", { class: "fine" }, el("span", { class: "dot good" }), "Users must log in.")
-      : el("p", { class: "fine" }, el("span", { class: "dot warning" }), "Nobody must log in: who reaches the cluster may do everything.");
+      : el("p", { class: "fine" }, el("span", { class: "dot warning" }), "Authentication is disabled: any client that can connect has full access.");
     fill(body, state, el("div", { class: "columns" }, users(told.users), roles(told.roles, cluster)), el("p", { class: "muted" }, "To change them: ", el("code", {}, "trioetcd ctl user"), " and ", el("code", {}, "trioetcd ctl role")));
   } catch (error) {
     if (!isAbort(error)) fill(body, notice("error", "Users and roles cannot be read", error.message));

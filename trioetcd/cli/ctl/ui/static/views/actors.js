@@ -23,7 +23,7 @@ export function actors({ cluster, parameters, main, signal }) {
       if (isAbort(error)) return;
       const isOther = error instanceof Refused && error.status === 404;
       if (isOther) fill(body, notice("empty", "There are no actors to show", error.message));
-      else if (error instanceof Refused) fill(body, notice("error", "The member cannot be asked", error.message));
+      else if (error instanceof Refused) fill(body, notice("error", "The member's actors cannot be read", error.message));
     }
   };
   follow(signal, LOOK_MS, look);

@@ -27,7 +27,7 @@ export async function showHistory({ cluster, parameters, body, signal, key, to, 
     if (!isAbort(error)) words.replaceWith(notice("error", "The history cannot be read", error.message));
     return;
   }
-  words.textContent = versions.length ? "Older versions were compacted, or there are none." : "Nothing is known of this key.";
+  words.textContent = versions.length ? "Older versions were compacted, or there are none." : "No history was found for this key.";
   const last = versions.at(-1)?.revision;
   const newer = Number(parameters.new ?? last);
   const older = Number(parameters.old ?? versions.at(-2)?.revision ?? newer);

@@ -24,7 +24,7 @@ export function leases({ cluster, main, signal }) {
 }
 
 function locks({ locks: lines }, cluster, times) {
-  if (!lines.length) return notice("empty", "Nobody holds a lock", "Locks and elections appear here while somebody holds them, or waits.");
+  if (!lines.length) return notice("empty", "No locks are held", "Locks and elections appear here while a client holds them or waits for them.");
   return el("section", { "aria-label": "Locks and elections", class: "columns locks" }, lines.map((line) => lock(line, cluster, times)));
 }
 
@@ -51,7 +51,7 @@ const left = (place) => (place.remaining === undefined ? "" : `${duration(place.
 
 function table({ leases: rows, count }, cluster) {
   const title = el("h2", { id: "leases" }, `${plural(count, "lease")}`);
-  if (!rows.length) return el("section", {}, title, el("p", { class: "muted" }, "Keys with a lease go when it ends."));
+  if (!rows.length) return el("section", {}, title, el("p", { class: "muted" }, "Keys that are attached to a lease are deleted when the lease expires."));
   const columns = ["Lease", "Time left", "Keys"];
   return el(
     "section",

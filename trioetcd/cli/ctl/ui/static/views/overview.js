@@ -95,7 +95,7 @@ function followCluster(cluster, signal, body, draw) {
       keep(cluster, told);
       fill(body, draw(told));
     } catch (error) {
-      if (error instanceof Refused) fill(body, notice("error", "The cluster cannot be asked", error.message));
+      if (error instanceof Refused) fill(body, notice("error", "The cluster's status cannot be read", error.message));
       else if (!isAbort(error) && !(error instanceof TypeError)) throw error;
     }
   };
@@ -180,7 +180,7 @@ function clients(told) {
 function memberRow(one) {
   const name = el("th", { scope: "row" }, el("span", { class: "name" }, one.name), el("span", { class: `tag ${one.role.replace(" ", "-")}` }, one.role));
   if (one.role === "silent" || one.role === "not started") {
-    return el("tr", { class: "absent", "data-member": one.name }, name, el("td", { colspan: 8 }, one.error ?? "It was added, and has never run."));
+    return el("tr", { class: "absent", "data-member": one.name }, name, el("td", { colspan: 8 }, one.error ?? "This member was added, but has never started."));
   }
   const right = (text) => el("td", { class: "right" }, text);
   return el(

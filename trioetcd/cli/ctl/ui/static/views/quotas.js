@@ -60,7 +60,7 @@ function use(used, limit, format) {
 
 function form(submit) {
   const field = (label, placeholder) => el("input", { type: "text", "aria-label": label, placeholder });
-  const [prefix, bytes, keys] = [field("Prefix", "Prefix"), field("Limit of bytes", "Bytes, such as 100MiB"), field("Limit of keys", "Keys")];
+  const [prefix, bytes, keys] = [field("Prefix", "Prefix"), field("Size limit", "Bytes, such as 100MiB"), field("Key limit", "Keys")];
   prefix.required = true; // a forgotten prefix would limit all keys
   const onsubmit = (event) => {
     event.preventDefault();

@@ -24,7 +24,7 @@ export function makeTree({ cluster, prefix, signal }) {
     } catch (error) {
       if (isAbort(error)) return;
       const again = el("button", { class: "small", onclick: () => (failure.remove(), load(parent, path, depth, from)) }, "Try again");
-      const reason = error instanceof Refused ? error.message : "The page has lost its server.";
+      const reason = error instanceof Refused ? error.message : "The page cannot reach its server.";
       const failure = el("li", { role: "none" }, notice("error", "These keys cannot be read", reason, again));
       waiting.replaceWith(failure);
       return;
@@ -42,7 +42,7 @@ export function makeTree({ cluster, prefix, signal }) {
       unseen.observe(more);
     }
     if (parent === root && !root.children.length) {
-      const title = prefix ? "No key begins so" : "There are no keys yet";
+      const title = prefix ? "No keys have this prefix" : "There are no keys yet";
       fill(root, el("li", { role: "none" }, notice("empty", title, prefix && visible(prefix))));
     }
     if (!root.querySelector("[tabindex='0']")) root.querySelector("[role=treeitem]")?.setAttribute("tabindex", "0");

@@ -34,7 +34,7 @@ export function undoForm({ cluster, signal, write }, key, revision, done) {
     if (!total(plan)) return el("p", {}, `There is nothing to put back to revision ${number(plan.revision)}.`);
     const what = chosen.exact ? "the key" : `${plural(total(plan), "key")} that begin${total(plan) === 1 ? "s" : ""} with`;
     const title = `Put ${what} “${visible(chosen.prefix)}” back to revision ${number(plan.revision)}`;
-    if (!write) return el("p", { class: "muted" }, `${numbers(plan, (action) => `to ${action}`)}. This page only reads: start it with --write, or use trioetcd ctl undo.`);
+    if (!write) return el("p", { class: "muted" }, `${numbers(plan, (action) => `to ${action}`)}. This page is read-only: start it with --write, or use trioetcd ctl undo.`);
     const yes = el("button", { class: "danger", type: "button", onclick: () => carryOut(plan, chosen) }, "Undo");
     const no = el("button", { type: "button", onclick: forget }, "Cancel");
     return notice("confirm", `${title}?`, `${numbers(plan, (action) => `to ${action}`)}. A key that changes from now on is left as it is.`, yes, no);
@@ -54,7 +54,7 @@ export function undoForm({ cluster, signal, write }, key, revision, done) {
     }
   }
 
-  const fields = el("div", { class: "bar-line" }, how, el("label", { class: "wide" }, prefix), el("label", {}, "back to", to), el("label", {}, leased, "also keys of live leases"), el("button", {}, "Show what would change"));
+  const fields = el("div", { class: "bar-line" }, how, el("label", { class: "wide" }, prefix), el("label", {}, "back to", to), el("label", {}, leased, "include keys attached to active leases"), el("button", {}, "Show what would change"));
   return el("form", { class: "undo", onsubmit: preview, oninput: forget }, el("h3", {}, "Undo"), fields, said);
 }
 

@@ -24,20 +24,20 @@ export async function showKey(place, isSameKey) {
     const isAbsent = error instanceof Refused && error.told.absent;
     if (isAbsent && parameters.tab !== "history") {
       const past = el("a", { class: "button", href: to({ tab: "history" }) }, "Show its history");
-      fill(detail, heading(place), notice("empty", error.message, "It may have been deleted, or its lease has ended.", past));
+      fill(detail, heading(place), notice("empty", error.message, "It may have been deleted, or its lease may have expired.", past));
       if (!revision) follow(cluster, "key", key, error.told.revision + 1, (news) => news.events?.length && showKey(place, true), signal);
       return;
     }
     if (!isAbsent) {
       const again = el("button", { onclick: () => showKey(place, false) }, "Try again");
-      fill(detail, heading(place), notice("error", "The key cannot be read", error instanceof Refused ? error.message : "The page has lost its server.", again));
+      fill(detail, heading(place), notice("error", "The key cannot be read", error instanceof Refused ? error.message : "The page cannot reach its server.", again));
       return;
     }
   }
   const tab = parameters.tab === "history" ? "history" : "value";
   const tabs = el(
     "div",
-    { class: "segments", role: "navigation", "aria-label": "What to show of the key" },
+    { class: "segments", role: "navigation", "aria-label": "Views of the key" },
     el("a", { href: to({ revision }), "aria-current": tab === "value" && "page" }, "Value"),
     el("a", { href: to({ tab: "history" }), "aria-current": tab === "history" && "page" }, "History"),
   );
@@ -109,7 +109,7 @@ async function showPieces(body, { cluster, parameters, signal }, told, view) {
 
 function changeButtons(place, told, body) {
   if (!place.write) return null;
-  const edit = el("button", { class: "small", disabled: !told.editable, title: told.editable ? "" : "Values that are no text, or larger than 1 MiB, are changed by `trioetcd ctl put`" }, "Edit");
+  const edit = el("button", { class: "small", disabled: !told.editable, title: told.editable ? "" : "Use `trioetcd ctl put` to change a value that is binary or larger than 1 MiB" }, "Edit");
   edit.addEventListener("click", async () => {
     const { text } = await read(place.cluster, "value", { key: told.key, revision: told.revision, view: "edit" }, place.signal);
     showEditor(place, body, { key: told.key, revision: told.revision, text });
@@ -129,7 +129,7 @@ function showEditor(place, body, { key, revision, text }) {
       announce(`Saved at revision ${number(done.revision)}.`);
       showKey(place, true);
     } catch (error) {
-      fill(said, refusal(error, place, base, "Save over it", (now) => ((base = now), save())));
+      fill(said, refusal(error, place, base, "Overwrite", (now) => ((base = now), save())));
     }
   };
   const form = el("form", { class: "editor" }, field, said, el("div", { class: "actions" }, el("button", { class: "primary", type: "submit" }, "Save"), el("button", { type: "button", onclick: () => showKey(place, true) }, "Cancel")));
@@ -147,11 +147,11 @@ function confirmDelete(place, told, body) {
       announce(`Deleted at revision ${number(done.revision)}.`);
       showKey(place, true);
     } catch (error) {
-      fill(said, refusal(error, place, revision, "Delete it all the same", remove));
+      fill(said, refusal(error, place, revision, "Delete anyway", remove));
     }
   };
   const yes = el("button", { class: "danger", onclick: () => remove(told.revision) }, "Delete");
-  const question = el("div", { class: "notice confirm", role: "alertdialog", "aria-label": "Delete this key?" }, el("p", { class: "title" }, "Delete this key?"), el("p", {}, "It is deleted only if it is still as it is shown."), said, el("div", { class: "actions" }, yes, el("button", { onclick: () => showKey(place, true) }, "Cancel")));
+  const question = el("div", { class: "notice confirm", role: "alertdialog", "aria-label": "Delete this key?" }, el("p", { class: "title" }, "Delete this key?"), el("p", {}, "The key is deleted only if it has not changed since it was loaded."), said, el("div", { class: "actions" }, yes, el("button", { onclick: () => showKey(place, true) }, "Cancel")));
   fill(body, question);
   yes.focus();
 }
@@ -175,7 +175,7 @@ export function newKey({ cluster, prefix, detail }) {
       await change(cluster, "put", { key: name.value, value: value.value, revision: 0 });
       go(address(cluster, "keys", { prefix, key: name.value }));
     } catch (error) {
-      const text = error.told?.conflict ? "There is such a key already." : error.message;
+      const text = error.told?.conflict ? "This key already exists." : error.message;
       fill(said, notice("error", "The key was not created", text));
     }
   });

@@ -82,7 +82,7 @@ function showStream(list, cluster, prefix, signal) {
 }
 
 function row(event, cluster, prefix) {
-  if (event.gap) return el("tr", {}, el("td", {}, number(event.gap)), el("td", { colspan: 3, class: "muted" }, "What was before was compacted, and is missing here."));
+  if (event.gap) return el("tr", {}, el("td", {}, number(event.gap)), el("td", { colspan: 3, class: "muted" }, "Earlier changes were compacted, so they are not shown."));
   const kind = event.kind === "delete" ? "deleted" : event.version === 1 ? "created" : "changed";
   const to = event.kind === "delete" ? { prefix, key: event.key, tab: "history" } : { prefix, key: event.key, revision: event.revision };
   return el(
