@@ -55,7 +55,7 @@ def test_very_long_numbers_are_refused_at_once():
 
 @pytest.mark.parametrize("text", ["1.000", "0.5", "1.5B"])
 def test_a_size_has_a_fraction_only_with_a_unit(text):
-    with pytest.raises(Misused, match="fraction of bytes"):
+    with pytest.raises(Misused, match="fraction without a unit"):
         parse_limits(text, "")
 
 
@@ -63,7 +63,7 @@ def test_a_size_has_a_fraction_only_with_a_unit(text):
 def test_a_mistyped_address_is_no_host_name_of_a_certificate(host, tmp_path, capsys):
     assert main(["util", "certs", "init", f"--dir={tmp_path}"]) == 0
     assert main(["util", "certs", "node", "a", f"--dir={tmp_path}", f"--hosts={host}"]) == 1
-    assert "nor an address" in capsys.readouterr().err
+    assert "not a valid hostname or IP address" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -238,7 +238,7 @@ def test_the_age_of_an_archive_is_shown_and_can_be_limited(run, world, tmp_path)
     done = run("backup", "restore", world.directory, f"--output={tmp_path}/out.db")
     assert re.search(rf"ends at revision {LAST} \(2023-.*\), [0-9]{{5}}h.* ago", done.err)
     words = ("backup", "verify", world.directory)
-    assert "over --max-age" in run(*words, "--max-age=30d").err
+    assert "older than --max-age" in run(*words, "--max-age=30d").err
     assert run(*words, "--max-age=36500d").status == 0
     assert "--max-age: " in run(*words, "--max-age=soon").err
 
@@ -291,12 +291,12 @@ def test_an_earlier_snapshot_replaces_a_damaged_one(run, world, restore):
         (["--revision=0"], "before the archive's start"),
         (["--at=1960-01-01T00:00:00Z"], "before the archive's start, revision 1"),
         (["--at=2999-01-01T00:00:00+02:00"], "in the future"),
-        (["--at=2023-11-14 22:13:25"], "needs its zone"),
+        (["--at=2023-11-14 22:13:25"], "time zone is missing"),
         (["--at=5"], "give --revision 5"),
         (["--at=1767355200"], "for Unix seconds, --at 2026-01-02T12:00:00Z"),
-        (["--at="], "no time such as"),
+        (["--at="], "not a revision, a time such as"),
         (["--at=1m-ago", "--revision=3"], "not both"),
-        (["--history=nope"], "there is no history 'nope', only:"),
+        (["--history=nope"], "there is no history 'nope'; the archive contains:"),
         (["--history="], "it is empty"),
         (["--data-dir=x"], "give --data-dir to `snapshot restore`"),
         (["--output=/no/such/file"], "in an existing directory"),
@@ -499,7 +499,7 @@ async def test_a_cluster_from_another_source_is_no_successor(run, world, restore
     await archived(NodeSettings(data_dir=data, backup_to=world.directory))
     assert "choose a history with --history" in restore()
     verify = ("backup", "verify", world.directory, "--max-age=1h")
-    assert f"--retired {old} accepts" in run(*verify).err
+    assert f"--retired {old} to skip" in run(*verify).err
     assert run(*verify, f"--retired={old}").status == 0
     new = world.archive.chains()[-1].history.id
     assert "every history" in run(*verify, f"--retired={old},{new}").err

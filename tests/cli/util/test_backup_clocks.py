@@ -115,7 +115,7 @@ def test_times_are_shown_without_the_error_of_a_leader(run, monkeypatch, tmp_pat
     world.run(1, play, members=1)
     clock = set_clock(monkeypatch, world, 20)
     assert run("backup", "verify", world.directory, "--max-age=1m").status == 0
-    assert "over --max-age" in run("backup", "verify", world.directory, "--max-age=10s").err
+    assert "older than --max-age" in run("backup", "verify", world.directory, "--max-age=10s").err
     restore = ("backup", "restore", world.directory, f"--output={tmp_path}/out.db")
     for text in (
         run("backup", "list", world.directory).out,

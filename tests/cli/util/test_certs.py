@@ -58,7 +58,7 @@ def test_keys_are_for_their_owner_alone_and_nothing_is_overwritten(certs):
     before = (folder / "ca.pem").read_bytes()
     again = certs("init")
     assert again.status == 1
-    assert "is there already" in again.err
+    assert "already exists" in again.err
     assert (folder / "ca.pem").read_bytes() == before
     assert certs("init", "--force").status == 0
     assert (folder / "ca.pem").read_bytes() != before
@@ -91,7 +91,7 @@ def test_certificates_are_shown_checked_and_renewed(certs):
     assert certs("client", "short", "--days", "5", "--key", "rsa").status == 0
     soon = certs("check")
     assert soon.status == 1
-    assert "short ends in" in soon.err
+    assert "short expires in" in soon.err
     assert f"trioetcd util certs renew short --dir {certs.folder}\n" in soon.err
     key = (certs.folder / "short-key.pem").read_bytes()
     assert certs("renew", "short").status == 0
@@ -106,22 +106,22 @@ def test_certificates_are_shown_checked_and_renewed(certs):
     [
         (["node", "x"], "needs --hosts"),
         (["node"], "requires the member's name"),
-        (["client", "a/b"], "cannot be the name"),
-        (["client", "ca"], "cannot be the name"),
+        (["client", "a/b"], "invalid certificate name"),
+        (["client", "ca"], "invalid certificate name"),
         (["client", "x", "--key", "dsa"], "ecdsa or rsa"),
         (["client", "x" * 65], "length must be"),
         (["client", "x", "--days", "99999999"], "out of range"),
         (["client", "x", "--days", "0"], "--days must be more than 0"),
-        (["show", "root", "nobody"], "has no certificate of 'nobody'"),
+        (["show", "root", "nobody"], "has no certificate named 'nobody'"),
         (["check", "root"], "open root: no such file or directory"),
         (["init", "--force", "--name="], "length must be"),
-        (["node", "x", "--hosts", "https://10.0.0.1:2380"], "neither a host's name nor an address"),
-        (["node", "x", "--hosts", "*.a.lan,a b"], "nor an address: 'a b'"),
-        (["node", "x", "y", "--hosts=a"], "made for one name, and these are more: x y"),
+        (["node", "x", "--hosts", "https://10.0.0.1:2380"], "not a valid hostname or IP address"),
+        (["node", "x", "--hosts", "*.a.lan,a b"], "or IP address: 'a b'"),
+        (["node", "x", "y", "--hosts=a"], "only one name, but several were given: x y"),
         (["client"], "requires the user's name"),
         (["renew"], "requires the names of certificates"),
         (["renew", "nobody"], "no such file"),
-        (["renew", "ca"], "a CA is not renewed"),
+        (["renew", "ca"], "a CA cannot be renewed"),
     ],
 )
 def test_mistakes_get_a_message(certs, words, said):
@@ -132,8 +132,8 @@ def test_mistakes_get_a_message(certs, words, said):
 
 def test_broken_files_are_named(certs):
     (certs.folder / "root.pem").write_text("no certificate")
-    assert "root.pem: no certificate in PEM" in certs("show").err
-    assert "no certificate in PEM" in certs("renew", "root").err
+    assert "root.pem: no PEM certificate found" in certs("show").err
+    assert "no PEM certificate found" in certs("renew", "root").err
 
 
 @pytest.mark.slow

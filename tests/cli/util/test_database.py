@@ -206,7 +206,7 @@ async def test_a_broken_record_is_named_and_a_torn_end_is_none(run, life, tmp_pa
     assert done.status == 1
     assert "at offset" in done.err
     assert segment.name in done.err
-    assert "no log in" in run("wal", "dump", tmp_path).err
+    assert "no WAL files in" in run("wal", "dump", tmp_path).err
 
 
 def test_help_and_mistakes(run):

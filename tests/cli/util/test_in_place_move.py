@@ -97,7 +97,9 @@ def test_a_killed_member_moves_and_goes_back(run, member, kind):
     done = run("migrate", "--in-place", server.data_dir)
     assert (done.status, done.err) == (0, "")
     assert f"{server.data_dir} is ready: start trioetcd" in done.out
-    assert (f"add --reported-version={GO[kind]}.0 to its flags" in done.out) == (GO[kind] != "3.6")
+    assert (f"add --reported-version={GO[kind]}.0 to the member's flags" in done.out) == (
+        GO[kind] != "3.6"
+    )
     assert (server.data_dir / "member.etcd" / "snap" / "db").exists()
 
     server.flags.append(f"--reported-version={GO[kind]}.0")
@@ -296,7 +298,7 @@ def test_where_the_log_is(run, member, tmp_path):
     server = member("etcd-3.5.1", f"--wal-dir={wal}")
     server.stop()
     done = run("migrate", "--in-place", server.data_dir)
-    assert (done.status, "if the member has the flag --wal-dir, say it" in done.err) == (1, True)
+    assert (done.status, "runs with --wal-dir, pass the same flag" in done.err) == (1, True)
     wal.rename(server.data_dir / "member" / "wal")
     done = run(
         *("migrate", "--in-place", f"{server.data_dir}/"),
@@ -304,12 +306,12 @@ def test_where_the_log_is(run, member, tmp_path):
     )
     assert (done.status, done.err) == (0, "")
     assert len(list(server.data_dir.glob("member/wal/*.wal"))) == 1
-    assert run("migrate", "--back").err.startswith("Error: --back goes with --in-place")
+    assert run("migrate", "--back").err.startswith("Error: --back requires --in-place")
 
 
 def test_what_is_no_data_directory(run, tmp_path):
     done = run("migrate", "--in-place", tmp_path / "none")
-    assert (done.status, "is no data directory" in done.err) == (1, True)
+    assert (done.status, "is not a data directory" in done.err) == (1, True)
     assert not (tmp_path / "none").exists()
 
 
@@ -332,7 +334,7 @@ def test_etcd_gets_no_entries_that_it_cannot_apply(run, member):
     back = ("migrate", "--in-place", server.data_dir, "--back", "--target-version")
     done = run(*back, "3.4")
     assert done.status == 1
-    assert "(cluster_member_attr_set) is not applied yet, and etcd 3.4 cannot do it" in done.err
+    assert "(cluster_member_attr_set) is not applied yet, and etcd 3.4 cannot apply it" in done.err
     assert "stop it with SIGTERM, and repeat this command" in done.err
     assert os.listdir(server.data_dir) == ["member"]
     assert run(*back, "3.5").status == 0
@@ -371,7 +373,7 @@ def test_entries_that_releases_cannot_apply():
         ("3.6.0", "3.7", 1, False, "3.6.0"),
         ("3.7.0", "3.7", 3, False, "3.7.0"),
         ("3.7.0", "3.8", 1, False, "3.4 to 3.7"),
-        ("3.6.0", "new", 1, False, "say 3.4, 3.5, 3.6 or 3.7"),
+        ("3.6.0", "new", 1, False, "use 3.4, 3.5, 3.6 or 3.7"),
         ("", "", 1, False, "3.4.0"),
     ],
 )

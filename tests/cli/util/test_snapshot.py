@@ -70,7 +70,7 @@ async def test_without_a_directory_it_is_the_members_own_as_in_etcdctl(
         capsys.readouterr()
         assert main([*words, *named]) == 1
         told = f'Error: data-dir "{name}.etcd" not empty or could not be read'
-        assert capsys.readouterr().err == f"{told}; --data-dir names another\n"
+        assert capsys.readouterr().err == f"{told}; choose another directory with --data-dir\n"
 
 
 def write_file(path: Path, rows: list[tuple[bytes, bytes]]) -> Path:

@@ -152,7 +152,7 @@ async def test_a_row_that_differs_in_what_is_not_shown_is_not_said_to_equal_itse
     edit(data_dir, KEY, change)
     [line] = [line for line in run("verify", data_dir).err.splitlines() if "revision" in line]
     assert "the content of" in line
-    assert line.endswith("is not what the log says")
+    assert line.endswith("does not match the log")
 
 
 @pytest.mark.slow
@@ -204,7 +204,7 @@ async def test_a_database_that_is_ahead_of_its_log_is_found(run, data_dir, tmp_p
     (data_dir / snap).write_bytes((tmp_path / "other" / snap).read_bytes())
     done = run("verify", data_dir)
     assert done.status == 1
-    assert "the log has 1 to" in done.err
+    assert "the log has entries 1 to" in done.err
 
 
 @pytest.mark.slow
@@ -212,7 +212,7 @@ async def test_other_directories_are_refused(run, tmp_path, data_dir):
     assert run("verify", tmp_path / "nowhere").err.startswith("Error: ")
     (tmp_path / "go" / "member" / "snap").mkdir(parents=True)
     (tmp_path / "go" / "member" / "snap" / "db").write_bytes(b"x")
-    assert "database of etcd itself" in run("verify", tmp_path / "go").err
+    assert "is in etcd's format" in run("verify", tmp_path / "go").err
     (data_dir / "member" / "snap" / "db.lmdb").write_bytes(b"garbage" * 1000)
     assert run("verify", data_dir).status == 1
     assert run("verify").status == 128

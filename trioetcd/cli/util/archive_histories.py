@@ -56,7 +56,7 @@ def named_history(chains: list[Chain], name: str) -> Chain:
     for chain in chains:
         if name in (chain.history.id, chain.history.name):
             return chain
-    raise CommandFailed(f"there is no history {name!r}, only:{_listed(chains)}")
+    raise CommandFailed(f"there is no history {name!r}; the archive contains:{_listed(chains)}")
 
 
 def histories_of(cluster: RunningCluster, chains: list[Chain]) -> list[Chain]:
@@ -69,10 +69,10 @@ def histories_of(cluster: RunningCluster, chains: list[Chain]) -> list[Chain]:
     if own := [chain for chain in with_id if chain.history.name in cluster.histories]:
         return own
     what = (
-        "no member that was asked has written or read this archive, so it may be of another "
-        "cluster with the same id"
+        "none of the members that were contacted has written or read this archive, so it may "
+        "belong to another cluster with the same id"
         if with_id
-        else f"the archive is of another cluster than this one, {cluster.id:x}"
+        else f"the archive belongs to another cluster (this cluster is {cluster.id:x})"
     )
     raise CommandFailed(
         f"{what}; to use it anyway, name a history with --history:{_listed(chains)}"
@@ -148,8 +148,8 @@ def stopped_histories(chains: list[Chain], max_age: float) -> Iterator[tuple[Cha
         if seconds is None:
             yield chain, f"{end}: --max-age cannot be checked"
         elif seconds > max_age:
-            way_out = f"; if its cluster is gone for good, --retired {name} accepts that"
-            yield chain, f"{end}: over --max-age{way_out if len(chains) > 1 else ''}"
+            way_out = f"; if its cluster no longer exists, pass --retired {name} to skip this check"
+            yield chain, f"{end}: older than --max-age{way_out if len(chains) > 1 else ''}"
 
 
 def broken_promises(archive: Archive, chain: Chain, since: float) -> Iterator[str]:
@@ -161,8 +161,8 @@ def broken_promises(archive: Archive, chain: Chain, since: float) -> Iterator[st
     snapshots = [file.end for file in chain.snapshots]
     if snapshots and first.index < snapshots[0].index and since < time_of(chain, snapshots[0]):
         yield (
-            f"{BadFile(archive, chain.history, snapshot_at(first))}; the retention promises every "
-            f"point from {shown_position(chain, first)}, and the first one is "
+            f"{BadFile(archive, chain.history, snapshot_at(first))}; the retention period starts "
+            f"at {shown_position(chain, first)}, but the first point that can be restored is "
             f"{shown_position(chain, snapshots[0])}"
         )
     for earlier, stretch in pairwise(chain.stretches):
@@ -172,8 +172,8 @@ def broken_promises(archive: Archive, chain: Chain, since: float) -> Iterator[st
         if stretch.gap and last is not None and is_promised:
             yield (
                 f"history {chain.history.id} has a gap between {shown_end(chain, last)} and "
-                f"{shown_position(chain, resumed)}; "
-                f"--since {format_time(time_of(chain, resumed))} accepts it"
+                f"{shown_position(chain, resumed)}; pass --since "
+                f"{format_time(time_of(chain, resumed))} to ignore the gap"
             )
     if chain.lost_end is not None:
         cause = BadFile(archive, chain.history, chain.lost_end)

@@ -67,7 +67,10 @@ class Inspection:
             except ValueError as error:
                 return f"cannot be used: {error}"
         elif b"CERTIFICATE REQUEST-----" in data:
-            return "is a request, which a CA has yet to sign: `openssl x509 -req` does"
+            return (
+                "is a certificate signing request, not a certificate: sign it with `openssl x509 "
+                "-req`"
+            )
         elif not blocks:
             return "holds neither a certificate nor a key"
         return problem
@@ -85,11 +88,16 @@ class Inspection:
         label = f"{file}: {certificate.display_name}"
         problem = self._date_problem(certificate)
         if not certificate.extensions.allows_key_usage(KEY_CERT_SIGN):
-            problem = problem or "keyUsage lacks keyCertSign, so what it signs is refused"
+            problem = (
+                problem
+                or "keyUsage lacks keyCertSign, so the certificates that it signs are rejected"
+            )
         if certificate.public_key is None:
             problem = problem or "the key is of a type that etcd does not support"
         if problem:
-            self.wrong.append(f"{label}: {problem}: `trioetcd util certs init` makes another CA")
+            self.wrong.append(
+                f"{label}: {problem}: create a new CA with `trioetcd util certs init`"
+            )
         else:
             self.good.append(f"{label}: a CA, until {certificate.not_after:%Y-%m-%d}")
 
@@ -97,11 +105,13 @@ class Inspection:
         label, command = f"{file}: {certificate.display_name}", replacement_command(certificate)
         others = (one for _, one in self._leaves if one != certificate)
         if any(one.issuer == certificate.subject for one in others):
-            problem = "basicConstraints lacks CA:TRUE, so what it signs is refused"
-            self.wrong.append(f"{label}: {problem}: `trioetcd util certs init` makes a CA")
+            problem = (
+                "basicConstraints lacks CA:TRUE, so the certificates that it signs are rejected"
+            )
+            self.wrong.append(f"{label}: {problem}: create a CA with `trioetcd util certs init`")
             return
         if problem := self._date_problem(certificate):
-            self.wrong.append(f"{label}: {problem}: `{command}` makes another")
+            self.wrong.append(f"{label}: {problem}: create a new certificate with `{command}`")
             return
         flaws = {use: [*self._flaws_for(certificate, use)] for use in USES}
         uses = [USES[use] for use, found in flaws.items() if not any(one.is_fatal for one in found)]
@@ -110,7 +120,7 @@ class Inspection:
             until, but = f"{certificate.not_after:%Y-%m-%d}", f" ({reasons})" if reasons else ""
             self.good.append(f"{label}: for {' and '.join(uses)}, until {until}{but}")
         else:
-            self.wrong.append(f"{label}: {reasons}: `{command}` makes a good one")
+            self.wrong.append(f"{label}: {reasons}: create a valid certificate with `{command}`")
 
     def _flaws_for(self, certificate: Certificate, use: Purpose) -> Iterator[Flaw]:
         """The issuer is checked only if there are CAs, and nothing else is wrong."""
@@ -120,7 +130,7 @@ class Inspection:
             try:
                 verify_chain([certificate, *self._issuers], self._roots, self._now, use)
             except CertificateRejected as refusal:
-                yield Flaw("issuer", f"is none of these CAs: {refusal}")
+                yield Flaw("issuer", f"is not one of the given CAs: {refusal}")
 
     def _check_key(self, file: str, key: PrivateKey) -> None:
         certificates = [one for _, one in (*self._leaves, *self._cas)]
@@ -128,15 +138,17 @@ class Inspection:
         if owners:
             self.good.append(f"{file}: the key of {owners[0]}")
         elif certificates:
-            self.wrong.append(f"{file} holds a key of none of these certificates")
+            self.wrong.append(f"{file} holds a key that matches none of the given certificates")
         else:
             self.good.append(f"{file}: a key")
 
     def _date_problem(self, certificate: Certificate) -> str:
         expiry = certificate.not_after
         if self._now < certificate.not_before:
-            return f"notBefore is {certificate.not_before:%Y-%m-%d %H:%M} UTC"
+            return f"not valid yet (notBefore is {certificate.not_before:%Y-%m-%d %H:%M} UTC)"
         if expiry < self._now:
-            return f"notAfter was {expiry:%Y-%m-%d}"
+            return f"expired (notAfter was {expiry:%Y-%m-%d})"
         days = (expiry - self._now).days
-        return f"notAfter is {expiry:%Y-%m-%d}, in {days} days" if expiry < self._soon else ""
+        return (
+            f"expires in {days} days (notAfter is {expiry:%Y-%m-%d})" if expiry < self._soon else ""
+        )

@@ -122,7 +122,8 @@ def renewed(
     shown = inspect(old.certificate)
     if shown.is_ca:
         raise UnusableCertificate(
-            "a CA is not renewed: make another, and let members trust both for a time"
+            "a CA cannot be renewed: create a new CA, and let the members trust both CAs until "
+            "all certificates are replaced"
         )
     _, key = _load(old)
     if new_key_too:
@@ -198,7 +199,7 @@ def _host(text: str) -> x509.GeneralName:
     except ValueError:
         is_mistyped_address = text.rstrip(".").rpartition(".")[2].isdigit() and "." in text
         if is_mistyped_address or not _NAME.fullmatch(text):
-            raise UnusableCertificate(f"neither a host's name nor an address: {text!r}") from None
+            raise UnusableCertificate(f"not a valid hostname or IP address: {text!r}") from None
         return x509.DNSName(text)
 
 
@@ -223,7 +224,7 @@ def _key_pem(key: Key) -> bytes:
 def _certificate(pem: bytes) -> Certificate:
     """Parse the first certificate of a file.  Raises UnusableCertificate."""
     if not (blocks := certificate_blocks(pem)):
-        raise UnusableCertificate(f"no certificate in PEM{_flaw(pem)}")
+        raise UnusableCertificate(f"no PEM certificate found{_flaw(pem)}")
     try:
         certificate = parse_certificate(blocks[0])
         certificate.parse_all()
@@ -243,10 +244,10 @@ def _load(pair: KeyPair) -> tuple[Certificate, Key]:
         key = private_key_in(pair.key)
     except ValueError as error:
         raise UnusableCertificate(
-            f"no key in PEM, or one with a password{_flaw(pair.key)}"
+            f"no PEM private key found, or the key is password-protected{_flaw(pair.key)}"
         ) from error
     if not isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey):
-        raise UnusableCertificate("a key that is neither ECDSA nor RSA")
+        raise UnusableCertificate("unsupported key type: the key must be ECDSA or RSA")
     if key.public_key() != certificate.public_key:
-        raise UnusableCertificate("certificate and key do not go together")
+        raise UnusableCertificate("the private key does not match the certificate")
     return certificate, key

@@ -68,8 +68,9 @@ _KNOWN = frozenset({*FIELDS.values(), DOWNGRADE_VERSION_TEST}) - {FIELDS["ID"], 
 
 _V2_IN_LOG = (
     "the log holds requests for keys of the v2 API ({}), which trioetcd cannot keep: start etcd, "
-    "and `ETCDCTL_API=2 etcdctl ls --recursive --sort` shows the keys that are left; once there "
-    "are none, start it with --snapshot-count=1, put two keys and stop it: then the log begins anew"
+    "list the remaining keys with `ETCDCTL_API=2 etcdctl ls --recursive --sort`, and remove them; "
+    "then restart etcd with --snapshot-count=1, put two keys and stop it, so that a snapshot "
+    "replaces the old log entries"
 )
 
 
@@ -317,18 +318,19 @@ def target_version(asked: str, engine: Engine, *, force: bool) -> str:
         current = parse_version(cluster) if cluster else OLDEST
         wanted = parse_version(asked if asked.count(".") > 1 else f"{asked}.0") if asked else None
     except ValueError as error:
-        raise CannotMove(f"--target-version: {error}; say 3.4, 3.5, 3.6 or 3.7") from error
+        raise CannotMove(f"--target-version: {error}; use 3.4, 3.5, 3.6 or 3.7") from error
     if wanted is None:
         wanted = current
     elif not OLDEST <= wanted < (NEWEST[0], NEWEST[1] + 1, 0):
-        raise CannotMove(f"--target-version {asked}: directories are made for 3.4 to 3.7")
+        raise CannotMove(f"--target-version {asked}: only versions 3.4 to 3.7 are supported")
     major, minor, _ = wanted
     if wanted[:2] < current[:2] and not force and len(engine.scan(MEMBERS, b"", None, 2)) > 1:
         raise CannotMove(
-            f"the cluster's version is {cluster}, and etcd {major}.{minor} does not join such a "
-            f"cluster: while it runs, use `trioetcd ctl downgrade enable {major}.{minor}`, then "
-            f"start each of its members with --reported-version={major}.{minor}.0; or, if all "
-            "members are stopped and moved back now, repeat this command with --force"
+            f"the cluster's version is {cluster}, and etcd {major}.{minor} cannot join a newer "
+            "cluster: while the cluster is running, use `trioetcd ctl downgrade enable "
+            f"{major}.{minor}`, then start each member with --reported-version={major}.{minor}.0; "
+            "or, if you have stopped all members to migrate them back together, repeat this "
+            "command with --force"
         )
     return _shown(min((major, minor, 0), current))
 
@@ -361,8 +363,9 @@ def write_for_etcd(
         members = [Member.from_json(value) for _, value in snapshot.rows(MEMBERS)]
         if any(member.is_replica for member in members):
             raise CannotMove(
-                "the cluster has replicas, which etcd takes for too many learners: start the "
-                "member, `member remove` them, stop it, and repeat this command"
+                "the cluster has replicas, which would exceed etcd's limit on learners: start the "
+                "member, remove the replicas with `trioetcd ctl member remove`, stop the member, "
+                "and repeat this command"
             )
         removed = [int(key, 16) for key, _ in snapshot.rows(MEMBERS_REMOVED)]
         rest = _rest(recovered, applied, parse_version(version))
@@ -391,15 +394,18 @@ def _rest(recovered: Recovered, applied: SnapshotMetadata, version: Version) -> 
     """Return the log entries that the database does not include.  Raises CannotMove."""
     start = 0 if recovered.snapshot is None else recovered.snapshot.metadata.index
     if not max(start, 1) <= applied.index <= start + len(recovered.entries):
-        raise CannotMove(f"the database is at log entry {applied.index}: {_APPLY_FIRST}")
+        raise CannotMove(
+            f"the database is at log entry {applied.index}, which is outside the range of the log: "
+            f"{_APPLY_FIRST}"
+        )
     if applied.conf_state.voters_outgoing:
-        raise CannotMove(f"the members are being changed at this moment: {_APPLY_FIRST}")
+        raise CannotMove(f"a membership change is in progress: {_APPLY_FIRST}")
     rest = recovered.entries[applied.index - start :]
     first = next(unreadable(rest, version), None)
     if first is not None:
         raise CannotMove(
             f"log entry {first[0]} ({first[1]}) is not applied yet, and etcd "
-            f"{version[0]}.{version[1]} cannot do it: {_APPLY_FIRST}"
+            f"{version[0]}.{version[1]} cannot apply it: {_APPLY_FIRST}"
         )
     return rest
 

@@ -61,10 +61,10 @@ def opened(disk: Disk, data_dir: str, wal_dir: str = "") -> Iterator[DataDir]:
     if FILE_NAME not in listed(disk, snap):
         if is_go(disk, data_dir):
             raise CommandFailed(
-                f"{snap}/db is a database of etcd itself: etcdutl works on it, and "
-                "`trioetcd util migrate` takes it over"
+                f"{snap}/db is in etcd's format: use etcdutl on it, or convert it with `trioetcd "
+                "util migrate`"
             )
-        raise CommandFailed(f"{data_dir} is no data directory: {snap}/{FILE_NAME} is missing")
+        raise CommandFailed(f"{data_dir} is not a data directory: {snap}/{FILE_NAME} is missing")
     with locked(disk, f"{data_dir}/member/lock", data_dir):
         if not Path(snap, FILE_NAME).stat().st_size:  # the engine would create a new database
             raise CommandFailed(f"{snap}/{FILE_NAME} is empty")
@@ -136,8 +136,8 @@ def as_snapshot(path: str) -> Iterator[str]:
             raise CommandFailed(text) from error
         except OSError as error:
             raise CommandFailed(
-                f"cannot convert {file}: {reason(error)}; TMPDIR has to name a directory with "
-                "space for twice its size"
+                f"cannot convert {file}: {reason(error)}; set TMPDIR to a directory with free "
+                "space for twice the file's size"
             ) from error
         yield str(directory / "db")
 

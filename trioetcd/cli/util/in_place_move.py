@@ -62,7 +62,7 @@ def move(task: Move, disk: Disk, open_engine: Callable[[Path], Engine]) -> str:
     try:
         exchange.repair(disk)
         if _holds_target(disk, data_dir, task.back):
-            said = f"{data_dir} is a data directory of {program}\n"
+            said = f"{data_dir} is already a data directory of {program}\n"
         else:
             _check_log(disk, places(data_dir, task.wal_dir)[1])
             said = (_to_etcd if task.back else _to_trioetcd)(task, disk, exchange, open_engine)
@@ -79,8 +79,9 @@ def _elsewhere(data_dir: str, wal_dir: str) -> str:
         return ""
     if os.path.ismount(wal_dir):
         raise CommandFailed(
-            f"{wal_dir} is a mount point, and cannot be exchanged: mount the volume one level "
-            "higher and let --wal-dir name a directory in it, or replace the member by a new one"
+            f"{wal_dir} is a mount point, so it cannot be renamed: mount the volume one level "
+            "higher and set --wal-dir to a directory inside it, or replace the member with a new "
+            "one"
         )
     return wal_dir.rstrip("/")
 
@@ -91,14 +92,15 @@ def _holds_target(disk: Disk, data_dir: str, back: bool) -> bool:
     if is_go(disk, data_dir):
         return back
     if FILE_NAME not in listed(disk, snap):
-        raise CommandFailed(f"{data_dir} is no data directory: {snap}/db is missing")
+        raise CommandFailed(f"{data_dir} is not a data directory: {snap}/db is missing")
     return not back
 
 
 def _check_log(disk: Disk, wal: str) -> None:
     if not disk.list(wal):
         raise CommandFailed(
-            f"no log in {wal}: if the member has the flag --wal-dir, say it here, too"
+            f"no WAL files in {wal}: if the member runs with --wal-dir, pass the same flag to this "
+            "command"
         )
 
 
@@ -121,8 +123,14 @@ def _version_hint(version: str) -> str:
     if not version or version == cluster_version_of(ETCD_VERSION):
         return ""
     if is_below(ETCD_VERSION, version):
-        return f"add --reported-version={version} to its flags: the cluster needs that release\n"
-    return f"add --reported-version={version} to its flags as long as you may go back to etcd\n"
+        return (
+            f"add --reported-version={version} to the member's flags: the cluster requires that "
+            "version\n"
+        )
+    return (
+        f"add --reported-version={version} to the member's flags for as long as you may want to go "
+        "back to etcd\n"
+    )
 
 
 def _to_etcd(task: Move, disk: Disk, exchange: Exchange, _: object) -> str:

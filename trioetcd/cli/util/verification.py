@@ -97,7 +97,9 @@ def check_rows(engine: Engine, report: DirectoryReport) -> None:
         newest[kv.key] = None if is_tombstone(row) else kv
     for key, found in newest.items():
         if found is not None and found.lease and found.lease not in leases:
-            report.fault(f"key {_shown(key)} hangs on lease {found.lease:x}, which is not there")
+            report.fault(
+                f"key {_shown(key)} is attached to lease {found.lease:x}, which does not exist"
+            )
     alive = sum(found is not None for found in newest.values())
     report.notes.append(f"rows: {count} of {len(newest)} keys, {alive} of them alive")
 
@@ -112,18 +114,21 @@ def _contradiction(
 ) -> str:
     if is_tombstone(row):
         is_known = before is not None or main <= compacted or (not was_seen and compacted > 0)
-        return "" if is_known else "it is deleted, and was not there"
+        return "" if is_known else "the row deletes a key that did not exist"
     if kv.mod_revision != main:
-        return f"its row says revision {kv.mod_revision}"
+        return f"its row has mod_revision {kv.mod_revision}"
     if before is None:
         if kv.create_revision == main and kv.version == 1:
             return ""
         is_cut = not was_seen and compacted > 0 and kv.create_revision < main and kv.version > 1
         return (
-            "" if is_cut else f"version {kv.version}, created at {kv.create_revision}, is not new"
+            ""
+            if is_cut
+            else f"it has version {kv.version} and create_revision {kv.create_revision}, but no "
+            "earlier version exists"
         )
     if kv.create_revision != before.create_revision:
-        return f"it was created at {before.create_revision}, not {kv.create_revision}"
+        return f"its create_revision should be {before.create_revision}, not {kv.create_revision}"
     if kv.version != before.version + 1:
         # Versions in between may have been compacted, if they were below the compaction's revision.
         is_cut = kv.version > before.version + 1 and main <= compacted
@@ -144,7 +149,7 @@ def compare(
         if theirs is None or (ours is not None and ours[0] < theirs[0]):
             assert ours is not None
             if bucket != KEY or parse_row_key(ours[0])[0] > pending:
-                report.fault(f"{bucket}: {_row(bucket, ours)} is not what the log says")
+                report.fault(f"{bucket}: {_row(bucket, ours)} does not match the log")
             ours = next(left, None)
         elif ours is None or theirs[0] < ours[0]:
             report.fault(f"{bucket}: {_row(bucket, theirs)} is missing")
@@ -187,7 +192,7 @@ def rows_of(engine: Engine, bucket: str) -> Iterator[Row]:
 def _difference(found: str, expected: str) -> str:
     """The difference of two rows with one key; long values are shortened."""
     if found == expected:
-        return f"the content of {found} is not what the log says"
+        return f"the content of {found} does not match the log"
     return f"{found} should be {expected}"
 
 
@@ -241,7 +246,8 @@ class Replay:
         requests = {name for entry in entries for name in _requests(entry)}
         if any(name.startswith(_AUTH_REQUEST) for name in requests - {"authenticate"}):
             report.notes.append(
-                "not replayed: users have changed since the snapshot, and the old ones are gone"
+                "not replayed: users or roles have changed since the snapshot, and their earlier "
+                "state is not stored"
             )
             return
         if requests & {"quota_set", "quota_remove"}:
@@ -261,7 +267,9 @@ class Replay:
         else:
             reached = -1
         if reached != now:
-            report.fault("the log since the snapshot does not lead to the database's revision")
+            report.fault(
+                "replaying the log from the snapshot does not produce the database's revision"
+            )
             return
         compacted = revision_of(self._engine.get(META, SCHEDULED_COMPACTION))
         if compacted > guess:
@@ -375,7 +383,9 @@ def verify(
         f"log: {shown}, committed {qualified} {committed}; database: up to {applied}"
     )
     if not start <= applied <= last:
-        report.fault(f"the database is at entry {applied}, the log has {start + 1} to {last}")
+        report.fault(
+            f"the database is at entry {applied}, but the log has entries {start + 1} to {last}"
+        )
         return report
     if not applied and not any(engine.scan(name, b"", None, 1) for name in ALL if name != META):
         return report  # the member was killed before its first commit: the log has everything
@@ -413,7 +423,7 @@ def _read(
     """Read the log from its first entry, or else from the newest valid snapshot."""
     try:
         if since_snapshot:
-            raise SegmentsBroken("as asked for")
+            raise SegmentsBroken("the check was asked to start from a snapshot")
         return _since_restore(disk, wal, read_log(disk, wal, SnapshotRecord(0, 0)))
     except LogCorrupt as error:
         report.fault(str(error))
@@ -427,7 +437,7 @@ def _read(
             except (LogCorrupt, SegmentsBroken) as error:
                 report.fault(str(error))
                 return None
-        report.fault(f"no snapshot leads into the log: {beginning}")
+        report.fault(f"no snapshot matches the log: {beginning}")
         return None
 
 

@@ -234,7 +234,7 @@ def run_verify(invocation: Invocation) -> None:
 def _stopped(chains: list[Chain], max_age: float, retired: tuple[str, ...]) -> dict[Chain, str]:
     live = [chain for chain in chains if {chain.history.id, chain.history.name}.isdisjoint(retired)]
     if not live:
-        raise CommandFailed("--retired names every history, so no backup is working")
+        raise CommandFailed("--retired names every history, so the archive has no active backup")
     stopped = stopped_histories(chains, max_age) if max_age < math.inf else ()
     return {chain: message for chain, message in stopped if chain in live}
 
@@ -281,8 +281,9 @@ def run_restore(invocation: Invocation) -> None:
     members = [member.id for member in check_task(task, invocation.disk)]
     if len(members) > 1 and isinstance(request.moment, Ago):
         raise Misused(
-            f"--at {parsed.text('at')} is another point on each member: restore one member and "
-            "start the others with --join, or give each the same --revision"
+            f"--at {parsed.text('at')} is relative, so each member would restore a different "
+            "point: restore one member and start the others with --join, or give every member the "
+            "same --revision"
         )
     with unwinding_on_signals(), explained(), scratch_directory() as directory:
         file = f"{directory}/snapshot.db"
@@ -293,7 +294,10 @@ def run_restore(invocation: Invocation) -> None:
     try:
         write_own_histories(invocation.disk, task.wal_dir, set(), ancestor=found.chain.ancestor)
     except OSError as error:
-        progress.note(f"failed to note the restored history, so --history will be needed: {error}")
+        progress.note(
+            "failed to record which history was restored, so later commands will need --history: "
+            f"{error}"
+        )
     invocation.print(
         f"restored revision {revision} of history {history} to {task.data_dir}, which begins at "
         f"revision {revision + bump}\n"
@@ -323,8 +327,8 @@ def _bump(found: Restored, members: list[int], given: int | None) -> int:
                 raise CommandFailed(
                     f"this machine's clock ({format_time(time.time())}) is before the archive's "
                     f"end, {shown_end(chain, chain.head)}, so revisions of an earlier restore "
-                    "could be repeated: set the clock, or give a --bump-revision that leads above "
-                    "all that clients have seen"
+                    "could be reused: set the clock, or give a --bump-revision large enough to "
+                    "exceed every revision that clients have seen"
                 )
         by_clock = int((time.time() - CLOCK_START) * REVISIONS_PER_SECOND)
         # No margin: a cluster that began by the clock stays behind it.
@@ -333,9 +337,9 @@ def _bump(found: Restored, members: list[int], given: int | None) -> int:
     for chain in found.chains[histories.index(found.chain.history) + 1 :]:
         if chain.history.cluster_id == cluster_id(members) and is_restored(chain):
             raise CommandFailed(
-                f"members with these names and this token were already restored, and wrote history "
-                f"{chain.history.id}: add this one to them with --join and --replace, or restore "
-                "all with a new --initial-cluster-token"
+                "members with these names and this token were already restored, and wrote history "
+                f"{chain.history.id}: add this member to their cluster with --join and --replace, "
+                "or restore all members with a new --initial-cluster-token"
             )
     # In whole steps, so that the result stays the same while the old cluster writes on.
     return BUMP * math.ceil((newest - revision) / BUMP + 0.5)

@@ -55,7 +55,10 @@ def node(invocation: Invocation) -> None:
     hosts = invocation.parsed.values["hosts"]
     assert isinstance(hosts, tuple)
     if not hosts:
-        raise CommandFailed("a member needs --hosts: the names and addresses it is reached by")
+        raise CommandFailed(
+            "a member needs --hosts: the hostnames and IP addresses that clients and peers "
+            "connect to"
+        )
     _issue(invocation, name, hosts, server=True)
 
 
@@ -72,13 +75,16 @@ def _only_name(invocation: Invocation, misuse: str) -> str:
     """Raises CommandFailed."""
     if len(invocation.arguments) > 1:
         names = shlex.join(invocation.arguments)
-        raise CommandFailed(f"a certificate is made for one name, and these are more: {names}")
+        raise CommandFailed(f"a certificate has only one name, but several were given: {names}")
     return invocation.only_argument(misuse)
 
 
 def _issue(invocation: Invocation, name: str, hosts: tuple[str, ...], *, server: bool) -> None:
     if name == CA or "/" in name or not name:
-        raise CommandFailed(f"{name!r} cannot be the name of a file next to the CA's")
+        raise CommandFailed(
+            f"invalid certificate name {name!r}: it must not be empty, contain a slash, or be the "
+            "CA's name"
+        )
     key, days = new_key(_algorithm(invocation)), _days(invocation)
     try:
         pair = issue(
@@ -109,7 +115,7 @@ def show(invocation: Invocation) -> None:
     rows, now = _all(invocation), _now()
     if unknown := set(invocation.arguments) - {name for name, _ in rows}:
         raise CommandFailed(
-            f"{invocation.parsed.text('dir')} has no certificate of {min(unknown)!r}"
+            f"{invocation.parsed.text('dir')} has no certificate named {min(unknown)!r}"
         )
     rows = [row for row in rows if not invocation.arguments or row[0] in invocation.arguments]
     match invocation.format:
@@ -140,11 +146,11 @@ def check(invocation: Invocation) -> None:
             invocation.print(f"warning: {name}: {shown.deprecation}\n")
         left = shown.days_left(now)
         if left < days:
-            when = f"has ended {-left} days ago" if left < 0 else f"ends in {left} days"
+            when = f"expired {-left} days ago" if left < 0 else f"expires in {left} days"
             remedy = "make a new CA" if shown.is_ca else f"trioetcd util certs renew {name}{there}"
             wrong.append(f"{name} {when}: {remedy}")
         if not is_issued_by(_read_file(invocation, f"{name}.pem"), ca):
-            wrong.append(f"{name} is not of this CA")
+            wrong.append(f"{name} was not issued by this CA")
     if wrong:
         raise CommandFailed("\n       ".join(wrong))
     invocation.print(f"all are good for {days} days or more\n")
@@ -211,7 +217,7 @@ def _json(name: str, shown: CertificateSummary, now: datetime.datetime) -> dict[
 def _algorithm(invocation: Invocation) -> str:
     chosen = invocation.parsed.text("key")
     if chosen not in ("ecdsa", "rsa"):
-        raise CommandFailed(f"--key is ecdsa or rsa, not {chosen!r}")
+        raise CommandFailed(f"--key must be ecdsa or rsa, not {chosen!r}")
     return chosen
 
 
@@ -252,7 +258,7 @@ def _write(invocation: Invocation, name: str, pair: KeyPair, *, overwrite: bool)
     try:
         for file, _, _ in files:
             if (directory / file).exists() and not overwrite:
-                raise CommandFailed(f"{directory / file} is there already (--force overwrites it)")
+                raise CommandFailed(f"{directory / file} already exists (--force overwrites it)")
         write_files(directory, files)
     except OSError as error:
         raise CommandFailed(f"open {error.filename or directory}: {reason(error)}") from error

@@ -60,7 +60,7 @@ def migrate(invocation: Invocation) -> None:
         invocation.print(move(_move(invocation), invocation.disk, LMDBEngine))
         return
     if invocation.parsed.is_on("back"):
-        raise CommandFailed("--back goes with --in-place {data dir}", Exit.BAD_ARGUMENTS)
+        raise CommandFailed("--back requires --in-place {data dir}", Exit.BAD_ARGUMENTS)
     _validate_target(invocation.parsed.text("target-version"))
     path, output = invocation.required("data-dir"), invocation.parsed.text("output")
     if is_go(invocation.disk, path):
@@ -148,9 +148,9 @@ def _check_whole(invocation: Invocation, wal: str, applied: int) -> None:
         raise CommandFailed(str(error)) from error
     if commit > applied:
         raise CommandFailed(
-            f"the log is committed up to {commit}, and the database holds it up to {applied}: "
-            "keep it as the member that it is, with --in-place; or start the member once more and "
-            "stop it with SIGTERM"
+            f"the log is committed up to entry {commit}, but the database has applied it only up "
+            f"to entry {applied}: use --in-place, which also migrates the log, or start the member "
+            "once more and stop it with SIGTERM"
         )
 
 

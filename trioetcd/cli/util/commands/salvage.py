@@ -47,7 +47,7 @@ def _salvager(invocation: Invocation, path: str, new_engine: Callable[[], Engine
     snap, wal = places(path, parsed.text("wal-dir"))
     names = [name for name in (FILE_NAME, FILE_NAME + DAMAGED_SUFFIX) if name in listed(disk, snap)]
     if "db" in listed(disk, snap) or not (names or listed(disk, wal)):
-        raise CommandFailed(f"{path} is no data directory of trioetcd")
+        raise CommandFailed(f"{path} is not a trioetcd data directory")
     settings = NodeSettings(
         election_timeout=parsed.number("election-timeout") / 1000,
         heartbeat_interval=parsed.number("heartbeat-interval") / 1000,
@@ -99,8 +99,9 @@ def _report(invocation: Invocation, found: Salvaged, output: str) -> None:
         invocation.print("".join(f"{line}\n" for line in lines))
     if doubts:
         raise CommandFailed(
-            f"{output} was written, but is not proved right; restore it with --bump-revision and "
-            "--mark-compacted, and check what is in doubt",
+            f"{output} was written, but its data could not be fully verified; restore it with "
+            "--bump-revision and --mark-compacted, and check the items that are reported as in "
+            "doubt",
             Exit.INVALID_INPUT,
         )
 

@@ -77,7 +77,9 @@ def restore_here(invocation: Invocation) -> None:
     except CommandFailed as failed:
         if invocation.parsed.text("data-dir") or "data-dir" not in str(failed):
             raise
-        raise CommandFailed(f"{failed}; --data-dir names another", failed.status) from failed
+        raise CommandFailed(
+            f"{failed}; choose another directory with --data-dir", failed.status
+        ) from failed
 
 
 def restore_snapshot(invocation: Invocation) -> None:

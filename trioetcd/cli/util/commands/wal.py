@@ -44,7 +44,7 @@ DUMP = {
 
 
 def dump(invocation: Invocation) -> None:
-    given = invocation.only_argument("wal dump requires a data directory, or that of a log")
+    given = invocation.only_argument("wal dump requires a data directory or a WAL directory")
     if invocation.format not in ("simple", "json"):
         raise CommandFailed(f"{invocation.format} not supported as output format", Exit.BAD_FEATURE)
     directory = _log_of(invocation, given)
@@ -77,7 +77,7 @@ def _log_of(invocation: Invocation, given: str) -> str:
         return given.rstrip("/")
     directory = places(given)[1]
     if not any(name.endswith(".wal") for name in listed(invocation.disk, directory)):
-        raise CommandFailed(f"no log in {given}, nor in {directory}")
+        raise CommandFailed(f"no WAL files in {given} or in {directory}")
     return directory
 
 
