@@ -90,8 +90,8 @@ ALIASES = "a0: &a0 [x, x]\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" f
     ("text", "said"),
     [
         ("#" * (text_lines.CONFIGURATION_BYTES + 1), "larger than the limit"),
-        ("[" * 1000, "is not YAML"),
-        (ALIASES + "p: {user: *a40}", "has no value that the flag --user accepts"),
+        ("[" * 1000, "is not valid YAML"),
+        (ALIASES + "p: {user: *a40}", "needs a value that the flag --user accepts"),
     ],
     ids=["long", "deep", "aliases"],
 )

@@ -37,18 +37,20 @@ def test_usual_spellings_are_accepted(text, moment):
     ["10m", "-5s-ago", "ago", "1w-ago", "0001-01-01T00:00:00+05:00", "9999-12-31T23:59:59-05:00"],
 )
 def test_other_text_is_refused_with_the_forms(text):
-    with pytest.raises(Misused, match="no time such as 2026-01-02T03:04:05Z, and not 5m-ago"):
+    with pytest.raises(
+        Misused, match="a time such as 2026-01-02T03:04:05Z, or a duration such as 5m-ago"
+    ):
         parse_time(text)
 
 
 REFUSED = {
-    "a date is followed by": [
+    "the date must be followed by": [
         *("2026-01-02_13-04", "2026-01-02-13-04", "2026-01-02T13-04-05Z", "20260102-1304"),
         *("2026-01-02 13.04 UTC", "2026-01-02T13:04.5Z", "2026-01-02T13:04:05:06Z"),
         *("2026-01-02+01:00", "2026-01-02T13:04+01:75", "2026-01-02 13:04-15:30", "2026-01-02Z"),
         *("2026-01-02 13:04 UTC+2", "2026-01-02 13:04 CET", "2026-01-02 01:04 PM UTC"),
     ],
-    "needs its zone, as in 2026-01-02T13:04Z": ["2026-01-02 13:04"],
+    "zone is missing; for UTC, write 2026-01-02T13:04Z": ["2026-01-02 13:04"],
     "YYYY-MM-DD": ["01/02/2026 13:04Z", "yesterday", "13:04Z", "'5m-ago'", "1,234"],
     "day is out of range|must be in range": ["2026-02-30T13:04Z"],
     "months": ["3M-ago", "1M2d-ago", "10M AGO"],

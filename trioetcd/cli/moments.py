@@ -45,8 +45,8 @@ def parse_time(text: str) -> Ago | At:
         return At(_unix_seconds(text.strip().upper()))
     except (ValueError, OverflowError) as error:
         raise Misused(
-            f"{text!r} is no revision, no time such as 2026-01-02T03:04:05Z, and not 5m-ago: "
-            f"{error}"
+            f"{text!r} is not a revision, a time such as 2026-01-02T03:04:05Z, or a duration such "
+            f"as 5m-ago: {error}"
         ) from error
 
 
@@ -64,11 +64,14 @@ def _unix_seconds(text: str) -> float:
     found = _TIME.fullmatch(text)  # `fromisoformat` alone reads 13-04 as an hour and a zone
     if found is None:
         if re.match(_DATE, text):
-            raise ValueError("a date is followed by T, HH:MM or HH:MM:SS, and Z or +HH:MM")
-        raise ValueError("a date is written YYYY-MM-DD, and a duration ends with -ago")
+            raise ValueError(
+                "the date must be followed by T, a time (HH:MM or HH:MM:SS) and a time zone (Z or "
+                "+HH:MM)"
+            )
+        raise ValueError("write a date as YYYY-MM-DD, or end a duration with -ago")
     local = f"{found['date']}T{found['time']}"
     if not found["zone"]:
-        raise ValueError(f"a time needs its zone, as in {local}Z")
+        raise ValueError(f"the time zone is missing; for UTC, write {local}Z")
     zone = "Z" if found["zone"].isalpha() else found["zone"]
     return datetime.datetime.fromisoformat(local + zone).astimezone(datetime.UTC).timestamp()
 
@@ -80,7 +83,9 @@ def format_time(unix_seconds: float) -> str:
 
 
 def in_the_future(unix_seconds: float, now: float) -> CommandFailed:
-    return CommandFailed(f"{format_time(unix_seconds)} is in the future: it is {format_time(now)}")
+    return CommandFailed(
+        f"{format_time(unix_seconds)} is in the future: the current time is {format_time(now)}"
+    )
 
 
 def ambiguous(text: str, error: AmbiguousTime, *, takes_durations: bool) -> CommandFailed:
@@ -89,6 +94,6 @@ def ambiguous(text: str, error: AmbiguousTime, *, takes_durations: bool) -> Comm
     other = " or an unknown one" if len(error.revisions) == 1 else ""
     instead = "a revision, or a duration such as 10m-ago" if takes_durations else "a revision"
     return CommandFailed(
-        f"{text} is ambiguous: a clock was set, or clocks differ, which leaves "
-        f"{error.seconds:.0f} s of doubt; it may be revision {found}{other}; give {instead}"
+        f"{text} is ambiguous: a clock was changed, or clocks differ, so the time is uncertain by "
+        f"{error.seconds:.0f} s; it may be revision {found}{other}; give {instead}"
     )

@@ -50,14 +50,14 @@ async def test_an_older_file_needs_force(terminal, export):
     old, new = export("a=1 b=1", 10), export("a=2 c=2", 20, since=10)
     await imported(terminal, old)
     await imported(terminal, new)
-    assert "shows revision 10, and here is revision 20, which is later" in await imported(
+    assert "at revision 10, but the later revision 20 has already been imported" in await imported(
         terminal, old
     )
     assert await keys(terminal) == "a=2 b=1 c=2"
     back = await imported(terminal, old, "--force")
     assert back == (
         "2 keys imported, of revision 10: 1 changed\n"
-        "keys here that are not in it: 1 (--prune deletes them)\n"
+        "keys in the cluster that are not in the file: 1 (--prune deletes them)\n"
     )
     assert await keys(terminal) == "a=1 b=1 c=2"
     assert "1 changed" in await imported(terminal, new)  # and forward again
@@ -69,10 +69,10 @@ async def test_an_older_file_needs_force(terminal, export):
 @pytest.mark.slow
 async def test_changes_may_overlap_but_none_may_be_missing(terminal, export):
     await imported(terminal, export("a=1", 10))
-    assert "import the files in their order" in await imported(terminal, export("a=3", 30, 20))
+    assert "import the files in order" in await imported(terminal, export("a=3", 30, 20))
     assert "1 changed" in await imported(terminal, export("a=2", 20, 10))
     assert "1 changed" in await imported(terminal, export("a=3", 30, 15))
-    assert "which is later" in await imported(terminal, export("a=2", 20, 10))
+    assert "has already been imported" in await imported(terminal, export("a=2", 20, 10))
     assert await keys(terminal) == "a=3"
 
 
@@ -82,11 +82,12 @@ async def test_keys_that_were_not_imported_need_force(terminal, export):
     for key, value in (("a", "1"), ("b", "mine"), ("d", "mine")):
         await terminal.run("put", key, value)
     assert await imported(terminal, file) == (
-        "here with other values, and not by an import: 1 of 3 keys (--force overwrites them)\n"
+        "1 of 3 keys already exist with different values that were not imported "
+        "(--force overwrites them)\n"
     )
     assert await imported(terminal, file, "--dry-run") == (
         f"{file} is whole: 3 keys, of revision 10: 1 new, 1 changed\n"
-        "keys here that are not in it: 1 (--prune deletes them)\n"
+        "keys in the cluster that are not in the file: 1 (--prune deletes them)\n"
     )
     assert await keys(terminal) == "a=1 b=mine d=mine"
     assert "1 new, 1 changed" in await imported(terminal, file, "--force")
@@ -98,10 +99,10 @@ async def test_what_was_broken_off_is_begun_again_and_not_followed(terminal, exp
     first = export("a=1 b=1", 10)
     await imported(terminal, first)
     await terminal.run("put", MARK.decode(), "0")  # as it is in the middle
-    assert "here is revision 0: import" in await imported(terminal, export("a=2", 20, 10))
+    assert "last imported revision is 0: import" in await imported(terminal, export("a=2", 20, 10))
     later = export("a=3 b=3", 30)
     assert "2 changed" in await imported(terminal, later)
-    assert "which is later" in await imported(terminal, first)
+    assert "has already been imported" in await imported(terminal, first)
 
 
 @pytest.mark.slow

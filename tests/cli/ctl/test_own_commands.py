@@ -134,7 +134,7 @@ async def test_what_was_exported_can_be_imported_and_followed(terminal, tmp_path
     second.write_text(done.out)
     assert "2 keys at revision 13; next: --since 13" in done.err
     async with open_terminal() as other:
-        assert "import the files in their order" in (await other.run("import", str(second))).err
+        assert "import the files in order" in (await other.run("import", str(second))).err
         assert "is whole: 4 keys" in await say(other, "import", str(first), "--dry-run")
         assert await say(other, "get", "", "--prefix", "--keys-only") == ""
         for path, what in ((first, "4 new"), (first, "nothing is new")):
@@ -160,13 +160,16 @@ async def test_a_file_that_is_not_whole_changes_nothing(terminal, tmp_path):
     lines = (await say(terminal, "export")).splitlines(keepends=True)
     path = tmp_path / "file"
     for text, words in (
-        ("".join(lines[:-1]), "line 4: the end is missing"),
+        ("".join(lines[:-1]), "line 4: the end marker is missing"),
         ("".join(lines[1:]), "line 1: not a file"),
-        ("".join([*lines[:2], lines[-1]]), "line 3: 1 lines before it, not 2"),
-        ("".join([*lines, lines[1]]), "line 5: something comes after the end"),
-        (lines[0] + "{nonsense\n", "line 2: no JSON"),
-        (lines[0] + '{"key":"a"}\n', "line 2: mod_revision is no number"),
-        ("", "line 1: the end is missing"),
+        (
+            "".join([*lines[:2], lines[-1]]),
+            "line 3: the file has 1 keys, but its end marker says 2",
+        ),
+        ("".join([*lines, lines[1]]), "line 5: unexpected data after the end marker"),
+        (lines[0] + "{nonsense\n", "line 2: invalid JSON"),
+        (lines[0] + '{"key":"a"}\n', "line 2: mod_revision is not a valid number"),
+        ("", "line 1: the end marker is missing"),
     ):
         path.write_text(text)
         async with open_terminal() as other:
@@ -181,7 +184,7 @@ async def test_a_file_that_is_not_whole_changes_nothing(terminal, tmp_path):
 async def test_changes_that_are_compacted_are_refused(terminal):
     await fill(terminal)
     await say(terminal, "compaction", "6")
-    assert "export everything again" in (await terminal.run("export", "--since", "3")).err
+    assert "run a full export" in (await terminal.run("export", "--since", "3")).err
     assert "is later than revision" in (await terminal.run("export", "--since", "99")).err
     for revision in ("3", "99"):
         done = await terminal.run("export", "--rev", revision)
@@ -220,10 +223,10 @@ async def test_a_key_is_shown_as_it_was_some_time_ago(terminal, autojump_clock):
         ("3m-ago", "the store was at revision 2"),
         ("11m-ago", "not known before"),
         ("999999h-ago", "not known before"),
-        ("nonsense", "is no revision, no time such as"),
-        ("-5", "is no revision, no time such as"),
-        (str(1 << 64), "is no revision, no time such as"),
-        ("2026-01-02", "a time needs its zone, as in 2026-01-02T00:00:00Z"),
+        ("nonsense", "is not a revision, a time such as"),
+        ("-5", "is not a revision, a time such as"),
+        (str(1 << 64), "is not a revision, a time such as"),
+        ("2026-01-02", "the time zone is missing; for UTC, write 2026-01-02T00:00:00Z"),
         ("2001-01-02T03:04:05Z", "not known before"),
     ):
         assert words in (await terminal.run("get", "a", "--at", moment)).err, moment
@@ -249,7 +252,7 @@ async def test_times_survive_a_clock_that_is_set(autojump_clock, monkeypatch):
         error = 100
         refused = await terminal.run("get", "a", "--at", "2023-11-14T22:19:10Z")
         assert refused.status == 1
-        assert "100 s of doubt; it may be revision 3 or 4; give a revision" in refused.err
+        assert "uncertain by 100 s; it may be revision 3 or 4; give a revision" in refused.err
         assert await say(terminal, "get", "a", "--at", "50s-ago") == "a\nafter\n"
 
 

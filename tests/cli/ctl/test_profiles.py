@@ -65,16 +65,16 @@ def test_what_is_advised_names_the_profile(home: Path):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("q: {}", "there is no profile 'p' in .*: it has q"),
-        ("", "it has none"),
-        ("p: [a]", "is not a table of settings"),
-        ("- p", "is not a table of profiles"),
-        ("p: {", "is not YAML"),
-        ("p: {password: x}", "has a secret in `password`: profiles hold none"),
+        ("q: {}", "there is no profile 'p' in .*: the available profiles are q"),
+        ("", "the file defines no profiles"),
+        ("p: [a]", "must be a mapping of settings"),
+        ("- p", "must be a mapping from profile names"),
+        ("p: {", "is not valid YAML"),
+        ("p: {password: x}", "has a secret in `password`, which profiles must not contain"),
         ("p: {user: 'a:x'}", "has a secret in `user`"),
-        ("p: {endpoint: a}", "unknown setting `endpoint`; is `endpoints` meant"),
-        ("p: {endpoints: }", "`endpoints` has no value"),
-        ("p: {insecure-transport: maybe}", "'maybe' is no value of `insecure-transport`"),
+        ("p: {endpoint: a}", "unknown setting `endpoint`; did you mean `endpoints`"),
+        ("p: {endpoints: }", "`endpoints` needs a value"),
+        ("p: {insecure-transport: maybe}", "'maybe' is not a valid value for `insecure-transport`"),
     ],
 )
 def test_a_mistake_is_named(home: Path, text: str, said: str):
@@ -84,5 +84,5 @@ def test_a_mistake_is_named(home: Path, text: str, said: str):
 
 
 def test_a_missing_file_is_named(home: Path):
-    with pytest.raises(CommandFailed, match=r"profiles\.yaml, which cannot be read"):
+    with pytest.raises(CommandFailed, match=r"cannot read the profiles file .*profiles\.yaml"):
         with_profile(parse_flags(GLOBAL, ["--profile=p"]), {"XDG_CONFIG_HOME": str(home)})

@@ -53,8 +53,11 @@ def filled(text: str, words: dict[str, str]) -> str:
     ("line", "reason"),
     [
         ("--endpoints NOBODY get a", "NOBODY: connection refused"),
-        ("--endpoints http://SECURE get a", "http://SECURE: it does not speak HTTP; is it at"),
-        ("--endpoints https://PLAIN get a", "https://PLAIN: EOF; is it at http://?"),
+        ("--endpoints http://SECURE get a", "http://SECURE: the response is not HTTP; if the"),
+        (
+            "--endpoints https://PLAIN get a",
+            "https://PLAIN: EOF; if the endpoint does not use TLS, try http://",
+        ),
         ("--endpoints SECURE --cacert=STRANGER PAIR put a 1", "signed by unknown authority"),
         ("--endpoints SECURE --cacert=CA get a", "certificate required; no --cert was given"),
         ("--endpoints NOBODY lease grant 5", "NOBODY: connection refused"),

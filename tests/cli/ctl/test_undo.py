@@ -63,7 +63,10 @@ async def test_a_prefix_is_put_back_in_one_revision_after_a_yes():
         )
         assert (await terminal.run(*words, stdin=b"no\n")).status == 1
         silent = await terminal.run(*words)
-        assert (silent.status, "no terminal to ask on; use --yes" in silent.err) == (1, True)
+        assert (silent.status, "no terminal to ask for confirmation; use --yes" in silent.err) == (
+            1,
+            True,
+        )
         done = await terminal.run(*words, stdin=b"Y\r\n")
         assert done.status == 0
         assert done.out.endswith("back to revision 5: 2 created, 1 updated, 1 deleted\n")
@@ -81,8 +84,8 @@ async def test_a_prefix_is_put_back_in_one_revision_after_a_yes():
         (["--to=2"], 128, "needs one argument"),
         (["", "--exact", "--to=2"], 128, "needs a key that is not empty"),
         (["p", "--to=0"], 128, "first revision is 1"),
-        (["p", "--to=soon"], 128, "is no revision"),
-        (["p", "--to=9"], 1, "revision 9 lies ahead"),
+        (["p", "--to=soon"], 128, "is not a revision"),
+        (["p", "--to=9"], 1, "revision 9 is in the future"),
         (["p", "--to=2"], 1, "revision 2 is compacted, and nothing was changed"),
         (["p", "--to=1h-ago"], 1, "not known before"),
         (["p", "--to=2", "--from="], 128, "needs the URL"),
@@ -144,8 +147,8 @@ async def test_keys_that_change_after_the_question_are_reported_and_kept(monkeyp
         done = await terminal.run("undo", "", "--to", revision, "-w", "json", stdin=b"y\n")
         assert done.status == 1
         assert "~ b\n  -wrong\n  +old\n" in done.err
-        assert "4 of 6 keys were not put back" in done.err
-        assert done.err.endswith(f"repeat this with --to {revision}\n")
+        assert "4 of 6 keys were not rolled back" in done.err
+        assert done.err.endswith(f"repeat this command with --to {revision}\n")
         keys = json.loads(done.out)["keys"]
         failed = [b64decode(one["key"]) for one in keys if one["result"] == "conflict"]
         assert failed == [b"a", b"b", b"c", b"f"]
@@ -202,7 +205,8 @@ async def test_only_leases_that_still_live_get_their_keys_back(monkeypatch):
         assert done.status == 0
         assert "~ live\n  no lease, then lease 1\n" in done.out
         for lease_id in range(2, 6):
-            assert f"! {names[lease_id]}\n  left out: its lease {lease_id} has ended\n" in done.out
+            why = f"its lease {lease_id} has expired or was revoked"
+            assert f"! {names[lease_id]}\n  left out: {why}\n" in done.out
         assert list(await contents(client)) == [b"live"]
         assert (await client.get("live")).lease_id == 1
 
@@ -250,7 +254,10 @@ async def test_a_lease_is_not_trusted_while_an_endpoint_cannot_be_asked(autojump
         words = ("undo", "", "--to", revision, "-y", "--leased")
         for _ in range(2):  # with and without anything else to write
             done = await terminal.run(f"--endpoints={URL},127.0.0.1:1", *words)
-            assert (done.status, "cannot ask 127.0.0.1:1 whether lease 1" in done.out) == (1, True)
+            assert (
+                done.status,
+                "cannot ask 127.0.0.1:1 whether the ID of lease 1" in done.out,
+            ) == (1, True)
             assert list(await contents(client)) == [b"plain"]
         assert (await terminal.run(*words)).status == 0
         assert (await client.get("leased")).lease_id == 1
@@ -274,13 +281,13 @@ def test_the_old_keys_are_read_from_an_archive(tmp_path):
             await client.put("p/young", "1")
             words = ("undo", "p/", "--yes", "--leased", "--from", str(tmp_path / "archive"))
             other = await terminal.run(*words, "--to=5")
-            assert (other.status, "is of another cluster than this one" in other.err) == (1, True)
+            assert (other.status, "belongs to another cluster (this" in other.err) == (1, True)
             words = (*words, f"--history={World(tmp_path / 'archive').chain.history.id}")
             late = await terminal.run(*words, "--to=99")
             assert (late.status, "after the archive's end" in late.err) == (1, True)
             done = await terminal.run(*words, "--to=5")
             assert done.out.endswith("revision 5: 2 created, 1 deleted, 1 left out\n")
-            assert "the archive is of cluster" in done.err
+            assert "the archive belongs to cluster" in done.err
             assert await contents(client) == {b"p/1": b"old", b"p/plain": b"old"}
 
     World(tmp_path / "archive").run(1, play, members=1)
@@ -307,7 +314,7 @@ async def test_deletions_make_room_under_a_quota_and_the_rest_is_reported(monkey
         assert done.out.endswith(": 110 created, 110 deleted, 10 left out\n")
         monkeypatch.setattr(plan, "MAX_REFUSED", 3)
         again = await terminal.run("undo", "q/", "--to", revision, "-y")
-        assert (again.status, "stopped after 3 refused keys" in again.err) == (1, True)
+        assert (again.status, "stopped after the server rejected 3 keys" in again.err) == (1, True)
 
 
 @pytest.mark.slow

@@ -157,8 +157,8 @@ def with_profile(parsed: Parsed, environ: Mapping[str, str]) -> tuple[Parsed, Ma
     others = [variable(name) for name in _CLUSTER if environ.get(variable(name))]
     if not parsed.text(FLAG) and others:
         raise CommandFailed(
-            f"{variable(FLAG)} and {others[0]} are both set, and may mean different clusters: "
-            "unset one of them, or say --profile"
+            f"{variable(FLAG)} and {others[0]} are both set, and may refer to different clusters: "
+            "unset one of them, or pass --profile"
         )
     settings = {
         name: value
@@ -176,11 +176,15 @@ def read_profile(name: str, environ: Mapping[str, str]) -> dict[str, Value]:
     path = profiles_path(environ)
     found = _read(path)
     if name not in found:
-        known = f"it has {', '.join(sorted(found))}" if found else "it has none"
+        known = (
+            f"the available profiles are {', '.join(sorted(found))}"
+            if found
+            else "the file defines no profiles"
+        )
         raise CommandFailed(f"there is no profile {name!r} in {path}: {known}")
     where = f"{path}: profile {name!r}"
     if not isinstance(found[name], dict):
-        raise CommandFailed(f"{where} is not a table of settings, such as `endpoints: …`")
+        raise CommandFailed(f"{where} must be a mapping of settings, such as `endpoints: …`")
     return {
         str(key): _value(str(key), value, os.path.dirname(path), where)
         for key, value in found[name].items()
@@ -193,15 +197,13 @@ def _read(path: str) -> dict[str, Any]:
     try:
         text = read_configuration(path)
     except OSError as error:
-        raise CommandFailed(
-            f"profiles are in {path}, which cannot be read: {error.strerror}"
-        ) from error
+        raise CommandFailed(f"cannot read the profiles file {path}: {error.strerror}") from error
     try:
         found = yaml.safe_load(text) or {}
     except (yaml.YAMLError, RecursionError, ValueError) as error:
-        raise CommandFailed(f"{path} is not YAML: {error}") from error
+        raise CommandFailed(f"{path} is not valid YAML: {error}") from error
     if not isinstance(found, dict):
-        raise CommandFailed(f"{path} is not a table of profiles by name")
+        raise CommandFailed(f"{path} must be a mapping from profile names to settings")
     return {str(name): settings for name, settings in found.items()}
 
 
@@ -209,22 +211,28 @@ def _value(name: str, value: object, folder: str, where: str) -> Value:
     words = value if isinstance(value, list) else [value]
     # Before any `str`: with YAML's aliases, a small file has nested lists of gigabytes.
     if any(isinstance(word, dict | list | tuple) for word in words):
-        raise CommandFailed(f"{where}: `{name}` has no value that the flag --{name} accepts")
+        raise CommandFailed(f"{where}: `{name}` needs a value that the flag --{name} accepts")
     if name in SECRETS or (name == "user" and ":" in str(value)):
         raise CommandFailed(
-            f"{where} has a secret in `{name}`: profiles hold none; "
-            f"it is asked for, or taken from {variable('password')}"
+            f"{where} has a secret in `{name}`, which profiles must not contain; enter the "
+            f"password at the prompt, or set {variable('password')}"
         )
     if name not in SETTINGS:
         near = difflib.get_close_matches(name, SETTINGS, 1)
-        meant = f"; is `{near[0]}` meant?" if near else f": known are {', '.join(SETTINGS)}"
+        meant = (
+            f"; did you mean `{near[0]}`?"
+            if near
+            else f"; the valid settings are {', '.join(SETTINGS)}"
+        )
         raise CommandFailed(f"{where} has an unknown setting `{name}`{meant}")
     if value is None:
-        raise CommandFailed(f"{where}: `{name}` has no value that the flag --{name} accepts")
+        raise CommandFailed(f"{where}: `{name}` needs a value that the flag --{name} accepts")
     text = ",".join(str(word).lower() if isinstance(word, bool) else str(word) for word in words)
     if name in _PATHS:
         return os.path.join(folder, os.path.expanduser(text))
     try:
         return GLOBAL[name].parse(text)
     except BadValue as error:
-        raise CommandFailed(f"{where}: {text!r} is no value of `{name}`: {error}") from error
+        raise CommandFailed(
+            f"{where}: {text!r} is not a valid value for `{name}`: {error}"
+        ) from error

@@ -108,7 +108,7 @@ async def unreachable_reason(session: Session, endpoint: str, access: Access | N
     except trio.BrokenResourceError as error:
         return handshake_words(error)
     except h11.RemoteProtocolError:
-        return "it does not speak HTTP; is it at https://?"
+        return "the response is not HTTP; if the endpoint uses TLS, try https://"
     return _why_starting(page)
 
 
@@ -133,7 +133,7 @@ async def _explanation(session: Session, endpoint: str) -> str:
     if why.startswith(TIMED_OUT):
         return why.replace(TIMED_OUT, "no answer")
     if why == "EOF" or "first record" in why:
-        return f"{why}; is it at http://?"
+        return f"{why}; if the endpoint does not use TLS, try http://"
     if why.startswith("remote error") and not session.access.tls.client_cert_file:
         return f"{why}; no --cert was given"
     return why

@@ -69,11 +69,14 @@ def _unknown(moment: str, bounds: Bounds) -> CommandFailed:
     since = after and format_time(after.unix_seconds + 1)  # the first whole second that is known
     if before is None:
         which = f" (revision {after.revision})" if after and after.revision else ""
-        return CommandFailed(f"{moment}: revisions are not known before {since}{which}")
+        return CommandFailed(
+            f"{moment}: the times of revisions are not known before {since}{which}"
+        )
     end = f"and revision {after.revision} ({since})" if after else "and now"
     return CommandFailed(
-        f"{moment}: no endpoint kept up with its cluster between revision {before.revision} "
-        f"({format_time(before.unix_seconds)}) {end}; ask another member, or give a revision"
+        f"{moment}: the revision at that time is unknown, because every endpoint was down or "
+        f"lagging between revision {before.revision} ({format_time(before.unix_seconds)}) {end}; "
+        "ask another member, or give a revision"
     )
 
 
@@ -148,8 +151,8 @@ async def _ask_member(session: Session, endpoint: str, query: str) -> dict[str, 
     found = await fetch_page(session, endpoint, f"/debug/revisions?{query}")
     if found.status == HTTPStatus.NOT_FOUND:
         raise CommandFailed(
-            f"{endpoint} does not know when it was at which revision: it is not trioetcd; "
-            "give a revision"
+            f"{endpoint} cannot look up a revision by time, because it is not trioetcd; give a "
+            "revision"
         )
     if found.status not in (HTTPStatus.OK, HTTPStatus.CONFLICT):
         raise CommandFailed(f"{endpoint}/debug/revisions: HTTP {found.status}")

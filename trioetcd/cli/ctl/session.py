@@ -103,7 +103,8 @@ async def connect(
     urls = [access.url(endpoint) for endpoint in endpoints]
     if any(map(is_list, endpoints)):
         raise CommandFailed(
-            "an endpoint is one address: separate those of --endpoints by commas, without blanks",
+            "an endpoint must be a single address: separate the addresses in --endpoints with "
+            "commas, without spaces",
             Exit.BAD_CONNECTION,
         )
     async with AsyncExitStack() as stack:

@@ -113,7 +113,7 @@ async def find_members(parsed: Parsed, network: Network, log: Log) -> list[Remot
 async def _validation_error(address: Address, tls: ClientTLS, domain: str, network: Network) -> str:
     """Why a discovered member is not trusted; empty if it has a certificate for the domain."""
     if not address.secure:
-        return "it is insecure"
+        return "the endpoint does not use TLS"
     try:
         await look_up(network, address)
         with trio.fail_after(CONNECT_SECONDS):

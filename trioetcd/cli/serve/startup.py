@@ -39,8 +39,8 @@ def log_command_line(config: ServerConfig, log: LineLog, arguments: Sequence[str
         write(remark.message, **remark.fields)
     if google_crc32c.implementation == "python":
         log.warning(
-            "checksums are made by Python, a second for each MiB that is written; install "
-            "google-crc32c as a wheel, or build it with its C library",
+            "checksums are computed in pure Python, which takes about a second per MiB written; "
+            "install google-crc32c as a wheel, or build it with its C library",
             python_version=python_version(),
         )
 

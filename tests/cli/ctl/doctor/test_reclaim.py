@@ -148,7 +148,7 @@ async def test_only_a_member_that_takes_writes_keeps_its_alarm(fate, autojump_cl
         here = Terminal(network)
         done = await here.run(*there, "reclaim")
         stays = fate == "runs out of reach"
-        assert ("NOSPACE of member2 stays" in done.err) == stays
+        assert ("NOSPACE alarm of member2 is still active" in done.err) == stays
         assert ("run this again when member2 is back" in done.out) != stays
         assert (done.status == 0) == (fate == "is dead")
         assert (await here.run(*there, "put", "a", "1")).status == stays

@@ -80,23 +80,26 @@ def read(lines: Iterator[bytes]) -> Iterator[FileHeader | Item]:
         row = _parse(line, number)
         if row.get("end"):
             if row.get("count") != count:
-                raise InvalidLine(f"line {number}: {count} lines before it, not {row.get('count')}")
+                raise InvalidLine(
+                    f"line {number}: the file has {count} keys, but its end marker says "
+                    f"{row.get('count')}"
+                )
             for later, _ in rows:
-                raise InvalidLine(f"line {later}: something comes after the end")
+                raise InvalidLine(f"line {later}: unexpected data after the end marker")
             return
         else:
             yield _item(row, number)
             count += 1
-    raise InvalidLine(f"line {number + 1}: the end is missing; the file was cut short")
+    raise InvalidLine(f"line {number + 1}: the end marker is missing; the file is truncated")
 
 
 def _parse(line: bytes, number: int) -> dict[str, Any]:
     try:
         row = json.loads(line)
     except (ValueError, RecursionError) as error:
-        raise InvalidLine(f"line {number}: no JSON ({error})") from error
+        raise InvalidLine(f"line {number}: invalid JSON ({error})") from error
     if not isinstance(row, dict):
-        raise InvalidLine(f"line {number}: no object")
+        raise InvalidLine(f"line {number}: not a JSON object")
     return row
 
 
@@ -117,7 +120,7 @@ def _item(row: dict[str, Any], number: int) -> Item:
     try:
         lease_id = int(lease, 16)
     except (ValueError, TypeError) as error:
-        raise InvalidLine(f"line {number}: no lease: {lease!r}") from error
+        raise InvalidLine(f"line {number}: invalid lease ID: {lease!r}") from error
     if not -MAX_NUMBER - 1 <= lease_id <= MAX_NUMBER:
         raise InvalidLine(f"line {number}: the lease is out of range: {lease!r}")
     return Item(
@@ -135,7 +138,7 @@ def _item(row: dict[str, Any], number: int) -> Item:
 def _number(row: dict[str, Any], name: str, number: int) -> int:
     found = row.get(name)
     if isinstance(found, bool) or not isinstance(found, int) or not 0 <= found <= MAX_NUMBER:
-        raise InvalidLine(f"line {number}: {name} is no number: {found!r}")
+        raise InvalidLine(f"line {number}: {name} is not a valid number: {found!r}")
     return found
 
 
@@ -155,7 +158,7 @@ def _bytes(row: dict[str, Any], name: str, number: int) -> bytes:
             return base64.b64decode(coded, validate=True)
         except ValueError as error:
             raise InvalidLine(f"line {number}: {name}_base64: {error}") from error
-    raise InvalidLine(f"line {number}: no {name}")
+    raise InvalidLine(f"line {number}: the {name} is missing or invalid")
 
 
 def _line(row: dict[str, Any]) -> str:

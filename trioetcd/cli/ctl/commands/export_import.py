@@ -117,8 +117,9 @@ async def _changes(
                         )
         except WatchCompacted as error:
             raise CommandFailed(
-                f"what changed after revision {since} is compacted, up to "
-                f"{error.compact_revision}: export everything again"
+                f"cannot export the changes after revision {since}, because the history is "
+                f"compacted up to revision {error.compact_revision}; run a full export, without "
+                "--since"
             ) from error
     for item in last.values():
         yield item
@@ -182,7 +183,7 @@ async def import_file(invocation: Invocation) -> None:
 async def _import(invocation: Invocation, path: str, lines: _Lines) -> None:
     head, count, largest = _validate(path, lines)
     if head.since and invocation.parsed.is_on("prune"):
-        raise Misused("--prune needs a file of all keys; this one has changes")
+        raise Misused("--prune needs a full export, but this file was exported with --since")
     session = invocation.session
     client = await session.client()
     with session.limit():
@@ -284,13 +285,13 @@ def _check_order(path: str, head: FileHeader, here: int | None) -> None:
     """Raises CommandFailed if an earlier file is missing, or a later one was imported."""
     if head.since and (here or UNFINISHED) < head.since:
         raise CommandFailed(
-            f"{path} has what changed after revision {head.since}, and here is revision "
-            f"{here or UNFINISHED}: import the files in their order (--force imports it anyway)"
+            f"{path} has the changes after revision {head.since}, but the last imported revision "
+            f"is {here or UNFINISHED}: import the files in order (--force imports this file anyway)"
         )
     if here is not None and here > head.revision:
         raise CommandFailed(
-            f"{path} shows revision {head.revision}, and here is revision {here}, which is later: "
-            "--force goes back"
+            f"{path} was exported at revision {head.revision}, but the later revision {here} has "
+            "already been imported (--force imports the older file anyway)"
         )
 
 
@@ -298,8 +299,8 @@ def _check_owner(tally: Tally, count: int) -> None:
     """Raises CommandFailed if keys that no import wrote would be changed."""
     if tally["changed"]:
         raise CommandFailed(
-            f"here with other values, and not by an import: {tally['changed']} of {count} keys "
-            "(--force overwrites them)"
+            f"{tally['changed']} of {count} keys already exist with different values that were not "
+            "imported (--force overwrites them)"
         )
 
 
@@ -419,7 +420,10 @@ def _show(invocation: Invocation, path: str, head: FileHeader, count: int, tally
     changes = [f"{tally[what]} {what}" for what in ("new", "changed", "deleted") if tally[what]]
     text = f"{begin}, of revision {head.revision}: {', '.join(changes) or 'nothing is new'}\n"
     if tally["others"]:
-        text += f"keys here that are not in it: {tally['others']} (--prune deletes them)\n"
+        text += (
+            f"keys in the cluster that are not in the file: {tally['others']} (--prune deletes "
+            "them)\n"
+        )
     numbers = {what: tally[what] for what in ("new", "changed", "deleted", "same", "others")}
     found = {"keys": count, "revision": head.revision, **numbers}
     invocation.session.show(own_answer(text, lambda: found))

@@ -95,7 +95,7 @@ async def reclaim(invocation: Invocation) -> None:
     facts = await _ask_all(session)
     for one in facts.members:
         if one.error:
-            session.console.complain(f"{name_of(one)} is left as it is: {one.error}")
+            session.console.complain(f"skipping {name_of(one)}: {one.error}")
     at_first = [member for member, kind in facts.alarms if kind == "NOSPACE"]
     if not invocation.parsed.is_on("keep-history"):
         await add_history(session, facts)
@@ -129,8 +129,8 @@ async def reclaim(invocation: Invocation) -> None:
         raise CommandFailed("\n".join([f"a disk is still nearly full, so {outcome}", *lines]))
     if unseen:
         raise CommandFailed(
-            f"NOSPACE of {', '.join(map(name_of, unseen))} stays, which runs but does not answer "
-            "here: name its endpoint with --endpoints"
+            f"the NOSPACE alarm of {', '.join(map(name_of, unseen))} is still active, because the "
+            "member is running but cannot be reached from here: add its endpoint to --endpoints"
         )
 
 

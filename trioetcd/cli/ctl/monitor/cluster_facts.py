@@ -131,7 +131,7 @@ def _add_lags(facts: ClusterFacts) -> None:
         if metrics is not None and lag is not None:
             replica.lag = int(lag)
             if not (replica.endpoint or metrics.number("etcd_network_active_peers", Remote=name)):
-                replica.error = "the leader does not reach it"
+                replica.error = "the leader cannot reach it"
 
 
 async def _member_list(session: Session, facts: ClusterFacts) -> list[MemberFacts]:

@@ -38,7 +38,9 @@ A terminal shows the first keys and a summary of a large change; a file or pipe 
 async def undo(invocation: Invocation) -> None:
     """The status is 1 if a key changed in the meantime or was refused, or the user declined."""
     session, parsed = invocation.session, invocation.parsed
-    key = encoded(invocation.only_argument('undo needs one argument, a prefix; "" is all keys'))
+    key = encoded(
+        invocation.only_argument('undo needs one argument, a prefix; use "" for all keys')
+    )
     selection = Selection(key, parsed.is_on("exact"), parsed.is_on("leased"))
     if selection.is_exact and not key:
         raise Misused("--exact needs a key that is not empty")
@@ -70,8 +72,8 @@ async def undo(invocation: Invocation) -> None:
         if failed := sum(1 for _ in plan.having(*FAILURES)):
             due = failed + plan.count(Result.DONE).total() + plan.count(Result.PLANNED).total()
             raise CommandFailed(
-                f"{failed} of {due} keys were not put back; to see them as they are now and try "
-                f"again, repeat this with --to {plan.revision}"
+                f"{failed} of {due} keys were not rolled back; to see their current values and try "
+                f"again, repeat this command with --to {plan.revision}"
             )
 
 
@@ -93,7 +95,7 @@ async def _find(invocation: Invocation, selection: Selection) -> tuple[int, Past
     session, parsed = invocation.session, invocation.parsed
     moment = parse_moment(parsed.text("to"))
     if moment == 0:
-        raise Misused("--to 0 is the present; the first revision is 1")
+        raise Misused("--to 0 would mean the current revision; the first revision is 1")
     if "from" not in parsed.given:
         if parsed.given & {"backup-key-file", "history"}:
             raise Misused("--backup-key-file and --history need --from")
@@ -115,8 +117,8 @@ async def _find(invocation: Invocation, selection: Selection) -> tuple[int, Past
     session.console.complain(f"read revision {archived.revision} from the archive")
     if here.header.cluster_id != archived.cluster_id:
         session.console.complain(
-            f"the archive is of cluster {archived.cluster_id:x}, and this is cluster "
-            f"{here.header.cluster_id:x}"
+            f"the archive belongs to cluster {archived.cluster_id:x}, but you are connected to "
+            f"cluster {here.header.cluster_id:x}"
         )
 
     async def keys() -> AsyncIterator[KeyValue]:
@@ -136,7 +138,9 @@ def _advise(session: Session, plan: Plan) -> None:
             "--exact selects the single key"
         )
     if plan.count(Result.LEASED):
-        session.console.complain("keys of live leases, such as locks, change only with --leased")
+        session.console.complain(
+            "keys attached to active leases, such as locks, are changed only with --leased"
+        )
 
 
 def _ask(session: Session, plan: Plan) -> None:
@@ -149,7 +153,9 @@ def _ask(session: Session, plan: Plan) -> None:
     answer = session.console.line().strip().lower()
     if answer not in ("y", "yes"):
         why = (
-            "" if answer or session.console.stdin.isatty() else ": no terminal to ask on; use --yes"
+            ""
+            if answer or session.console.stdin.isatty()
+            else ": there is no terminal to ask for confirmation; use --yes"
         )
         raise CommandFailed(f"nothing was changed{why}")
 

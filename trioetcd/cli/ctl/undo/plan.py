@@ -135,7 +135,10 @@ class Plan:
             found = await client.range(*span, limit=1, keys_only=True)
         self.present = present or found.revision
         if past is None and self.revision > found.revision:
-            raise CommandFailed(f"revision {self.revision} lies ahead: it is {found.revision} now")
+            raise CommandFailed(
+                f"revision {self.revision} is in the future: the current revision is "
+                f"{found.revision}"
+            )
         then, self._old_ttls = past or Past(keys_at(self._session, *span, self.revision), {})
         try:
             async for now, old in paired(keys_at(self._session, *span, self.present), then):
@@ -232,7 +235,9 @@ class Plan:
                 _fail(batch[0], error)
                 self._refused += batch[0].result is Result.REFUSED
                 if self._refused >= MAX_REFUSED:
-                    raise CommandFailed(f"stopped after {MAX_REFUSED} refused keys") from error
+                    raise CommandFailed(
+                        f"stopped after the server rejected {MAX_REFUSED} keys"
+                    ) from error
                 return
         for change in batch:
             change.result = Result.DONE
@@ -286,14 +291,18 @@ def _check_reuse(change: Change, reused: ReusedLeases) -> None:
     elif change.lease_id and reused.silent:
         change.result = Result.LEASE_UNKNOWN
         change.why = (
-            f"cannot ask {', '.join(sorted(reused.silent))} whether lease {change.lease_id:x} was "
-            "granted again; try later, or leave that out of --endpoints"
+            f"cannot ask {', '.join(sorted(reused.silent))} whether the ID of lease "
+            f"{change.lease_id:x} was reused; try again later, or remove the unreachable members "
+            "from --endpoints"
         )
 
 
 def _fail(change: Change, error: EtcdError) -> None:
     if isinstance(error, LeaseNotFound):
-        change.result, change.why = Result.LEASE_ENDED, f"its lease {change.lease_id:x} has ended"
+        change.result, change.why = (
+            Result.LEASE_ENDED,
+            f"its lease {change.lease_id:x} has expired or was revoked",
+        )
     elif isinstance(error, Conflict):
         change.result, change.why = Result.CONFLICT, "it has changed in the meantime"
     else:
