@@ -105,7 +105,7 @@ async def test_a_wait_for_the_others_times_out_with_an_error(wait, autojump_cloc
     """And the time limit is for that alone: the block has none."""
     async with open_node() as node, node.client() as client:
         meeting = client.double_barrier("meeting", 2)
-        with pytest.raises(NotAcquired, match="not all 2 have come"):
+        with pytest.raises(NotAcquired, match="fewer than 2 participants have arrived"):
             async with meeting.inside(wait=wait):
                 pass
         assert await client.count_prefix("meeting/") == 0

@@ -103,7 +103,7 @@ async def test_a_task_may_look_whether_its_own_lock_is_free(client, autojump_clo
         with pytest.raises(errors.NotAcquired):
             async with client.lock("l", wait=0):
                 pass
-        with pytest.raises(RuntimeError, match="would wait for itself"):
+        with pytest.raises(RuntimeError, match="would deadlock"):
             async with client.lock("l", wait=1000):
                 pass
 
@@ -121,7 +121,9 @@ async def test_a_worker_may_stop_when_the_queue_is_empty(client, wait, autojump_
                 done.append(job.text)
                 await trio.sleep(10)
 
-    with pytest.raises(errors.NotAcquired, match="'jobs' was not acquired: the queue has nothing"):
+    with pytest.raises(
+        errors.NotAcquired, match="'jobs' was not acquired: the queue has no available items"
+    ):
         await work()
     assert done == ["one"]
     with pytest.raises(errors.NotAcquired):

@@ -37,7 +37,7 @@ async def test_a_loop_without_the_inner_with_is_logged_and_refused(
     items = LOOPS[loop](local)
     await anext(items)
     await trio.sleep(ENTRY_SECONDS + 1)
-    assert "body is running without it" in caplog.text
+    assert "body is running without that protection" in caplog.text
     with pytest.raises(RuntimeError, match="use `with`"):
         await anext(items)
 
@@ -68,14 +68,14 @@ def test_entering_a_block_twice_leaves_the_first_holder_alone(etcd):
         async with aio.open_client(etcd.url) as client:
             lock = client.lock("x")
             async with lock as hold:
-                with pytest.raises(RuntimeError, match="entered before"):
+                with pytest.raises(RuntimeError, match="cannot be reused"):
                     await lock.__aenter__()
                 assert await client.get(hold.key)
 
     asyncio.run(main())
     presence = etcd.client.presence("y")
     with presence:
-        with pytest.raises(RuntimeError, match="entered before"):
+        with pytest.raises(RuntimeError, match="cannot be reused"):
             presence.__enter__()
         assert etcd.client.get("y")
 
@@ -109,9 +109,9 @@ async def test_a_revoked_lock_does_not_blame_an_earlier_block(local, autojump_cl
 async def test_arguments_that_cannot_mean_what_they_say_are_reported(local, autojump_clock, caplog):
     async with local.cache("config/") as cache, local.lock("x", wait=True):
         assert [cache.get("config/size"), cache.get("size"), cache.get("size")] == [None] * 3
-    assert caplog.text.count("can never have the key 'size'") == 1
+    assert caplog.text.count("can never contain the key 'size'") == 1
     assert "waits for one second" in caplog.text
-    with pytest.raises(ValueError, match="whole number"):
+    with pytest.raises(ValueError, match="must be an integer"):
         await local.priority_queue("jobs").put("a", 0.5)
 
 
@@ -130,7 +130,7 @@ async def test_a_queue_that_takes_a_key_of_another_recipe_says_so(
     with suppress(LeaseLost):
         async with block, local.queue("x").take():
             assert f"has taken a key of the {recipe} 'x'" in caplog.text
-    assert "rename one of them" in caplog.text
+    assert "choose names that do not overlap" in caplog.text
 
 
 @pytest.mark.slow

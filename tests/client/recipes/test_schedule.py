@@ -86,7 +86,7 @@ async def test_a_worker_that_is_cut_off_is_cancelled_and_continues(autojump_cloc
             await trio.sleep(5)
         run = await one_run(direct)
         assert (run.due, run.previous_finished) == (100, False)
-        assert "cut short" in caplog.text
+        assert "was interrupted" in caplog.text
         async with served():
             await trio.sleep_until(210)
     assert [run.due for run in runs] == [0, 200]

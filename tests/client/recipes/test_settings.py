@@ -147,7 +147,7 @@ async def test_without_valid_settings_the_block_is_not_entered():
     async with open_node() as node, node.client() as client:
         with pytest.raises(InvalidSettings, match="'c/url' is missing"):
             await client.settings("c/", Needy).__aenter__()
-        with pytest.raises(TypeError, match="as a class"):
+        with pytest.raises(TypeError, match="settings class must be"):
             await client.settings("c/", Config()).__aenter__()
 
 

@@ -248,7 +248,11 @@ def test_errors_of_the_structure_name_the_key_and_the_field(make):
     for key, field, named in [
         ("ids/x", "Config.ids['x']", "'app/ids/x'"),
         ("pool/wait", "Config.pool['size']", "'app/pool/size' is missing"),
-        ("all/0", "Config.all", "'app/all' is no valid list[int]: expected a JSON array in one"),
+        (
+            "all/0",
+            "Config.all",
+            "'app/all' is not a valid list[int]: expected a JSON array in a single key",
+        ),
     ]:
         message = error_of(kind, {"db/port": "1", key: "1"})
         assert message.startswith(field)
@@ -300,7 +304,7 @@ def test_the_key_of_the_prefix_may_have_all_fields_as_json(make, prefix, slash):
     assert parse(kind, {"": '{"a": 1, "b": 1}', f"{slash}b": "2"}, prefix) == kind(a=1, b=2)
     assert f"Config.a: the value of '{prefix}'" in error_of(kind, {"": '{"a": "x"}'}, prefix)
     assert "the key 'app/a' is missing" in error_of(kind, {"": "{}"}, prefix)
-    assert f"'{prefix}' is no valid Config" in error_of(kind, {"": "{'a': 1}"}, prefix)
+    assert f"'{prefix}' is not a valid Config" in error_of(kind, {"": "{'a': 1}"}, prefix)
 
 
 def test_an_init_var_is_read_like_a_field():

@@ -72,7 +72,7 @@ def test_an_interval_accepts_timedeltas():
         ({"every": timedelta(0)}, "0.001 or more"),
         ({"every": 1, "timezone": "UTC"}, "needs `cron`"),
         ({"cron": "@daily", "offset": 5}, "needs `every`"),
-        ({"cron": 5}, "is text"),
+        ({"cron": 5}, "must be a string"),
         ({"cron": "0 24 * * *"}, "Bad hour"),
         ({"cron": "0 0 30 2 *"}, "Bad day"),
         ({"cron": "0 0 */31 2 MON#5"}, "matches no date"),

@@ -163,7 +163,8 @@ def with_run_argument(function: Callable[..., object]) -> Callable[[Any], object
     elif _accepts(function, 1):
         return function
     raise TypeError(
-        "a job's function takes the run or nothing: bind other arguments with `partial`"
+        "a job's function must take one argument (the run) or none: bind other arguments with "
+        "`functools.partial`"
     )
 
 

@@ -129,7 +129,7 @@ class DoubleBarrier:
         with trio.CancelScope(deadline=deadline):
             await self._until_ready(entered.revision)
             return entered.revision
-        raise NotAcquired(self._name, f"not all {self._count} have come")
+        raise NotAcquired(self._name, f"fewer than {self._count} participants have arrived")
 
     async def _until_ready(self, revision: int) -> None:
         async with self._client.watch(

@@ -16,7 +16,9 @@ import trio
 from trioetcd.client.errors import log
 
 ENTRY_SECONDS = 5.0  # after which an item of a loop that has not been entered is reported
-ENTERED_TWICE = "this block has been entered before: call the client's method again for each `with`"
+ENTERED_TWICE = (
+    "this context manager cannot be reused: call the client's method again for each `with`"
+)
 T = TypeVar("T")
 
 
@@ -86,4 +88,4 @@ class BlockSequence:
         """A body that never ends does not ask for the next item, so it cannot get the error."""
         await trio.sleep(ENTRY_SECONDS)
         if not block.is_used:
-            log.error("%s.  The loop's body is running without it", self._advice)
+            log.error("%s.  The loop's body is running without that protection", self._advice)

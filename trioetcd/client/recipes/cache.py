@@ -115,7 +115,8 @@ class Cache:
         if not name.startswith(self.prefix) and not self._has_warned:
             self._has_warned = True
             log.warning(
-                "the cache of %r can never have the key %r: give the whole key, with its prefix",
+                "the cache of the prefix %r can never contain the key %r: pass the full key, "
+                "including the prefix",
                 *(shown(self.prefix), shown(name)),
             )
         return name
@@ -179,7 +180,7 @@ class Cache:
         pause = FIRST_POLL
         while self.revision < revision:
             if self._is_closed:
-                raise trio.ClosedResourceError("the cache's block has ended")
+                raise trio.ClosedResourceError("the cache is closed: its `with` block has exited")
             with trio.move_on_after(pause):
                 await self._moved.park()
                 continue

@@ -133,7 +133,9 @@ class Locks:
         deadline = min(deadline, trio.current_effective_deadline())
         if own is not None and deadline >= own.ends_at:
             name = shown(prefix[:-1])
-            raise RuntimeError(f"this task holds {name!r} already, and would wait for itself")
+            raise RuntimeError(
+                f"this task holds {name!r} already, and would deadlock: locks are not reentrant"
+            )
 
     @asynccontextmanager
     async def guard(self, key: bytes, token: int, lease: Lease) -> AsyncIterator[None]:
@@ -182,8 +184,9 @@ class Locks:
         self._warned.add(prefix)
         name, key = shown(prefix[:-1]), shown(before.key)
         warnings.warn(
-            f"the lock {name!r} waits for the key {key!r}, which no lock has made: all keys below "
-            "a lock's name count as its holders.  Delete it, and keep such keys elsewhere",
+            f"the lock {name!r} is waiting for the key {key!r}, which was not created by a lock: "
+            "every key under a lock's prefix counts as a holder.  Delete the key, and store other "
+            "data under a different prefix",
             RuntimeWarning,
             stacklevel=6,  # where the program enters the block
         )
@@ -298,7 +301,7 @@ class Terms:
         self._ttl = ttl
         self._has_begun = False  # a server has answered once; later outages are waited out
         self._failures = 0  # consecutive failures
-        self._what = f"a term of {shown(to_bytes(name))!r}"
+        self._what = f"a leadership term of {shown(to_bytes(name))!r}"
         self._blocks = BlockSequence(self._what, locks._nursery)
 
     def __aiter__(self) -> Self:
@@ -319,7 +322,7 @@ class Terms:
         except Exception as error:
             if begun_at is None or not ends_term(error):
                 raise
-            log.warning("%s was cut short: %r", self._what, error)
+            log.warning("%s was interrupted: %r", self._what, error)
             lasted = trio.current_time() - begun_at
             self._failures = 1 if lasted > self._ttl else self._failures + 1
         else:

@@ -76,7 +76,9 @@ class Presence:
         await trio.lowlevel.checkpoint()
         while not self.is_there:
             if self._is_closed:
-                raise trio.ClosedResourceError("the presence's block has ended")
+                raise trio.ClosedResourceError(
+                    "the presence is closed: its `with` block has exited"
+                )
             await self._changed.park()
 
     def close(self) -> None:
@@ -114,7 +116,10 @@ class Presence:
             endpoints = self._client._endpoints
             return endpoints.retry.pause(0, endpoints.rng)
         if type(error) is not type(last):
-            text = f"the presence {shown(self.key)!r} is refused, and tried again: {error}"
+            text = (
+                f"cannot register the presence key {shown(self.key)!r}, and will keep retrying: "
+                f"{error}"
+            )
             warnings.warn(text, RuntimeWarning, stacklevel=2)
         return self.ttl / KEEP_ALIVES
 

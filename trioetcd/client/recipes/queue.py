@@ -182,7 +182,7 @@ class _Queue(ABC):
                 then=[delete(job.key), delete(claim), delete(attempt_key(job.key))],
             )
             if not done.succeeded:
-                raise LeaseLost(lease.id, "its claim is gone", claim)
+                raise LeaseLost(lease.id, "the worker's claim on the item was deleted", claim)
 
     async def _live_claims(self) -> Claims:
         """Read the claims, after counting the attempts of workers that have crashed."""
@@ -211,7 +211,7 @@ class _Queue(ABC):
                     with trio.move_on_after(max(next_due - wall_clock(), 1 / MILLISECONDS)):
                         await self._wait_for_any(claims.revision)
                     continue
-                raise NotAcquired(self._keys.name, "the queue has nothing that is free")
+                raise NotAcquired(self._keys.name, "the queue has no available items")
 
     def _warn_if_foreign(self, item: Item) -> None:
         """Warn if the key seems to belong to another recipe."""
@@ -225,8 +225,8 @@ class _Queue(ABC):
         else:
             return
         log.warning(
-            "the queue %r has taken %s %r, because all keys below a queue's name count as its "
-            "items: rename one of them",
+            "the queue %r has taken %s %r, because every key under a queue's prefix counts as an "
+            "item: choose names that do not overlap",
             *(shown(self._keys.name), what, shown(folder)),
         )
 
@@ -356,7 +356,7 @@ class PriorityQueue(_Queue):
             MaybeApplied: no server responded, and the item may or may not have been added.
         """
         if not 0 <= priority <= LOWEST or priority != int(priority):
-            raise ValueError(f"a priority is a whole number from 0 to {LOWEST}, not {priority}")
+            raise ValueError(f"`priority` must be an integer from 0 to {LOWEST}, not {priority}")
         while not await self._append(value, priority):
             pass  # another program has used this key at the same time
 

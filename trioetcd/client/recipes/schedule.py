@@ -122,7 +122,9 @@ class Schedule:
         except Exception as error:
             if run is None or not ends_term(error):
                 raise
-            log.warning("a run of %r was cut short, and is not repeated: %r", self._name, error)
+            log.warning(
+                "a run of %r was interrupted, and will not be retried: %r", self._name, error
+            )
 
     async def _next_run(self, stack: AsyncExitStack) -> Run:
         """Wait until this worker has claimed a run; its lease is left on the `stack`."""
@@ -184,9 +186,10 @@ class Schedule:
         if ahead > CLOCK_TOLERANCE_SECONDS and last_due != self._warned_of:
             self._warned_of = last_due
             warnings.warn(
-                f"the last run of {self._name!r} lies {ahead:.0f} s in the future, and this worker "
-                "runs none until then: its clock is wrong, or that of the last worker was.  "
-                f"Correct the clock; if it was the other one, delete {shown(self._last)!r}",
+                f"the last run of {self._name!r} is recorded {ahead:.0f} s in the future, so this "
+                "worker will not run the job until then: either this worker's clock is wrong, or "
+                "the previous worker's clock was.  Correct the clock; if it was the previous "
+                f"worker's, also delete {shown(self._last)!r}",
                 RuntimeWarning,
                 stacklevel=2,
             )

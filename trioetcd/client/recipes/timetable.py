@@ -57,7 +57,7 @@ class Cron:
 
     def __init__(self, expression: str, zone: tzinfo) -> None:
         if not isinstance(expression, str):
-            raise ValueError(f'`cron` is text such as "0 3 * * *", not {expression!r}')
+            raise ValueError(f'`cron` must be a string such as "0 3 * * *", not {expression!r}')
         fields = NICKNAMES.get(expression.strip(), expression)
         try:
             parsed = CronSim(fields, datetime.fromtimestamp(0, UTC))

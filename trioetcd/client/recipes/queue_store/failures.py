@@ -158,7 +158,8 @@ class Failures:
         moved = await self._client.txn(when=when, then=[write, *removals])
         if moved and is_dead:
             log.warning(
-                "an item of the queue %r has failed %d times, and is the dead letter %r: %s",
+                "an item of the queue %r has failed %d times, and was moved to the dead letter "
+                "key %r: %s",
                 *(shown(self._keys.name), attempts, shown(target), error),
             )
 

@@ -41,7 +41,7 @@ def parse_settings(
     except InvalidSettings:
         raise
     except Exception as error:  # of the class itself, such as a hint that cannot be resolved
-        raise InvalidSettings(f"{prefix!r} is no valid {kind.__name__}: {error}") from error
+        raise InvalidSettings(f"{prefix!r} is not a valid {kind.__name__}: {error}") from error
     for message in source.all_warnings():
         warn(message)
     return found
@@ -222,7 +222,7 @@ class _Conversion:
         known = set(map(matching.folded, names))
         unknown = {name: one for name, one in parts.items() if matching.folded(name) not in known}
         source.warnings = [
-            f"the setting {name!r} in the key {entry.key!r} has no field.  {advice}"
+            f"the setting {name!r} in the key {entry.key!r} matches no field.  {advice}"
             for name, entry in unknown.items()
             if (advice := matching.near_miss(kind, name, source.name))
         ]

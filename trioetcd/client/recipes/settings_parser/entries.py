@@ -71,7 +71,7 @@ class Entry:
             return self.value.text
         value = self.decoded()
         if value is _ABSENT:
-            raise Unreadable("expected one key, not keys below it")
+            raise Unreadable("expected a single key, not nested keys")
         if value is None or isinstance(value, list | dict):
             raise Unreadable("expected a single value, not null, an array or an object")
         return value if isinstance(value, str) else json.dumps(value)
@@ -85,7 +85,7 @@ class Entry:
         value = self.decoded() if isinstance(self.value, bytes) else self.value
         expected = f"expected a JSON {'array' if kind is list else 'object'}"
         if value is _ABSENT:
-            raise Unreadable(f"{expected} in one key, not keys below it")
+            raise Unreadable(f"{expected} in a single key, not nested keys")
         try:
             if isinstance(value, str):
                 value = json.loads(unquoted(value), parse_float=_Fraction)

@@ -43,7 +43,7 @@ class Field:
 def require_model(kind: object) -> None:
     """Raises TypeError for anything but a dataclass or a pydantic model."""
     if not is_model(kind):
-        raise TypeError(f"settings need a dataclass or a pydantic model as a class, not {kind!r}")
+        raise TypeError(f"the settings class must be a dataclass or a pydantic model, not {kind!r}")
 
 
 def is_subclass(kind: object, bases: Any) -> bool:

@@ -80,7 +80,8 @@ def near_miss(kind: Any, name: str, owner: str) -> str | None:
     attribute = getattr(hints.class_of(kind), name, None)
     if isinstance(attribute, int | float | str | Collection) and not name.startswith("_"):
         return (
-            f"{owner}.{name} is a class attribute: a field needs a type, and its class @dataclass"
+            f"{owner}.{name} is a class attribute: a field needs a type annotation, and its class "
+            "needs @dataclass"
         )
     similar = get_close_matches(folded(name), names, n=1, cutoff=MIN_SIMILARITY)
     return f"Did you mean {owner}.{names[similar[0]]}?" if similar else None

@@ -43,7 +43,7 @@ class Source:
 
     def unreadable(self, hint: Any, cause: object) -> InvalidSettings:
         subject = f"the {self.noun} of {self.entry.key!r}"
-        return self._error(f"{subject} is no valid {type_name(hint)}: {cause}")
+        return self._error(f"{subject} is not a valid {type_name(hint)}: {cause}")
 
     def missing(self) -> InvalidSettings:
         return self._error(f"the key {self.entry.key!r} is missing, and the field has no default")
