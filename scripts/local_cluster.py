@@ -254,7 +254,9 @@ def make_certificates(directory: Path) -> None:
 
 def main(members: Sequence[Member] = MEMBERS, replicas: Sequence[Member] = REPLICAS) -> int:
     parser = argparse.ArgumentParser("local-cluster.sh", description=__doc__.splitlines()[0])
-    parser.add_argument("--fresh", action="store_true", help="start without data")
+    parser.add_argument(
+        "--fresh", action="store_true", help="delete the data of earlier runs first"
+    )
     parser.add_argument("--tls", action="store_true", help="mutual TLS, with a generated CA")
     counts = range(len(replicas) + 1)
     parser.add_argument(

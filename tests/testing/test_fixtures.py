@@ -178,7 +178,7 @@ async def test_ports_and_calls(etcd, etcd_client):
 def test_a_stopped_servers_client_raises_an_error():
     with serve() as server:
         server.client.put("a", "1")
-    with pytest.raises(RuntimeError, match="the server has ended"):
+    with pytest.raises(RuntimeError, match="its server has stopped"):
         server.client.get("a")
 
 
@@ -269,4 +269,4 @@ def test_a_test_of_trio_is_told_which_client_it_has(pytester: pytest.Pytester):
     pytester.makepyfile("async def test_client(etcd_aio_client): ...")
     result = pytester.runpytest_subprocess("-q", "-p", "no:asyncio")
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines(["*its client: `etcd_client`*"])
+    result.stdout.fnmatch_lines(["*in a Trio test, use `etcd_client`*"])

@@ -26,7 +26,7 @@ async def test_what_is_wrong_at_the_start_is_said_in_no_group():
         with pytest.raises(StartError, match="address already in use"):
             async with open_cluster(2, listen=node.client_urls):
                 pass
-    with pytest.raises(ValueError, match="one member or more"):
+    with pytest.raises(ValueError, match="at least one member"):
         async with open_cluster(0):
             pass
     with pytest.raises(TypeError, match="a tuple"):

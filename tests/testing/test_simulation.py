@@ -149,7 +149,7 @@ def test_an_exception_of_the_program_propagates_unchanged():
     with pytest.raises(KeyError) as caught:
         simulate(program, seed=5, members=1)
     assert caught.value.__notes__ == ["simulated with seed=5, members=1"]
-    with pytest.raises(ValueError, match="one member or more"):
+    with pytest.raises(ValueError, match="at least one member"):
         simulate(program, seed=5, members=0)
 
 

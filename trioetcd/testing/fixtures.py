@@ -81,7 +81,10 @@ def etcd_client(request: pytest.FixtureRequest) -> Any:
 def etcd_aio_client(request: pytest.FixtureRequest) -> Iterator[Client]:
     """For a test of asyncio, whichever plugin runs it: a client of `etcd` that is awaited."""
     if _is_in_trio(request):
-        pytest.fail("this test is Trio's, and so is its client: `etcd_client`", pytrace=False)
+        pytest.fail(
+            "`etcd_aio_client` is for asyncio tests; in a Trio test, use `etcd_client`",
+            pytrace=False,
+        )
     import asyncio
 
     from trioetcd import aio

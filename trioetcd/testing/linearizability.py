@@ -113,7 +113,9 @@ class CallHistory:
             return (after,) if is_possible else None
 
         if not is_linearizable(self._calls, step, (state,)):
-            raise NotLinearizable(f"no order of these calls explains their results:\n{self}")
+            raise NotLinearizable(
+                f"not linearizable: no order of these calls explains their results:\n{self}"
+            )
 
     def __str__(self) -> str:
         return "\n".join(map(str, self._calls))

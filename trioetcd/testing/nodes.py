@@ -163,7 +163,9 @@ class Cluster:
     def _member(self, node: Node | str) -> _Member:
         name = node.parts.settings.name if isinstance(node, Node) else node
         if name not in self._members:
-            raise ValueError(f"there is no member {name!r}, only {', '.join(self.names)}")
+            raise ValueError(
+                f"there is no member {name!r}; the members are {', '.join(self.names)}"
+            )
         return self._members[name]
 
     def _side_of(self, member: _Member) -> list[_Member]:
@@ -294,7 +296,7 @@ async def open_cluster(
         StartError: a port is in use, or the data directory is unusable.
     """
     if isinstance(listen, str):
-        raise TypeError(f"URLs to listen at are a tuple: ({listen!r},)")
+        raise TypeError(f"`listen` must be a tuple of URLs, such as ({listen!r},)")
     async with open_members(Cluster, member_settings(size, settings), [listen] * size) as cluster:
         yield cluster
 
@@ -320,7 +322,7 @@ async def open_members(
 def member_settings(size: int, shared: NodeSettings | None) -> list[NodeSettings]:
     """The settings of each member: the shared ones, with its name, URLs and directories."""
     if size < 1:
-        raise ValueError(f"a cluster has one member or more, not {size}")
+        raise ValueError(f"a cluster needs at least one member, not {size}")
     shared = shared or NodeSettings()
     names = [f"member{number}" for number in range(size)]
     peers: dict[str, tuple[str, ...]] = {name: (f"http://{name}:2380",) for name in names}

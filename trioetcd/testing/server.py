@@ -31,7 +31,7 @@ from trioetcd.testing.nodes import (
 from trioetcd.wire.errors import LeaseNotFound, NoAnswer
 
 ANY_PORT = "http://127.0.0.1:0"
-ENDED = "the server has ended, and its client with it"
+ENDED = "the client is closed, because its server has stopped"
 RESET_ATTEMPTS = 3  # the first write after a fault may still meet a broken connection
 T = TypeVar("T")
 

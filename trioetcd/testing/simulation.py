@@ -204,7 +204,7 @@ def _check_names(names: Collection[str], known: Collection[str]) -> None:
     """Raises ValueError: a host is not known."""
     for name in names:
         if name not in known:
-            raise ValueError(f"there is no host {name!r}, only {', '.join(known)}")
+            raise ValueError(f"there is no host {name!r}; the hosts are {', '.join(known)}")
 
 
 def settings_of(names: Sequence[str]) -> list[NodeSettings]:
@@ -248,9 +248,11 @@ def simulate(
         TypeError: `async_fn` is not an async function.
     """
     if is_in_trio():
-        raise RuntimeError("simulate() replaces trio.run(): call it where no event loop runs")
+        raise RuntimeError(
+            "simulate() replaces trio.run(): it cannot be called from a running event loop"
+        )
     if members < 1:
-        raise ValueError(f"a cluster has one member or more, not {members}")
+        raise ValueError(f"a cluster needs at least one member, not {members}")
 
     program = partial(_call_program, async_fn, args)
     if backend == "asyncio":
@@ -258,7 +260,7 @@ def simulate(
 
         program = partial(run_in_asyncio, program)
     elif backend != "trio":
-        raise ValueError(f'backend is "trio" or "asyncio", not {backend!r}')
+        raise ValueError(f'`backend` must be "trio" or "asyncio", not {backend!r}')
 
     async def main() -> T:
         async with background_tasks() as nursery:
