@@ -280,7 +280,7 @@ async def test_a_quota_is_set_and_removed(scene: Scene, page: Page):
     await page.go(scene.address.partition("/?")[0] + "/c/three/quotas")
     await page.shows("No prefix has a quota")
     await page.write("input[aria-label=Prefix]", MARKUP + "/quota")  # no other test has keys there
-    await page.write("input[aria-label='Limit of keys']", "12")
+    await page.write("input[aria-label='Key limit']", "12")
     await page.click("button", "Set")
     await page.shows("0 of 12")
     await page.shows(MARKUP)
