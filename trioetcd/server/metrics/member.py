@@ -18,8 +18,18 @@ from trioetcd.wire.pb import etcdserverpb
 from trioetcd.wire.pb.pool import word_of
 
 if TYPE_CHECKING:
+    from trioetcd.actors.apply.actor import ApplyActor
+    from trioetcd.actors.apply.alarms import Alarms
+    from trioetcd.actors.apply.applier import ApplyTimes
+    from trioetcd.actors.cluster.membership import Membership
+    from trioetcd.actors.raft.core.raft import Raft
+    from trioetcd.actors.raft.status import RaftStatus
+    from trioetcd.server.api.observe.request_times import RequestTimes
+    from trioetcd.server.api.pipeline.dispatcher import Dispatcher
+    from trioetcd.server.api.pipeline.proposals import Proposals
+    from trioetcd.server.api.pipeline.reads import Reads
     from trioetcd.server.api.services.cluster import ClusterService
-    from trioetcd.server.node.components import Components
+    from trioetcd.server.config.node_settings import NodeSettings
 
 
 class Health(Protocol):
@@ -30,13 +40,7 @@ class Health(Protocol):
     probes: Probes
 
 
-def families(parts: Components, cluster: ClusterService, health: Health) -> Iterator[Family]:
-    yield from _identity(parts)
-    yield from _raft(parts)
-    yield from _replicas(parts)
-    yield from _applying(parts)
-    yield from _requests(parts)
-    yield from _learners(cluster)
+def health_checks(health: Health) -> Iterator[Family]:
     yield from _probes(health.probes)
     yield counter("etcd_server_health_success", "Successful health checks.", health.healthy)
     yield counter("etcd_server_health_failures", "Failed health checks.", health.unhealthy)
@@ -52,53 +56,52 @@ def _probes(probes: Probes) -> Iterator[Family]:
     yield from (latest, counts)
 
 
-def _identity(parts: Components) -> Iterator[Family]:
-    yield gauge("etcd_server_id", "Which member this is; 1.").add(
-        1, server_id=f"{parts.member_id:x}"
-    )
+def identity(member_id: int, settings: NodeSettings, membership: Membership) -> Iterator[Family]:
+    yield gauge("etcd_server_id", "Which member this is; 1.").add(1, server_id=f"{member_id:x}")
     yield gauge("etcd_server_version", "The etcd release that this member reports; 1.").add(
-        1, server_version=parts.settings.release
+        1, server_version=settings.release
     )
     features = gauge("etcd_server_feature_enabled", "Feature gates; 1: enabled.")
-    for gate, is_enabled in parts.settings.gates.items():
+    for gate, is_enabled in settings.gates.items():
         features.add(is_enabled, name=gate, stage=stage_of(gate))
     yield features
     cluster = gauge("etcd_cluster_version", "The version the members have agreed on; 1.")
-    version = parts.membership.version
+    version = membership.version
     if version:
         cluster.add(1, cluster_version=version.rpartition(".")[0])
     yield cluster
-    yield gauge(
-        "trioetcd_cluster_etcd_members",
-        "Members of Go's etcd in the cluster, as far as this member knows.",
-        len(parts.links.etcd_members),
-    )
+    own = membership.members.get(member_id)
+    is_learner = own is not None and own.is_learner
+    yield gauge("etcd_server_is_learner", "Whether this member is a learner.", is_learner)
+
+
+def admission(quota_bytes: int, auth_revision: int, raised: Alarms) -> Iterator[Family]:
     yield gauge(
         "etcd_server_quota_backend_bytes",
         "Size that the backend may have, in bytes; negative: any.",
-        parts.quota.limit_bytes,
+        quota_bytes,
     )
-    yield gauge(
-        "etcd_debugging_auth_revision", "The revision of users and roles.", parts.auth.revision
-    )
+    yield gauge("etcd_debugging_auth_revision", "The revision of users and roles.", auth_revision)
     alarms = gauge("etcd_debugging_server_alarms", "Alarms that are raised; 1 each.")
-    for row in parts.alarms.get():
+    for row in raised.get():
         alarm = etcdserverpb.AlarmMember.FromString(row)
         kind = word_of(etcdserverpb.AlarmType.DESCRIPTOR, alarm.alarm)
         alarms.add(1, alarm_type=kind, server_id=f"{alarm.memberID:x}")
     yield alarms
 
 
-def _raft(parts: Components) -> Iterator[Family]:
-    status, reads = parts.raft.status, parts.reads
-    me = parts.membership.members.get(parts.member_id)
-    learner = me is not None and me.is_learner
-    pending = len(parts.dispatcher.pending) + parts.proposals.pending
-    failed = status.proposals_failed + parts.proposals.timed_out
+def raft(
+    status: RaftStatus,
+    applied_index: int,
+    dispatcher: Dispatcher,
+    proposals: Proposals,
+    reads: Reads,
+) -> Iterator[Family]:
+    pending = len(dispatcher.pending) + proposals.pending
+    failed = status.proposals_failed + proposals.timed_out
     server = "etcd_server"
     yield gauge(f"{server}_has_leader", "Whether a leader exists.", bool(status.leader))
     yield gauge(f"{server}_is_leader", "Whether this member leads.", status.is_leader)
-    yield gauge(f"{server}_is_learner", "Whether this member is a learner.", learner)
     yield counter(
         f"{server}_leader_changes_seen_total", "Changes of leader seen.", status.leader_changes
     )
@@ -108,29 +111,31 @@ def _raft(parts: Components) -> Iterator[Family]:
         status.late_heartbeats,
     )
     yield gauge(f"{server}_proposals_committed_total", "Proposals committed.", status.commit_index)
-    yield gauge(f"{server}_proposals_applied_total", "Proposals applied.", parts.rows.applied_index)
+    yield gauge(f"{server}_proposals_applied_total", "Proposals applied.", applied_index)
     yield gauge(f"{server}_proposals_pending", "Pending proposals.", pending)
     yield counter(f"{server}_proposals_failed_total", "Proposals that failed.", failed)
     yield counter(f"{server}_slow_read_indexes_total", "Read indexes that timed out.", reads.slow)
     yield counter(f"{server}_read_indexes_failed_total", "Read indexes refused.", reads.failed)
 
 
-def _replicas(parts: Components) -> Iterator[Family]:
+def replicas(
+    core: Raft, status: RaftStatus, membership: Membership, started_at: float
+) -> Iterator[Family]:
     """A replica's lag as it sees it, and as the leader does."""
-    status, peers = parts.raft.status, parts.core.status().peers
+    peers = core.status().peers
     seconds = gauge("trioetcd_replica_lag_seconds", "Time since it was current, or else started.")
-    if parts.is_replica:
-        seconds.add(trio.current_time() - max(status.current_at, parts.started_at))
+    if membership.is_replica(core.id):
+        seconds.add(trio.current_time() - max(status.current_at, started_at))
     entries = gauge("trioetcd_replica_lag_entries", "Committed entries that a replica lacks.")
-    for replica in parts.membership.replicas:
+    for replica in membership.replicas:
         if replica.id in peers:
             lag = max(status.commit_index - peers[replica.id].match, 0)
             entries.add(lag, id=f"{replica.id:x}", name=replica.name)
     yield from (seconds, entries)
 
 
-def _applying(parts: Components) -> Iterator[Family]:
-    times, slow = parts.applier.times, parts.applier.times.slow + parts.slow.listings
+def applying(apply_actor: ApplyActor, times: ApplyTimes, slow_ranges: int) -> Iterator[Family]:
+    slow = times.slow + slow_ranges
     yield counter("etcd_server_slow_apply_total", "Slow applies and ranges.", slow)
     family = histogram("etcd_server_apply_duration_seconds", "How long entries took to apply.")
     for (number, done), durations in sorted(times.durations.items()):
@@ -140,12 +145,11 @@ def _applying(parts: Components) -> Iterator[Family]:
     yield gauge(
         "etcd_server_snapshot_apply_in_progress_total",
         "Whether a leader's snapshot is being installed.",
-        parts.apply_actor.is_installing,
+        apply_actor.is_installing,
     )
 
 
-def _requests(parts: Components) -> Iterator[Family]:
-    times = parts.proposals.times
+def request_times(times: RequestTimes) -> Iterator[Family]:
     requests = histogram("etcd_server_request_duration_seconds", "Duration of requests by type.")
     for (kind, success), durations in sorted(times.requests.items()):
         requests.observe(durations, success=str(success).lower(), type=kind)
@@ -155,7 +159,7 @@ def _requests(parts: Components) -> Iterator[Family]:
     yield from (requests, ranges)
 
 
-def _learners(cluster: ClusterService) -> Iterator[Family]:
+def promotions(cluster: ClusterService) -> Iterator[Family]:
     failures = counter("etcd_server_learner_promote_failures", "Learners not promoted.")
     for reason, count in sorted(cluster.promotion_failures.items()):
         failures.add(count, Reason=reason)

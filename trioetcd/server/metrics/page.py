@@ -50,16 +50,43 @@ class MetricsPage:
         return HTTPResponse(200, body, headers)
 
     def _sources(self) -> Iterator[Iterator[Family]]:
-        yield member.families(self._parts, self._services.cluster, self._health)
-        yield storage.families(self._parts, self._services.maintenance)
+        yield self._member()
+        yield self._storage()
         yield healing.families(self._parts.healer, self._parts.origins, self._parts.rivals)
         yield backup.families(self._parts.shipper)
-        yield peers.families(self._parts)
+        yield peers.families(self._parts.member_id, self._parts.membership, self._parts.links)
         yield rpc.families(self._services.registry, self._services.handling)
         yield rpc.fairness(self._parts.clients)
         yield process.families()
         yield self._certificates()
         yield self._scraping()
+
+    def _member(self) -> Iterator[Family]:
+        parts, status = self._parts, self._parts.raft.status
+        yield from member.identity(parts.member_id, parts.settings, parts.membership)
+        yield from member.admission(parts.quota.limit_bytes, parts.auth.revision, parts.alarms)
+        yield from member.raft(
+            status, parts.rows.applied_index, parts.dispatcher, parts.proposals, parts.reads
+        )
+        yield from member.replicas(parts.core, status, parts.membership, parts.started_at)
+        yield from member.applying(parts.apply_actor, parts.applier.times, parts.slow.listings)
+        yield from member.request_times(parts.proposals.times)
+        yield from member.promotions(self._services.cluster)
+        yield from member.health_checks(self._health)
+
+    def _storage(self) -> Iterator[Family]:
+        parts, maintenance = self._parts, self._services.maintenance
+        yield from storage.disks(parts.disk_space, parts.gate.is_aside, parts.monitor.steps_aside)
+        yield from storage.auto_reclaim(parts.reclaimer.actions)
+        yield from storage.log(parts.wal, parts.log.written_bytes, parts.snapshotter.saves)
+        yield from storage.database(
+            parts.backend, parts.rows.engine, parts.commit_times, maintenance
+        )
+        yield from storage.damage(parts.repair, parts.backend.scrubs)
+        yield from storage.keys(parts.store, parts.proposals.times, parts.applier.times)
+        yield from storage.compaction(parts.apply_actor.compactions, parts.unix_seconds())
+        yield from storage.watchers(parts.hub.watches, parts.store)
+        yield from storage.leases(parts.leases, parts.lessor)
 
     def _certificates(self) -> Iterator[Family]:
         failed = gauge("trioetcd_tls_reload_failed", "TLS files that cannot be loaded; 1 each.")

@@ -13,16 +13,21 @@ from trioetcd.server.peer.traffic import SnapshotTraffic, Traffic
 from trioetcd.wire.support.timing import Histogram, doubling
 
 if TYPE_CHECKING:
-    from trioetcd.server.node.components import Components
+    from trioetcd.actors.cluster.membership import Membership
+    from trioetcd.server.peer.links import Links
 
 _NETWORK = "etcd_network"
 
 
-def families(parts: Components) -> Iterator[Family]:
-    """Families with a label for the other member."""
-    members = [(f"{peer:x}", traffic) for peer, traffic in parts.links.traffic.members.items()]
-    yield from _presence(parts)
-    yield _dial_failures(parts)
+def families(member_id: int, membership: Membership, links: Links) -> Iterator[Family]:
+    members = [(f"{peer:x}", traffic) for peer, traffic in links.traffic.members.items()]
+    yield from _presence(member_id, membership, links)
+    yield _dial_failures(links)
+    yield gauge(
+        "trioetcd_cluster_etcd_members",
+        "Members of Go's etcd in the cluster, as far as this member knows.",
+        len(links.etcd_members),
+    )
     yield from _bytes(members)
     sent = [(name, traffic.snapshots_sent) for name, traffic in members]
     received = [(name, traffic.snapshots_received) for name, traffic in members]
@@ -38,13 +43,13 @@ def families(parts: Components) -> Iterator[Family]:
     )
 
 
-def _presence(parts: Components) -> Iterator[Family]:
-    links, local = parts.links, f"{parts.member_id:x}"
+def _presence(member_id: int, membership: Membership, links: Links) -> Iterator[Family]:
+    local = f"{member_id:x}"
     active = gauge(f"{_NETWORK}_active_peers", "Whether a member is connected.")
     known = gauge(f"{_NETWORK}_known_peers", "Members, this one too: 1, or 0 once removed.")
     lost = counter(f"{_NETWORK}_disconnected_peers_total", "Connections to members lost.")
-    members = parts.membership.members
-    for peer in sorted({*members, *parts.membership.removed}):
+    members = membership.members
+    for peer in sorted({*members, *membership.removed}):
         labels = {"Local": local, "Remote": f"{peer:x}"}
         known.add(int(peer in members), **labels)
         traffic = links.traffic.members.get(peer)
@@ -56,11 +61,11 @@ def _presence(parts: Components) -> Iterator[Family]:
     yield from (active, known, lost)
 
 
-def _dial_failures(parts: Components) -> Family:
+def _dial_failures(links: Links) -> Family:
     failing = gauge(
         "trioetcd_peer_dial_failing", "1 while a member's peer URL keeps failing at this step."
     )
-    for link in map(parts.links.link, parts.links.peers):
+    for link in map(links.link, links.peers):
         if link is not None and (step := link.reachability.failing_step):
             failing.add(1, Remote=f"{link.peer:x}", step=step.value)
     return failing

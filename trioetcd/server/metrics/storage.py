@@ -6,79 +6,76 @@ etcdserver/api/snap/metrics.go.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING
 
 import trio
 
 from trioetcd.server.metrics.families import Family, counter, gauge, histogram
-from trioetcd.wire.support.timing import doubling
+from trioetcd.wire.support.timing import Histogram, doubling
 
 if TYPE_CHECKING:
+    from trioetcd.actors.apply.applier import ApplyTimes
+    from trioetcd.actors.backend.actor import BackendActor
+    from trioetcd.actors.backend.engine import Engine
+    from trioetcd.actors.lease.actor import Lessor
+    from trioetcd.actors.lease.table import LeaseTable
+    from trioetcd.actors.mvcc.compaction import CompactionTimes
+    from trioetcd.actors.mvcc.store import Store
+    from trioetcd.actors.wal.actor import WalActor
+    from trioetcd.actors.watch.hub import WatchSet
+    from trioetcd.server.api.observe.request_times import RequestTimes
     from trioetcd.server.api.services.maintenance import MaintenanceService
-    from trioetcd.server.node.components import Components
+    from trioetcd.server.storage.disk_space import DiskSpace
+    from trioetcd.server.storage.repair import Repair
 
 OLD_MVCC = "etcd_debugging_mvcc"  # names of etcd 3.4, which older dashboards query
 
 
-def families(parts: Components, maintenance: MaintenanceService) -> Iterator[Family]:
-    yield from _disks(parts)
-    yield from _log(parts)
-    yield from _backend(parts, maintenance)
-    yield from _damage(parts)
-    yield from _keys(parts)
-    yield from _compaction(parts)
-    yield from _watches(parts)
-    yield from _leases(parts)
-
-
-def _disks(parts: Components) -> Iterator[Family]:
+def disks(measured: DiskSpace, is_aside: bool, steps_aside: int) -> Iterator[Family]:
     free = gauge("trioetcd_disk_free_bytes", "Free space in the file system of a directory.")
     size = gauge("trioetcd_disk_size_bytes", "Size of the file system of a directory.")
-    room = gauge("trioetcd_disk_room_bytes", "What can be written before the member is short.")
-    missing = gauge("trioetcd_disk_missing_bytes", "What a short member lacks of its reserve.")
-    usage = parts.disk_space.usage()
+    room = gauge("trioetcd_disk_room_bytes", "Bytes left before the member stops writing.")
+    missing = gauge("trioetcd_disk_missing_bytes", "Bytes that are missing from the reserve.")
+    usage = measured.usage()
     for directory, space, left in usage.disks() if usage else ():
         free.add(space.free, directory=directory)
         size.add(space.size, directory=directory)
         room.add(max(left, 0), directory=directory)
         missing.add(max(-left, 0), directory=directory)
     yield from (free, size, room, missing)
-    disk, measured = "trioetcd_disk", parts.disk_space
+    disk = "trioetcd_disk"
     copy = usage.copy if usage else 0
     yield gauge(f"{disk}_copy_bytes", "Space that is kept free for a defragmentation.", copy)
     yield gauge(
         f"{disk}_check_failed", "Whether free space cannot be measured.", bool(measured.error)
     )
-    yield gauge(
-        f"{disk}_aside", "Whether it has stopped writing for lack of space.", parts.gate.is_aside
-    )
-    yield counter(
-        f"{disk}_aside_total", "How often it has stopped writing.", parts.monitor.steps_aside
-    )
+    yield gauge(f"{disk}_aside", "Whether it has stopped writing for lack of space.", is_aside)
+    yield counter(f"{disk}_aside_total", "How often it has stopped writing.", steps_aside)
+
+
+def auto_reclaim(counts: Mapping[str, int]) -> Iterator[Family]:
     actions = counter(
         "trioetcd_auto_reclaim_actions_total", "What this member has done as the leader."
     )
-    for action, count in parts.reclaimer.actions.items():
+    for action, count in counts.items():
         actions.add(count, action=action)
     yield actions
 
 
-def _log(parts: Components) -> Iterator[Family]:
-    disk, saves = "etcd_disk", parts.snapshotter.saves
+def log(wal: WalActor, written_bytes: int, saves: Histogram) -> Iterator[Family]:
+    disk = "etcd_disk"
     yield histogram(
         f"{disk}_wal_fsync_duration_seconds",
         "How long the log's fdatasync took.",
-        parts.wal.syncs,
+        wal.syncs,
     )
     yield histogram(
         f"{disk}_wal_write_duration_seconds",
         "How long writing to the log took, before its fdatasync.",
-        parts.wal.writes,
+        wal.writes,
     )
-    yield gauge(
-        f"{disk}_wal_write_bytes_total", "Bytes written to the log.", parts.log.written_bytes
-    )
+    yield gauge(f"{disk}_wal_write_bytes_total", "Bytes written to the log.", written_bytes)
     yield histogram(
         "etcd_snap_fsync_duration_seconds", "How long a snapshot's file took to save.", saves
     )
@@ -89,11 +86,12 @@ def _log(parts: Components) -> Iterator[Family]:
     )
 
 
-def _backend(parts: Components, maintenance: MaintenanceService) -> Iterator[Family]:
+def database(
+    backend: BackendActor, engine: Engine, commit_times: Histogram, maintenance: MaintenanceService
+) -> Iterator[Family]:
     disk, mvcc = "etcd_disk", "etcd_mvcc"
-    backend, engine = parts.backend, parts.rows.engine
     yield histogram(
-        f"{disk}_backend_commit_duration_seconds", "How long commits took.", parts.commit_times
+        f"{disk}_backend_commit_duration_seconds", "How long commits took.", commit_times
     )
     yield histogram(
         f"{disk}_backend_defrag_duration_seconds",
@@ -120,17 +118,17 @@ def _backend(parts: Components, maintenance: MaintenanceService) -> Iterator[Fam
     )
 
 
-def _damage(parts: Components) -> Iterator[Family]:
-    database, repair = "trioetcd_database", parts.repair
-    yield gauge(f"{database}_damaged", "Whether a repair is under way.", bool(repair.damage))
-    yield counter(f"{database}_repairs_total", "Damaged databases replaced.", repair.repairs)
-    yield counter(f"{database}_scrubs_total", "Scrubs that found no damage.", parts.backend.scrubs)
+def damage(repair: Repair, scrubs: int) -> Iterator[Family]:
+    name = "trioetcd_database"
+    yield gauge(f"{name}_damaged", "Whether a repair is under way.", bool(repair.damage))
+    yield counter(f"{name}_repairs_total", "Damaged databases replaced.", repair.repairs)
+    yield counter(f"{name}_scrubs_total", "Scrubs that found no damage.", scrubs)
 
 
-def _keys(parts: Components) -> Iterator[Family]:
-    store, counts = parts.store, parts.store.counts
-    ranges = counts.ranges + sum(sum(one.counts) for one in parts.proposals.times.ranges.values())
-    puts = counts.puts + parts.applier.times.puts
+def keys(store: Store, requests: RequestTimes, applied: ApplyTimes) -> Iterator[Family]:
+    counts = store.counts
+    ranges = counts.ranges + sum(sum(one.counts) for one in requests.ranges.values())
+    puts = counts.puts + applied.puts
     debugging = "etcd_debugging_mvcc"
     for name in ("etcd_mvcc", OLD_MVCC):
         yield counter(f"{name}_put_total", "Puts.", puts)
@@ -153,11 +151,11 @@ def _keys(parts: Components) -> Iterator[Family]:
     )
 
 
-def _compaction(parts: Components) -> Iterator[Family]:
-    times, debugging = parts.apply_actor.compactions, "etcd_debugging_mvcc"
+def compaction(times: CompactionTimes, unix_seconds: float) -> Iterator[Family]:
+    debugging = "etcd_debugging_mvcc"
     finished = 0.0
     if times.finished_at is not None:
-        finished = parts.unix_seconds() - (trio.current_time() - times.finished_at)
+        finished = unix_seconds - (trio.current_time() - times.finished_at)
     yield counter(
         f"{debugging}_db_compaction_keys_total", "Rows that compaction removed.", times.removed
     )
@@ -179,11 +177,11 @@ def _compaction(parts: Components) -> Iterator[Family]:
     )
 
 
-def _watches(parts: Components) -> Iterator[Family]:
-    watches, debugging = parts.hub.watches, "etcd_debugging_mvcc"
+def watchers(watches: WatchSet | None, store: Store) -> Iterator[Family]:
+    debugging = "etcd_debugging_mvcc"
     if watches is None:
         return
-    pending = len(parts.store.feed.events)
+    pending = len(store.feed.events)
     yield gauge(f"{debugging}_watch_stream_total", "Watch streams.", len(watches.streams))
     yield gauge(f"{debugging}_watcher_total", "Watchers.", watches.watchers)
     yield gauge(
@@ -193,11 +191,11 @@ def _watches(parts: Components) -> Iterator[Family]:
     yield gauge(f"{debugging}_pending_events_total", "Events yet to be sent.", pending)
 
 
-def _leases(parts: Components) -> Iterator[Family]:
-    table, lessor, debugging = parts.leases, parts.lessor, "etcd_debugging"
+def leases(table: LeaseTable, lessor: Lessor) -> Iterator[Family]:
+    debugging = "etcd_debugging"
     yield counter(f"{debugging}_lease_granted_total", "Leases granted.", table.granted_total)
     yield counter(f"{debugging}_lease_revoked_total", "Leases revoked.", table.revoked_total)
-    yield counter(f"{debugging}_lease_renewed_total", "Renewals.", parts.lessor.renewed_total)
+    yield counter(f"{debugging}_lease_renewed_total", "Renewals.", lessor.renewed_total)
     yield counter(
         f"{debugging}_server_lease_expired_total", "Leases that expired.", lessor.expired_total
     )
