@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 FIRST_PAUSE, MAX_PAUSE = 0.1, 2.0  # seconds between attempts
 WARN_SECONDS = 30.0  # between log lines with the same reason for waiting
-LAST_RESORT = "restore a backup, or what `trioetcd util salvage` saves of this member"
+LAST_RESORT = "restore a backup, or save the readable data with `trioetcd util salvage`"
 _REPLACE = "move its data directory away, and start it with --join URL --replace"
 
 
@@ -53,7 +53,7 @@ class CannotHeal(Exception):
 
 def without_healing(reason: str) -> str:
     """The message with which a member exits if repairs are turned off."""
-    return f"{reason}; --auto-repair is off: start the member with it, or {_REPLACE}"
+    return f"{reason}; --auto-repair is off: restart with --auto-repair, or {_REPLACE}"
 
 
 class Healer:
@@ -161,8 +161,8 @@ class Healer:
             await self._links.add_members_of(peer)  # to name those that do not call
         if may_give_up and not responses and self._may_be_alone:
             raise CannotHeal(
-                f"{abstainer.reason}; no other member has called to heal this one: if it has "
-                f"peers, start them and then this one again; otherwise {LAST_RESORT}"
+                f"{abstainer.reason}; no peer has connected to send a new log: if this member has "
+                f"peers, start them and then restart it; otherwise {LAST_RESORT}"
             )
         named = older.intersection(standing.leader for standing in standings.values())
         if may_give_up and (named or (older and not standings)):
@@ -245,5 +245,5 @@ def _awaited(
             "if it was the only voter, stop it, and start one of them with --force-new-cluster"
         )
     if len(responses) == 1:
-        return "a leader; of two voters, the other one needs --force-new-cluster"
-    return "a leader" if responses else "a call of another member"
+        return "a leader; with only two voters, restart the other voter with --force-new-cluster"
+    return "a leader" if responses else "another member to connect"

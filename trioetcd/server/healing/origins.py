@@ -184,7 +184,7 @@ class Origins:
         elif len(denying) < min(needed, len(views)):
             self._warn([voter for voter in views if voter not in denying])
         elif self._core.log.last_index and self.own.seed != origin.seed:
-            self._raft.abstain("the cluster has begun with data that this member lacks")
+            self._raft.abstain("the cluster's initial data differ from this member's")
         else:
             self.adopt(origin)
             self._links.retry()
@@ -209,7 +209,7 @@ class Origins:
         if trio.current_time() >= self._warn_at:
             self._warn_at = trio.current_time() + WARN_SECONDS
             self._log.warning(
-                "this member has no data, and only other members know whether it has had any",
+                "this member has no data, and waits for other voters to confirm that it is new",
                 waiting_for=", ".join(f"{member:x}" for member in missing),
             )
 

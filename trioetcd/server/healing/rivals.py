@@ -61,7 +61,7 @@ class Rivals:
         if peer not in self.members:
             message = (
                 "refused a member whose data have another history: it was bootstrapped or restored "
-                "apart from this one; keep the data of both, and run `trioetcd ctl doctor`"
+                "separately; keep the data of both, and run `trioetcd ctl doctor`"
             )
             message = ForeignReplica.text if lacks_writes else message
             self._log.error(message, remote_peer_id=f"{peer:x}")
@@ -128,7 +128,7 @@ class Rivals:
             return ""
         shown = ", ".join(f"{peer:x}" for peer in sorted(rivals))
         return (
-            f"its data have another history than those of {shown}: they were bootstrapped or "
-            "restored apart; this member keeps its data, and serves nothing; to take the history "
-            "of the others, move its data directory away, and start it again while they run"
+            f"its data have another history than those of {shown}, because they were bootstrapped "
+            "or restored separately; this member keeps its data, but refuses clients; to give it "
+            "the other members' data, move its data directory away, and restart it while they run"
         )

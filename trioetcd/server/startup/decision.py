@@ -32,7 +32,7 @@ def decide(settings: NodeSettings, disk: DiskState, survey: Survey, *, is_embedd
     if disk.is_blank and settings.force_new_cluster:
         reason = (
             "--force-new-cluster needs a member that has data, and this one has received none from "
-            "its cluster: use the flag on another member, or begin anew without "
+            "its cluster: use the flag on another member, or start a new cluster by deleting "
             f"{settings.data_dir}"
         )
         return Plan(Action.REFUSE, "nothing-to-force", reason)
@@ -126,7 +126,7 @@ def _without_log(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
     identity = disk.identity or next(_listed_identities(settings, survey), None)
     if identity is not None:
         return Plan(Action.RECOVER, "incomplete-log", problem, True, identity, lost_log=problem)
-    lost = f"{problem}; nothing names this member's cluster any more"
+    lost = f"{problem}; no remaining file has the IDs of this member and its cluster"
     remedy = "move its data directory away, and start it with --join URL --replace"
     if not urls_to_ask(settings, disk):
         reason = f"{lost}: {remedy}; if it has no peers, {LAST_RESORT}"

@@ -201,7 +201,7 @@ class JoinRequest:
             try:
                 await client.with_timeout(self._settings.request_timeout).cluster.remove(member_id)
             except EtcdError as error:
-                message = "failed to remove this learner; the next join will"
+                message = "failed to remove this learner; the next attempt to join removes it"
                 self._log.warning(message, error=str(error))
 
     async def _pause(self, obstacle: _Obstacle) -> None:
@@ -309,7 +309,7 @@ class JoinRequest:
         raise _Obstacle(
             f"this member does not reach itself at {','.join(self._own.peer_urls)} ({failure}): "
             "check --initial-advertise-peer-urls and --listen-peer-urls; if only other machines "
-            "can, `member remove` the member that it replaces",
+            "can reach that URL, first remove the old member with `trioetcd ctl member remove`",
             self._timeouts.join,
         )
 
