@@ -21,7 +21,7 @@ PYTHON = re.compile(
 )
 # Checks of the arguments of Python's functions; flags are checked before they get there.
 FOR_PROGRAMS = ("embedded_node.py", "node_settings.py")
-EXCEPTIONS = ("a node runs in Trio", "backup_retention is a number of seconds")
+EXCEPTIONS = ("a node runs in Trio", "backup_retention must be a number of seconds")
 
 
 @pytest.mark.slow

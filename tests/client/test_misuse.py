@@ -111,7 +111,7 @@ async def test_a_client_with_tls_rejects_plain_urls():
 async def test_nor_is_anybody_answered_so(tmp_path):
     pair = Authority(tmp_path).issue("server", hosts=["127.0.0.1"])
     tls = TLSSettings(cert_file=pair.cert_file, key_file=pair.key_file)
-    with pytest.raises(StartError, match="there is none to listen at"):
+    with pytest.raises(StartError, match="none of the listen URLs uses https"):
         async with open_node(listen=["http://127.0.0.1:0"], tls=tls):
             pass
 

@@ -571,7 +571,7 @@ def test_a_voter_that_cannot_know_why_it_was_removed_is_warned_of_a_force():
         await cluster.leader()
         async with library(cluster, staying) as client:
             await client.cluster.remove(own)
-        assert "if --force-new-cluster removed it, keep a copy" in await outcome(away)
+        assert "if --force-new-cluster removed this member, keep a copy" in await outcome(away)
 
     run_scenario(play)
 

@@ -119,4 +119,4 @@ async def test_discovery_without_a_name_server_is_one_error(contents, tmp_path, 
     monkeypatch.setattr(asyncresolver, "Resolver", resolver)
     done = await Terminal(MemoryNetwork()).run("--discovery-srv=example.com", "get", "a")
     assert done.status == 1
-    assert "no usable name server in /etc/resolv.conf" in done.err
+    assert "no usable DNS server in /etc/resolv.conf" in done.err

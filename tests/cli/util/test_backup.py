@@ -116,7 +116,7 @@ def test_verify_notices_a_replay_that_differs(run, world, monkeypatch):
 def test_verify_notices_a_snapshot_that_the_entries_do_not_lead_to(run, world, monkeypatch):
     monkeypatch.setattr(archive_replay.Replay, "_check", lambda *_: None)
     monkeypatch.setattr(archive_replay.Replay, "_room", lambda *_: 0)
-    assert "lead to other keys" in run("backup", "verify", world.directory).err
+    assert "results in different keys" in run("backup", "verify", world.directory).err
 
 
 @pytest.mark.slow
@@ -339,7 +339,7 @@ def test_an_interrupted_command_leaves_no_copy_of_the_data(world, tmp_path, comm
 def test_places_without_an_archive_are_named(run, world, tmp_path):
     assert "no such file or directory" in run("backup", "list", tmp_path / "typo").err
     assert "has no backup" in run("backup", "list", tmp_path).err
-    assert "give the folder above it" in run("backup", "list", world.files[0].parent).err
+    assert "specify its parent folder" in run("backup", "list", world.files[0].parent).err
     (world.directory / "v2-1-2-other").mkdir()
     assert "newer layout" in run("backup", "list", world.directory).err
     assert run("backup", "list", world.directory, f"--history={world.files[-1].parent.name}").out

@@ -117,6 +117,6 @@ async def test_longer_ones_are_refused_before_they_are_proposed():
         before = node.parts.core.log.last_index
         for add in (client.auth.add_role, lambda name: client.auth.add_user(name, PASSWORD)):
             for length in (MAX_NAME_BYTES + 1, 100_000):
-                with pytest.raises(EtcdError, match="32768 are the most"):
+                with pytest.raises(EtcdError, match="the limit is 32768"):
                     await add("n" * length)
         assert node.parts.core.log.last_index == before

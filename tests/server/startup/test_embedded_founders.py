@@ -149,7 +149,7 @@ async def test_one_process_grows_to_a_cluster_and_another_with_data_is_refused(a
         app.start("b")
         await trio.sleep(20)
         assert type(app.ends["b"]) is StartError
-        assert "keep the data directory of one" in str(app.ends["b"])
+        assert "choose the cluster to keep" in str(app.ends["b"])
         assert await app.text("c", "config/x") == "a"
 
 

@@ -37,7 +37,7 @@ async def test_a_node_that_has_joined_votes_and_has_the_data():
 
 
 def test_a_single_url_to_join_is_not_taken_for_its_characters():
-    with pytest.raises(TypeError, match="are a tuple"):
+    with pytest.raises(TypeError, match="must be a tuple"):
         NodeSettings(join="http://a:2379")
 
 
@@ -51,7 +51,7 @@ def test_a_single_url_to_join_is_not_taken_for_its_characters():
     ],
 )
 def test_neither_is_any_other_single_url(given):
-    with pytest.raises(TypeError, match=f"{next(iter(given))}.* are a tuple"):
+    with pytest.raises(TypeError, match=f"{next(iter(given))}.* must be a tuple"):
         NodeSettings(**given)
 
 
@@ -99,7 +99,7 @@ async def test_one_setting_gives_mutual_tls(certs):
         async with open_client(*urls["a"], tls=anonymous, retry=Retry(rounds=1)) as client:
             with pytest.raises(NoAnswer):
                 await client.cluster.members()
-    for name, url, message in (("a", "http", "would be plain"), ("c", "https", r"c\.pem")):
+    for name, url, message in (("a", "http", "would be unencrypted"), ("c", "https", r"c\.pem")):
         wrong = NodeSettings(name=name, peer_urls=(f"{url}://127.0.0.1:1",), peer_certs_dir=certs)
         with pytest.raises(StartError, match=message):
             await open_node(wrong).__aenter__()
@@ -113,7 +113,7 @@ def test_the_flag_names_the_same_files():
         "d/a-key.pem",
         "d/ca.pem",
     )
-    with pytest.raises(ConfigError, match="would be plain"):
+    with pytest.raises(ConfigError, match="would be unencrypted"):
         load(["--peer-certs-dir=d"], {}, str)
 
 

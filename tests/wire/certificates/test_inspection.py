@@ -67,8 +67,8 @@ def test_an_authority_that_cannot_sign_is_named():
     root = make("root")
     found = inspect({"leaf.pem": pem(make("leaf", root, names())), "ca.pem": pem(root)})
     assert found.wrong == [
-        "ca.pem: root: basicConstraints lacks CA:TRUE, so what it signs is refused: "
-        "`trioetcd util certs init` makes a CA"
+        "ca.pem: root: basicConstraints lacks CA:TRUE, so the certificates that it signs are "
+        "rejected: create a CA with `trioetcd util certs init`"
     ]
 
 
@@ -91,8 +91,8 @@ def test_files_are_named_for_what_they_are():
         "both.pem: the key of one",
     ]
     assert [line.partition(":")[0] for line in found.wrong] == [
-        "request is a request, which a CA has yet to sign",
+        "request is a certificate signing request, not a certificate",
         "crl holds neither a certificate nor a key",
         "der is DER, not PEM",
-        "other.key holds a key of none of these certificates",
+        "other.key holds a key that matches none of the given certificates",
     ]
