@@ -34,7 +34,9 @@ from trioetcd.wire.http2.headers import Headers, Request, encode
 from trioetcd.wire.net.streams import receiver_of, sender_of
 from trioetcd.wire.tls.errors import handshake_words
 
-READ_BYTES = 256 * 1024
+# Each read allocates this much.  From 128 KiB on, glibc may map and unmap the block every time,
+# which costs a fifth of a small call.  Source: mallopt(3), M_MMAP_THRESHOLD.
+READ_BYTES = 96 * 1024
 FLUSH_SECONDS = 1.0  # to send GOAWAY to a server that has violated the protocol
 GROUP = 16  # calls whose frames are sent together
 TOO_MANY_PINGS = "too_many_pings"  # debug data in the GOAWAY of servers that get too many pings
