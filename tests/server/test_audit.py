@@ -91,6 +91,12 @@ async def test_a_restart_appends_to_the_file(tmp_path: Path):
     assert [json.loads(line)["key"] for line in lines] == ["a", "a"]
 
 
+async def test_a_member_in_memory_writes_a_real_file(tmp_path: Path):
+    async with open_node(NodeSettings(audit_log=tmp_path / "audit.log")) as node:
+        await Caller(node).put(b"a")
+    assert json.loads((tmp_path / "audit.log").read_text())["key"] == "a"
+
+
 async def test_without_an_audit_log_no_handler_is_wrapped():
     async with open_node(NodeSettings()) as node:
         assert node.registry.methods[PUT.encode()].batch is node.parts.dispatcher

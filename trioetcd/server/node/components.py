@@ -9,6 +9,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import trio
@@ -41,6 +42,7 @@ from trioetcd.server.api.pipeline.permissions import Permissions
 from trioetcd.server.api.pipeline.primary_lessor import PrimaryLessor
 from trioetcd.server.api.pipeline.proposals import Proposals
 from trioetcd.server.api.pipeline.reads import Reads
+from trioetcd.server.audit import AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.beginning import first_in_log
 from trioetcd.server.healing.healer import Healer
@@ -100,6 +102,10 @@ class Seams:
     steady_seconds: Callable[[], float] = trio.current_time  # also counts the time of a suspend
     backup: tuple[Archive, Worker] | None = None  # the worker abandons calls that hang
     file_worker: Worker | None = None  # for syncs that must not delay the log; None: the wal's
+    audit_disk: Disk | None = None  # a real one also if the data are in memory; None: `disk`
+
+    def audit_file(self, path: Path) -> AuditFile:
+        return AuditFile(self.audit_disk or self.disk, str(path), self.unix_seconds)
 
     def direct_calls(self, settings: NodeSettings) -> DirectCalls:
         seconds = PeerTimeouts(settings.election_timeout).connect

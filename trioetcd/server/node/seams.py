@@ -43,14 +43,12 @@ async def real_seams(
 ) -> AsyncIterator[Seams]:
     """Open a member's seams, with the caller's where given; the threads stop with the block."""
     async with AsyncExitStack() as stack:
-        if disk is None:
-            disk = _disk(settings)
         load = CPULoad()
         stack.callback(load.close)
         yield Seams(
             network,
             peer_tls,
-            disk,
+            disk or _disk(settings),
             await _worker("wal", settings, stack),
             await _worker("backend", settings, stack),
             password_worker or ThreadWorker(PASSWORD_THREADS),
@@ -61,6 +59,7 @@ async def real_seams(
             _steady_clock(),
             _backup(settings),
             await _worker("files", settings, stack),
+            disk or RealDisk(fsync=settings.fsync),
         )
 
 

@@ -23,7 +23,7 @@ from trioetcd.server.api.services.quotas import QuotaService
 from trioetcd.server.api.services.reflection import ReflectionService
 from trioetcd.server.api.services.snapshot import SnapshotService
 from trioetcd.server.api.services.watch import WatchService
-from trioetcd.server.audit import Audit, AuditFile
+from trioetcd.server.audit import Audit
 from trioetcd.server.config.node_settings import TracingSettings
 from trioetcd.server.healing.standing import require_fit_to_vote
 from trioetcd.server.node.components import Components, Seams
@@ -104,7 +104,7 @@ class Services:
         self.audit: Audit | None = None
         if settings.audit_log is not None:
             self.audit = Audit(parts.permissions, parts.unix_seconds)
-            self.audit_file = AuditFile(parts.disk, str(settings.audit_log), parts.unix_seconds)
+            self.audit_file = parts.seams.audit_file(settings.audit_log)
             observe(self.registry, self.audit)
             parts.dispatcher.observer = self.audit
         self.tracing = _make_tracing(parts, settings.tracing) if settings.tracing else None

@@ -12,7 +12,6 @@ from contextlib import closing
 from trioetcd.actors.auth.tokens import BadTokenOptions, JWTSettings
 from trioetcd.actors.wal.disk import Disk, DiskFull, write_file
 from trioetcd.actors.wal.segments import SEGMENT_BYTES
-from trioetcd.server.audit import AuditFile
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.errors import StartError, as_start_error, describe_os_error
 from trioetcd.server.node.components import Seams
@@ -105,5 +104,5 @@ def _check_files(settings: NodeSettings, seams: Seams) -> None:
         except BadTokenOptions as error:
             raise StartError(str(error)) from error
     if settings.audit_log is not None:
-        with closing(AuditFile(seams.disk, str(settings.audit_log), seams.unix_seconds)) as audit:
+        with closing(seams.audit_file(settings.audit_log)) as audit:
             audit.open()
