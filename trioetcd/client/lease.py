@@ -323,6 +323,8 @@ class Leases:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(lease.run_out)
                     nursery.start_soon(self._keep_alive, lease)
+                    await self._endpoints.closed.wait()
+                    stop.cancel()
         finally:
             lease.lose("the client was closed")
 
@@ -354,8 +356,6 @@ class Leases:
             sent_at = trio.current_time()
             lease.renewed(sent_at, await renew(lease.id))
             tries.cancel()
-        if self._endpoints.lifetime.is_closed:
-            lease.lose("the client was closed")
         is_over.set()
 
     async def grant_lease(self, ttl: float, lease_id: int = 0) -> GrantedLease:

@@ -299,3 +299,20 @@ trio.run(main)
 def test_other_messages_of_the_same_names_may_be_there(program: str):
     """As when the program also imports another client of etcd, before or after."""
     subprocess.run([sys.executable, "-c", program], check=True, timeout=30)
+
+
+async def test_a_lease_is_lost_as_soon_as_its_node_has_stopped(autojump_clock):
+    async def hold(node, task_status):
+        async with node.client() as client, client.lease(600):
+            task_status.started()
+            await trio.sleep_forever()
+
+    async def lose(node, task_status):
+        with pytest.raises(trioetcd.LeaseLost, match="the client was closed"):
+            await hold(node, task_status)
+
+    async with trio.open_nursery() as nursery:
+        async with open_node() as node:
+            await nursery.start(lose, node)
+        stopped_at = trio.current_time()
+    assert trio.current_time() - stopped_at < 1

@@ -96,6 +96,7 @@ class Endpoints:
         self.timeout = timeout  # seconds for one call with its retries
         self.prefix = b""  # of the namespace
         self.lifetime = Lifetime()
+        self.closed = trio.Event()  # set by `close`
         # Members that may still refuse calls because they have no leader.
         self._may_refuse = len(channels) if len(channels) > 1 else 0
         self.retry = retry
@@ -126,6 +127,7 @@ class Endpoints:
     def close(self) -> None:
         """Fail all calls, those under way and later ones, with ChannelClosed."""
         self.lifetime.is_closed = True
+        self.closed.set()
         for channel in self.channels:
             channel.close()
 
