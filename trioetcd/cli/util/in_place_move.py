@@ -124,7 +124,7 @@ def _version_hint(version: str) -> str:
         return ""
     if is_below(ETCD_VERSION, version):
         return (
-            f"add --reported-version={version} to the member's flags: the cluster requires that "
+            f"add --reported-version={version} to the member's flags: the cluster already has that "
             "version\n"
         )
     return (

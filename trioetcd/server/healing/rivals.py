@@ -21,7 +21,6 @@ import trio
 
 from trioetcd.actors.cluster.view import has_to_yield
 from trioetcd.actors.raft.types import NodeID
-from trioetcd.server.peer.protocol import ForeignReplica
 from trioetcd.wire.errors import OtherHistory
 from trioetcd.wire.support.fan_out import ask_all
 
@@ -44,6 +43,13 @@ class _Rival:
     lacks_writes: bool = False  # of this replica, whatever its origin
 
 
+_LACKS_WRITES = (
+    "the cluster lacks writes of this replica, because the cluster was restored, rolled back, "
+    "bootstrapped again or started with --force-new-cluster; save what you need, and start the "
+    "replica without data"
+)
+
+
 class Rivals:
     def __init__(
         self, membership: Membership, status: RaftStatus, links: Links, gate: CallFilter, log: Log
@@ -63,7 +69,7 @@ class Rivals:
                 "refused a member whose data have another history: it was bootstrapped or restored "
                 "separately; keep the data of both, and run `trioetcd ctl doctor`"
             )
-            message = ForeignReplica.text if lacks_writes else message
+            message = _LACKS_WRITES if lacks_writes else message
             self._log.error(message, remote_peer_id=f"{peer:x}")
         rival = self.members.setdefault(peer, _Rival(urls))
         rival.refused_at = trio.current_time()
@@ -123,7 +129,7 @@ class Rivals:
             # A cluster that was forced or restored may have kept only one of a replica's voters.
             silence = trio.current_time() - self._status.leader_heard_at
             is_alone = is_outvoted or silence > self._links.timeouts.request
-            return ForeignReplica.text if is_alone else ""
+            return _LACKS_WRITES if is_alone else ""
         if not (is_outvoted or any(rival.is_older for rival in rivals.values())):
             return ""
         shown = ", ".join(f"{peer:x}" for peer in sorted(rivals))

@@ -498,7 +498,7 @@ def long_steps(facts: ClusterFacts) -> Iterator[Finding]:
                     Severity.ADVICE,
                     ("", name_of(one), f" stalled while {doing}"),
                     f"{count:.0f} pauses since it started, up to {longest * 1000:.0f} ms each",
-                    (fix, "# a pause delays all requests; under light load, it needs more CPU"),
+                    (fix, "# if clients send little, the member needs more CPU time instead"),
                 )
 
 

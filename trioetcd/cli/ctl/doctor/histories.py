@@ -60,7 +60,7 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
         elif one.metrics and (count := one.metrics.number("trioetcd_log_healings_total")):
             what = "", name_of(one), " has recovered lost log entries from a peer"
             yield Finding.about(
-                Severity.WARNING, what, f"times since it started: {count:.0f}", (check_disk,)
+                Severity.WARNING, what, f"recoveries since it started: {count:.0f}", (check_disk,)
             )
 
 
