@@ -269,8 +269,10 @@ ENCODINGS = [
     Case("a private extension", leaf(f.extension(PRIVATE, b"anything"))),
     rejected("a critical private extension", leaf(f.extension(PRIVATE, f.NULL, True))),
     rejected("an extension with a huge number", leaf(f.extension(f"2.25.{1 << 100}", f.NULL))),
-    Case("a critical key id", leaf(f.key_id(b"id", critical=True)), only="3.5"),
-    hole("an extension twice", leaf(*[f.extension(PRIVATE, f.NULL)] * 2)),
+    Case(
+        "a key identifier that is marked critical", leaf(f.key_id(b"id", critical=True)), only="3.5"
+    ),
+    hole("the same extension appears twice", leaf(*[f.extension(PRIVATE, f.NULL)] * 2)),
 ]
 CHAINS = [
     Case("the root was renewed", renewed_root(b"first")),
@@ -313,12 +315,19 @@ CONSTRAINTS = [
     rejected("name constraints that do not permit it", constrained(["example.org"])),
     rejected("name constraints that exclude it", constrained(excluded=["127.0.0.0/8"])),
     Case("a network with host bits", constrained(["127.0.0.9/8"])),
-    hole("a wildcard over an excluded name", constrained((), ["a.b.org"], also=["*.b.org"])),
+    hole(
+        "a wildcard that matches a name which the CA excludes",
+        constrained((), ["a.b.org"], also=["*.b.org"]),
+    ),
     hole(
         "an intermediate's own name is not permitted",
         below(names("a.org"), above=[f.name_constraints(LOCAL)]),
     ),
-    Case("a URN below constraints", constrained(LOCAL, also=["uri:urn:a"]), only="3.5"),
+    Case(
+        "a URN name, issued by a CA with name constraints",
+        constrained(LOCAL, also=["uri:urn:a"]),
+        only="3.5",
+    ),
     rejected("a URN below constraints on URIs", constrained((), ["uri:a"], also=["uri:urn:a"])),
     rejected("an email without @, below constraints", constrained(LOCAL, also=["email:a"])),
     rejected("critical constraints on directory names", constrained([DIRECTORY])),
