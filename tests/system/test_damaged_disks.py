@@ -107,23 +107,6 @@ async def test_no_write_is_lost_and_the_member_heals(faults, stopped_members, tm
         await cluster.alike()
 
 
-@pytest.mark.parametrize("database", ["missing", "empty"])
-async def test_a_new_database_is_no_witness_at_the_next_startup(database, tmp_path: Path):
-    async with cluster_of("trioetcd", tmp_path, 2, [*FLAGS, "--auto-repair=false"]) as cluster:
-        member = await cluster.leader()
-        await member.end()
-        files = member.home / "data/member"
-        for name in ("log-end", "identity", "snap/db.lmdb"):
-            (files / name).unlink()
-        if database == "empty":
-            (files / "snap/db.lmdb").touch()
-        for _ in range(2):
-            before = len(member.log)
-            member.start()
-            assert await member.exited()
-            assert "may be cut or an older copy" in member.log[before:]
-
-
 async def test_the_only_member_of_the_older_history_keeps_running_and_says_why(tmp_path: Path):
     async with cluster_of("trioetcd", tmp_path, flags=FLAGS) as cluster:
         await cluster.leader()

@@ -153,12 +153,11 @@ async def test_a_log_that_ends_before_its_database_is_refused(settings):
 
 
 @pytest.mark.parametrize("is_forced", [False, True])
-async def test_a_single_member_that_keeps_only_its_log_replays_it(settings, is_forced, caplog):
+async def test_a_single_member_that_keeps_only_its_log_replays_it(settings, is_forced):
     settings = replace(settings, wal_dir=settings.data_dir.with_name("wal"))
     await run(settings, "a", "b")
     shutil.rmtree(settings.data_dir)
     assert await run(replace(settings, force_new_cluster=is_forced), "c") == "abc"
-    assert "later writes may be missing" in caplog.text
 
 
 @pytest.mark.parametrize("is_forced", [False, True])

@@ -253,23 +253,19 @@ def test_a_sole_member_names_the_damaged_file_and_changes_nothing(files):
 
 
 @pytest.mark.slow
-def test_a_log_without_a_witness_counts_as_incomplete():
+@pytest.mark.parametrize("affected", [1, 2])
+def test_members_that_keep_only_their_logs_serve_while_the_third_is_down(affected):
     async def play(cluster: Cluster) -> None:
-        leader, (cut, away) = await cluster.leader(), await followers(cluster)
-        await damage(away)
-        earlier = Image.of(cut)
-        async with library(cluster, leader) as client:
-            await client.put("last", "1")
-        await damage(leader)
-        await damage(cut)
-        log = {path: data for path, data in earlier.files.items() if path.endswith(".wal")}
-        Image(log, None).install(cut)
-        cut.boot()
-        away.boot()
-        await until(lambda: "may be cut or an older copy" in refusal(cut))
-        assert away.node is None
-        leader.boot()
-        await assert_whole(cluster, {b"last": b"1"})
+        images = [await damage(member) for member in cluster.members]
+        for member, image in zip(cluster.members[:affected], images, strict=False):
+            log = {path: data for path, data in image.files.items() if path.endswith(".wal")}
+            Image(log, None).install(member)
+        *majority, third = cluster.members
+        for member in majority:
+            member.boot()
+        await until(lambda: all(one.node and not refusal(one) for one in majority))
+        third.boot()
+        await assert_whole(cluster)
 
     scenario(play)
 

@@ -17,7 +17,7 @@ from trioetcd.actors.cluster.member import cluster_id, conf_state_from_json
 from trioetcd.actors.cluster.origin import EMPTY, FIRST_TERM, Origin
 from trioetcd.actors.raft.types import Entry, HardState, SnapshotMetadata
 from trioetcd.actors.snapshot.recovery import Recovered, reach_back, recover, tidy_snapshots
-from trioetcd.actors.wal.log_end import LogEnd, read_end, write_end
+from trioetcd.actors.wal.log_end import read_end
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
 from trioetcd.server.config.node_settings import NodeSettings
@@ -211,9 +211,6 @@ def _without_log(situation: Situation, plan: Plan) -> Storage:
     directory, identity = situation.directory, plan.identity
     assert identity is not None
     disk, paths = directory.disk, directory.paths
-    if directory.has_log() and not directory.exists(paths.log_end):
-        # With this record, which proves nothing, a new database is no witness at the next startup.
-        write_end(disk, paths.log_end, b"", LogEnd())
     backend = directory.open_backend()
     if backend.engine.damage:
         _set_aside(backend, backend.engine.damage)

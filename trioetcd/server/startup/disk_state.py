@@ -1,7 +1,8 @@
 """Classifies what a startup has found in the data directory.  Pure; `inspection.py` reads it.
 
 A log's own records show most damage.  A log that was cut at a record, or replaced by an older
-copy, needs a witness: the file `log-end`, the database, or a snapshot file.
+copy, needs a witness: the file `log-end`, the database, or a snapshot file.  If all of these are
+lost, the log is trusted, as in etcd.
 """
 
 from __future__ import annotations
@@ -33,7 +34,6 @@ _RESTORE_BOTH = "restore into an empty directory, and use both its wal and its s
 @dataclass(frozen=True)
 class DatabaseFacts:
     name: str
-    exists: bool
     damage: str
     position: SnapshotMetadata  # of the last applied entry
     members: tuple[Member, ...]
@@ -59,7 +59,7 @@ class Facts:
     first_request: int  # its digest, if the log still has it; see `Origin`
     newest_snapshot: int  # the index in the newest snapshot file
     identity: Identity | None  # from `member/identity`
-    log_end: LogEnd | None  # from `member/log-end`; None without that file
+    log_end: LogEnd  # from `member/log-end`; the log's beginning without that file
 
 
 class Condition(Enum):
@@ -109,7 +109,7 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
     if facts is None:
         return DiskState(Condition.EMPTY)
     if _has_leftovers(facts):
-        facts = replace(facts, identity=None, log_end=None)
+        facts = replace(facts, identity=None, log_end=LogEnd())
     if problem := _mismatch(facts, settings):
         return DiskState(Condition.UNUSABLE, problem)
     database, log, identity = facts.database, facts.log, _identity(facts)
@@ -127,9 +127,6 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
         fits = not lacking and database.position.term > FIRST_TERM and not _is_foreign(facts, log)
         members = state.members if database.members else ()  # a cut log may lack additions
         state = replace(state, members=members, log_fits_database=fits)
-        return replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem)
-    if problem := _without_witness(facts, log):
-        state = replace(state, log_fits_database=True)
         return replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem)
     if state.database_problem:
         return replace(state, condition=Condition.DATABASE_DAMAGED, problem=state.database_problem)
@@ -196,7 +193,7 @@ def _identity(facts: Facts) -> Identity | None:
 
 
 def _shorter_than_recorded(facts: Facts, log: Recovered) -> str:
-    recorded, reached = facts.log_end or LogEnd(), log.log.position
+    recorded, reached = facts.log_end, log.log.position
     if recorded.sequence > reached.sequence:
         return (
             f"{facts.paths.wal} lacks the segment {recorded.sequence:016x}-*.wal: it is missing, "
@@ -207,29 +204,11 @@ def _shorter_than_recorded(facts: Facts, log: Recovered) -> str:
     return ""
 
 
-def _has_witness(facts: Facts) -> bool:
-    """Whether the database or `log-end` shows how far the log has reached."""
-    return bool(facts.database.position.index) or facts.log_end not in (None, LogEnd())
-
-
-def _without_witness(facts: Facts, log: Recovered) -> str:
-    database, paths = facts.database, facts.paths
-    # Earlier releases have no `log-end`, and an empty database if they were killed early.
-    is_lost = facts.log_end is not None or not database.exists
-    has_run = log.hard_state.term > FIRST_TERM
-    if _has_witness(facts) or not (database.damage or (is_lost and has_run)):
-        return ""
-    return (
-        f"{paths.wal}/{log.log.segments[-1].name} may be cut or an older copy: the database and "
-        f"{paths.log_end}, which would show that, are both missing or damaged"
-    )
-
-
 def _entries_lacking(facts: Facts, log: Recovered) -> str:
     """Compare the log with the database, or with a snapshot file if there is nothing better."""
     database, paths, contents = facts.database, facts.paths, log.log
     index, term, _ = database.position
-    if not _has_witness(facts):
+    if not index and facts.log_end == LogEnd():
         index = facts.newest_snapshot  # a weak witness: a leader's is saved before the log has it
     if _is_foreign(facts, log):
         return ""

@@ -46,10 +46,9 @@ def inspect(directory: DataDirectory, settings: NodeSettings) -> Facts | None:
         log, log_error = _read_log(directory, backend, metadata, settings)
         newest = next(files.newest_first(disk, paths.snap), None)
         ids = None if metadata is None else Identity.from_metadata(metadata)
-        has_log_end = directory.exists(paths.log_end)
         return Facts(
             paths,
-            _database_facts(directory, backend, log),
+            _database_facts(backend, log),
             log,
             log_error,
             has_log_directory=directory.has_log() or directory.exists(paths.wal),
@@ -57,7 +56,7 @@ def inspect(directory: DataDirectory, settings: NodeSettings) -> Facts | None:
             first_request=first_in_log(disk, paths.wal),
             newest_snapshot=0 if newest is None else newest.metadata.index,
             identity=read_identity(disk, paths.identity),
-            log_end=read_end(disk, paths.log_end, metadata or b"") if has_log_end else None,
+            log_end=read_end(disk, paths.log_end, metadata or b""),
         )
 
 
@@ -92,12 +91,9 @@ def _read_behind_database(
     return Recovered(metadata, state, Snapshot(position), rest.entries, rest)
 
 
-def _database_facts(
-    directory: DataDirectory, backend: Backend, log: Recovered | None
-) -> DatabaseFacts:
+def _database_facts(backend: Backend, log: Recovered | None) -> DatabaseFacts:
     return DatabaseFacts(
         backend.engine.name,
-        directory.has_database(),
         backend.engine.damage,
         applied_position(backend),
         tuple(Member.from_json(value) for _, value in backend.scan(MEMBERS)),
