@@ -166,6 +166,27 @@ def test_reinstalled_members_wait_next_to_a_forced_survivor_until_they_are_added
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_wiped", [False, True])
+def test_reinstalled_members_keep_waiting_while_the_survivor_is_down(is_wiped):
+    """They bootstrap only if it returns without its data."""
+
+    async def play(cluster: Cluster) -> None:
+        survivor, lost = cluster.members[0], await force_survivor(cluster)
+        for member in lost:
+            member.boot()
+        await trio.sleep(5)
+        await damage(survivor, *["volume"] * is_wiped)
+        await trio.sleep(20)
+        assert [member.node for member in lost] == [None, None]
+        survivor.settings = replace(survivor.settings, force_new_cluster=False)
+        assert await outcome(survivor) == ""
+        await trio.sleep(LATE_SECONDS)
+        assert [member.node is not None for member in lost] == [is_wiped] * 2
+
+    scenario(play)
+
+
+@pytest.mark.slow
 def test_reinstalled_members_that_have_bootstrapped_yield_to_a_forced_survivor():
     async def play(cluster: Cluster) -> None:
         survivor, lost = cluster.members[0], await force_survivor(cluster)

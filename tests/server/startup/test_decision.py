@@ -78,6 +78,7 @@ def responses(peer: Member):
     return [
         None,
         Response(error="connection refused"),
+        Response(error="connection refused", had_history=True),
         listing(cluster=0),  # it has not decided either
         listing(UNSTARTED[peer.name]),  # a founder's consent
         Response(ClusterView(CLUSTER, tuple(UNSTARTED.values()), peer.id, revision=2)),  # restored
@@ -131,6 +132,7 @@ def test_nothing_bootstraps_over_data_or_next_to_a_history_that_does_not_expect_
         assert disk.condition is Condition.EMPTY
         assert (settings.join, settings.joins) == ((), False)
         assert all(view.awaits(A.id) for view in survey.histories.values())
+        assert survey.histories or not any(one.had_history for one in survey.responses.values())
         assert survey.histories or not any(view.is_restored for view in survey.views.values())
 
 

@@ -99,6 +99,12 @@ def _without_cluster(settings: NodeSettings, disk: DiskState, survey: Survey) ->
     for view in survey.views.values():
         if view.is_restored and (own := view.member_at(settings.peer_urls)):
             return _join_as(view, own)  # an empty store must not outvote the restore
+    if silent := [url for url, response in survey.responses.items() if response.had_history]:
+        reason = (
+            f"it has no data, and the member at {silent[0]} has data but has stopped responding: "
+            "start that member, or restart this one to bootstrap a new cluster without those data"
+        )
+        return Plan(Action.WAIT, "missing-members", reason)
     members = initial_members(settings.bootstrap_cluster, settings.cluster_token)
     new_cluster = cluster_id(member.id for member in members.values())
     is_candidate = members.pop(settings.name, None) is not None and not disk.is_blank
@@ -151,7 +157,8 @@ def _as_initial_member(settings: NodeSettings, survey: Survey) -> Plan:
     reason = (
         f"it has no data, and the member at {next(iter(survey.histories))} belongs to a running "
         "cluster that does not expect it: restart it with --join and a client URL of that cluster, "
-        "or run `trioetcd ctl member add` there; to begin a new cluster, stop that one first"
+        "or run `trioetcd ctl member add` there; to begin a new cluster, stop the running one and "
+        "restart this member"
     )
     return Plan(Action.WAIT, "not-expected", reason, is_warning=True)
 

@@ -7,7 +7,7 @@ one, and the voters that any of them list.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 import trio
@@ -30,6 +30,7 @@ class Response:
     error: str = ""  # why there is no view
     is_final: bool = False  # repeating the request would not change the error
     replica_check: ReplicaCheck | None = None  # if this member is a replica, and has asked a voter
+    had_history: bool = False  # the latest view from this URL had one, even if it is down now
 
 
 @dataclass(frozen=True)
@@ -114,11 +115,12 @@ class Surveyor:
         return min(max((trio.current_time() - self._began) / 4, MIN_PAUSE), LONGEST_PAUSE)
 
     async def _update(self, url: str) -> None:
-        response = await self._ask(url)
+        response, before = await self._ask(url), self._responses.get(url, Response())
+        had_history = before.had_history if response.view is None else response.view.has_history
         # Once a cluster has responded at `--join`, the attempts to join deal with its outages.
         is_outage = url == JOIN_URLS and response.view is None and not response.is_final
         if not (is_outage and url in self.current().views):
-            self._responses[url] = response
+            self._responses[url] = replace(response, had_history=had_history)
         self._has_response.set()
         await trio.sleep(self._pause())
         self._busy.remove(url)
