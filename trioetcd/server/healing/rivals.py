@@ -135,6 +135,6 @@ class Rivals:
         shown = ", ".join(f"{peer:x}" for peer in sorted(rivals))
         return (
             f"its data have another history than those of {shown}, because they were bootstrapped "
-            "or restored separately; this member keeps its data, but refuses clients; to give it "
-            "the other members' data, move its data directory away, and restart it while they run"
+            "or restored separately; this member keeps its data, but refuses clients; it may have "
+            "the only copy, so run `trioetcd ctl doctor` and choose which history to keep"
         )

@@ -120,8 +120,8 @@ def _without_log(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
         return Plan(Action.REFUSE, "repair-is-off", without_healing(problem))
     if disk.log_fits_database:
         problem += (
-            "; if a majority of the members has been given back an earlier copy of member/wal and "
-            "member/snap on purpose, delete member/log-end on each of them, and restart them"
+            "; if you have restored all members from copies of their files, stop them all, delete "
+            "member/log-end and member/identity on each, and start them again"
         )
     identity = disk.identity or next(_listed_identities(settings, survey), None)
     if identity is not None:
