@@ -255,6 +255,7 @@ class Leases:
             lease._lose_if_late()  # the block may have stopped the loop until its end
             was_lost = lease.scope.cancel_called  # also if the block has ignored the cancellation
         finally:
+            lease.lose("its block has ended")
             stop.cancel()
             with trio.move_on_after(REVOKE_SECONDS, shield=True):
                 await self._revoke_with_retries(lease.id)
