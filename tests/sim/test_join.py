@@ -296,7 +296,10 @@ def with_file(path: str):
     ("fault", "words"),
     [
         (unmount_log, "holds no log: check --wal-dir"),
-        (with_file("/member/wal/lost+found"), "no log in /member/wal, but lost+found"),
+        (
+            with_file("/member/wal/lost+found"),
+            "no log in /member/wal, but the directory contains lost+found",
+        ),
         (with_file("/member/snap/db"), "a database of etcd itself"),
         (new_disk(lambda disk: disk.lock("/member/lock")), "another process is using"),
         (new_disk(lambda disk: setattr(disk, "room_bytes", 1 << 20)), "no space left"),
