@@ -92,3 +92,18 @@ def test_keys_in_several_permissions_are_checked_one_by_one():
     permitted = KeyRanges([(b"a", b"b"), (b"c", b"d")])
     assert permitted.cover_all([b"c1", b"a1", b"a2"])
     assert not permitted.cover_all([b"c1", b"a1", b"b1"])
+
+
+def test_a_permission_cached_during_a_long_transaction_does_not_cover_its_keys(leases):
+    store = enabled()
+    add(store, "ann")
+    store.add_role("reader")
+    grant(store, "reader", authpb.Permission.READ, b"a", b"b")
+    store.grant_role("ann", "reader")
+    checks, ann = AccessChecks(store, leases), now(store, "ann")
+    leases.begin_unpublished()
+    leases.attach(7, b"secret")
+    checks.lease_read(ann, [7])
+    leases.publish()
+    with pytest.raises(PermissionDenied):
+        checks.lease_read(ann, [7])

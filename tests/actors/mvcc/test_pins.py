@@ -209,3 +209,12 @@ def test_every_response_has_the_state_of_its_first_step(seed: int, monkeypatch: 
         pass
     assert len(store.pins) == 0
     assert not store.is_compaction_due
+
+
+@pytest.mark.parametrize(("pinned", "is_finished"), [(19, False), (20, True), (21, True)])
+def test_a_compaction_waits_exactly_for_the_pins_below_its_revision(pinned, is_finished):
+    store = filled()
+    with store.pins.pinned(pinned):
+        compact(store, 20)
+        assert clean(store) == is_finished
+    assert clean(store)

@@ -264,3 +264,20 @@ async def test_a_leader_whose_key_is_deleted_cannot_proclaim(client, autojump_cl
                 with pytest.raises(errors.ElectionNotLeader):
                     await term.proclaim("still me")
                 assert await client.get(term.key) is None
+
+
+async def test_a_waiter_keeps_waiting_when_its_predecessor_gives_up(client, autojump_clock):
+    entered = []
+
+    async def contend(name: str, wait: float) -> None:
+        with suppress(errors.NotAcquired):
+            async with client.lock("l", wait=wait):
+                entered.append(name)
+
+    async with trio.open_nursery() as nursery, client.lock("l"):
+        for name, wait in [("impatient", 0.5), ("first", 5), ("second", 5)]:
+            nursery.start_soon(contend, name, wait)
+            await trio.sleep(0.1)
+        await trio.sleep(0.5)
+        assert entered == []
+    assert entered == ["first", "second"]

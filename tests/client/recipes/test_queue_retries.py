@@ -13,6 +13,7 @@ from trioetcd import LeaseLost, MaybeApplied, op, open_node
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.client import NotAcquired
 from trioetcd.client.recipes.queue_store import search
+from trioetcd.client.recipes.queue_store.keys import claim_key
 from trioetcd.wire.errors import RequestTooLarge, Status
 from trioetcd.wire.support.tasks import background_tasks
 
@@ -167,7 +168,6 @@ async def test_competing_workers_make_each_attempt_once(local, autojump_clock):
     assert await queue.dead_count() == await local.count("") == 4
 
 
-@pytest.mark.slow
 async def test_a_retry_does_not_overwrite_a_new_item_with_its_key(local, autojump_clock):
     queue = local.queue("jobs", retry_delay=0)
     await local.put("jobs/x", "old")
@@ -282,3 +282,44 @@ async def test_a_longer_queue_of_arbitrary_keys_is_not_sorted_more_often(
 async def test_a_wrong_policy_is_refused_at_once(local, autojump_clock, given):
     with pytest.raises(ValueError, match=next(iter(given))):
         local.queue("jobs", **given)
+
+
+async def test_a_claim_without_a_response_does_not_adopt_that_of_another_worker(
+    local, autojump_clock, monkeypatch
+):
+    queue, send = local.queue("jobs"), local.txn
+    await queue.put("a")
+    await queue.put("b")
+    contested = (await local.get_prefix("jobs/"))[0].key
+
+    async def txn(when=(), then=()):
+        if not when:
+            return await send(when, then)
+        monkeypatch.undo()
+        await local.put(claim_key(contested), "", lease=rival)
+        raise MaybeApplied(Status.UNAVAILABLE, "lost")
+
+    async with local.lease(60) as rival:
+        monkeypatch.setattr(local, "txn", txn)
+        assert (await finish(queue, wait=0)).text == "b"
+
+
+@pytest.mark.parametrize("is_claimed_again", [False, True])
+async def test_a_worker_that_has_lost_its_claim_does_not_remove_the_item(
+    local, autojump_clock, monkeypatch, is_claimed_again
+):
+    queue, send = local.queue("jobs"), local.txn
+    await queue.put("a")
+    claim = claim_key((await local.get_prefix("jobs/"))[0].key)
+
+    async def delayed_txn(when, then):
+        monkeypatch.undo()
+        await local.delete(claim)
+        if is_claimed_again:
+            await local.put(claim, "")
+        return await send(when, then)
+
+    with pytest.raises(LeaseLost):
+        async with queue.take():
+            monkeypatch.setattr(local, "txn", delayed_txn)
+    assert await queue.length() == 1

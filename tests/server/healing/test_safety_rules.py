@@ -5,10 +5,13 @@ Each rule is checked by itself here.  `tests/sim` has whole scenarios with damag
 
 from __future__ import annotations
 
+import errno
+
 import pytest
 import trio
 
-from trioetcd import Node
+from trioetcd import Node, open_node
+from trioetcd.server.healing import identity
 from trioetcd.server.peer.protocol import ForeignReplica, Introduction
 from trioetcd.testing.nodes import open_cluster
 from trioetcd.wire.errors import NotLeader, Refused
@@ -32,7 +35,6 @@ def introduction(sender: Node, to: Node, **changes: object) -> Introduction:
     return Introduction(*ids, standing=standing.encode())
 
 
-@pytest.mark.slow
 async def test_all_members_refuse_the_earlier_process_of_a_healed_member(nodes, autojump_clock):
     leader, follower, healed = nodes
     others, committed = (leader, follower), leader.parts.core.log.committed
@@ -49,7 +51,6 @@ async def test_all_members_refuse_the_earlier_process_of_a_healed_member(nodes, 
             check_earlier()
 
 
-@pytest.mark.slow
 async def test_a_member_abstains_if_its_log_is_older_than_its_last_healing(nodes, autojump_clock):
     parts = nodes[1].parts
     for ahead in (0, 1):
@@ -58,7 +59,6 @@ async def test_a_member_abstains_if_its_log_is_older_than_its_last_healing(nodes
         assert parts.healer.healings == ahead
 
 
-@pytest.mark.slow
 async def test_only_the_leader_heals_and_only_the_process_at_the_peer_url(nodes, autojump_clock):
     leader, follower, healthy = nodes
     for token in (0, 7):
@@ -90,7 +90,6 @@ async def test_streams_of_members_with_an_incomplete_or_foreign_log_are_refused(
         await peer_filter.require_same_history(introduction(caller, leader, origin=foreign))
 
 
-@pytest.mark.slow
 async def test_a_voter_refuses_a_replica_whose_entries_it_lacks(nodes, autojump_clock):
     voter = nodes[0]
     own = voter.parts.peer_filter.standing()
@@ -108,3 +107,29 @@ async def test_a_voter_refuses_a_replica_whose_entries_it_lacks(nodes, autojump_
     ):
         with pytest.raises(ForeignReplica):
             await call_as_replica(**changes)
+
+
+async def test_a_leader_without_a_quorum_sets_no_fence(autojump_clock):
+    """Its commit index may be too low to shut out the member's earlier process."""
+    async with open_cluster(2) as cluster:
+        leader = await cluster.wait_leader()
+        [damaged] = (node for node in cluster if node is not leader)
+        damaged.parts.raft.abstain("its log is cut short")
+        await trio.sleep(0.5)
+        assert leader.parts.core.leading_term
+        assert damaged.parts.core.abstainer is not None
+        assert leader.parts.peer_filter.standing().healed_at == {}
+
+
+async def test_a_healing_is_refused_until_it_is_saved(autojump_clock, monkeypatch):
+    def fail(disk, path, encoded):
+        raise OSError(errno.EIO, "input/output error")
+
+    async with open_node() as node:
+        with monkeypatch.context() as patch:
+            patch.setattr(identity, "store_identity", fail)
+            for _ in range(2):  # the second time, the healing is in memory already
+                with pytest.raises(Refused, match="cannot save"):
+                    await node.parts.peer_filter.note_healed({7: 40})
+        await node.parts.peer_filter.note_healed({7: 40})
+        assert node.parts.identity_file.is_saved

@@ -10,13 +10,14 @@ import pytest
 import trio
 
 from tests.actors.backend.test_blocking import started
+from tests.server.startup.member_files import database
 from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.backend.buckets import CONF_STATE, CONSISTENT_INDEX, KEY, META, TERM
 from trioetcd.actors.backend.engine import Engine, MemoryEngine
 from trioetcd.actors.backend.lmdb_engine import INCOMING_SYNC_BYTES, KEPT_SUFFIX, LMDBEngine
 from trioetcd.actors.cluster.member import conf_state_json
 from trioetcd.actors.raft.types import ConfState
-from trioetcd.actors.snapshot.transfer import chunks, metadata_of, store_rows
+from trioetcd.actors.snapshot.transfer import SnapshotBroken, chunks, metadata_of, store_rows
 from trioetcd.server.storage.snapshots import BackendSource, BackendTarget, IncomingBackend
 from trioetcd.wire.errors import Refused
 from trioetcd.wire.support import portability
@@ -146,3 +147,18 @@ def test_a_snapshot_that_does_not_fit_is_refused_before_or_while_it_arrives(engi
         arriving(Backend(engine), 50, Room(1000), size=1001)
     with pytest.raises(OSError, match="no space for the rest of a snapshot"):
         arriving(Backend(engine), 50, Room(10))  # earlier releases tell no size
+
+
+@pytest.mark.parametrize(
+    "wrong", [{"index": 49}, {"index": 51}, {"term": 4}, {"conf_state": ConfState(voters=(1,))}]
+)
+def test_a_database_that_is_not_the_announced_one_is_not_kept(wrong):
+    engine, snapshot = MemoryEngine(), database(50, term=3).snapshot()
+    announced = metadata_of(snapshot)._replace(**wrong)
+    incoming = BackendTarget(Backend(engine), Room()).begin(announced, 0)
+    for chunk in chunks(snapshot):
+        incoming.write(chunk)
+    with pytest.raises(SnapshotBroken):
+        incoming.finish()
+    assert not engine.adopt(50)
+    assert not engine.adopt(announced.index)
