@@ -189,7 +189,7 @@ async def test_the_status_is_shown_in_etcdutls_formats(
             "revision 11 cannot be bumped by 9223372036854775807",
         ),
         ("snapshot restore FILE --data-dir=.", 1, 'data-dir "." not empty or could not be read'),
-        ("snapshot restore FILE --wal-dir=/tmp", 1, 'wal-dir "/tmp" exists'),
+        ("snapshot restore FILE --wal-dir=snapshot", 1, 'wal-dir "snapshot" exists'),
         (
             "snapshot restore FILE --name=other",
             1,
