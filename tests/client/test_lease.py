@@ -11,7 +11,7 @@ import trio
 
 from tests.client.conftest import cut_off
 from trioetcd import Client, open_client, open_node
-from trioetcd.client import LeaseLost
+from trioetcd.client import Lease, LeaseLost
 from trioetcd.server.node.embedded_node import INSIDE, serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 from trioetcd.wire.net.network import parse_url
@@ -256,3 +256,13 @@ async def test_all_leases_of_a_client_share_one_keep_alive_stream(autojump_clock
             assert counts.received > 40
         await trio.sleep(1)
         assert sum(counts.handled.values()) == 1  # it is closed with the last lease
+
+
+@pytest.mark.parametrize("delay", [0, 4, 20])
+async def test_a_ttl_counts_from_when_the_request_was_sent(delay, mock_clock):
+    mock_clock.jump(delay)
+    lease = Lease(1, 10, granted_at=0)
+    assert lease.ends_at == 9
+    mock_clock.jump(3)
+    lease.renewed(sent_at=3, ttl=10)
+    assert lease.ends_at == 12

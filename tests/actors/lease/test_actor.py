@@ -491,3 +491,20 @@ async def test_a_new_leader_continues_from_the_checkpoint(log, autojump_clock):
         lessor.lead(2)
         await trio.sleep(12)
         assert log.revoked() == [(313.0, 7)]
+
+
+async def test_revokes_that_were_queued_in_an_earlier_term_are_decided_again(log, autojump_clock):
+    leases = range(1, REVOKES_IN_FLIGHT + 3)
+    log.gate = trio.Event()
+    async with log.running() as lessor:
+        for lease_id in leases:
+            log.grant(lease_id, 10)
+        await trio.sleep(12)
+        lessor.follow()
+        await trio.sleep(1)
+        log.gate.set()
+        lessor.lead(3)
+        await trio.sleep(9)
+        assert all(map(log.table.exists, leases))
+        await trio.sleep(10)
+        assert not any(map(log.table.exists, leases))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from typing import cast
 
+import pytest
 import trio
 
 from trioetcd.actors.backend.actor import BackendActor
@@ -109,4 +110,19 @@ async def test_a_snapshot_follows_each_new_segment_once_its_first_entry_is_appli
             snapshotter.applied(index, 1, VOTERS)
             await trio.sleep(10)
         assert storage.records == [3, 6]
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(("durable", "records"), [(9, []), (10, [10])])
+async def test_the_log_is_kept_until_the_database_has_its_entries(durable, records, autojump_clock):
+    async def flush() -> int:
+        return durable
+
+    async with trio.open_nursery() as nursery:
+        snapshotter, storage = await start(nursery)
+        storage.flush = flush
+        snapshotter.applied(10, 1, VOTERS)
+        await trio.sleep(10)
+        assert storage.records == records
+        assert len(storage.compacted) == len(records)
         nursery.cancel_scope.cancel()

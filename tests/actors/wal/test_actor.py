@@ -18,6 +18,7 @@ from trioetcd.actors.wal.actor import (
     AFTER_LARGE_WRITES_SECONDS,
     EndRecorder,
     WalActor,
+    WriteLog,
     run_wal,
 )
 from trioetcd.actors.wal.disk import DiskFull
@@ -383,4 +384,17 @@ async def test_a_slow_record_of_the_end_does_not_undo_an_abandonment(autojump_cl
         await wal.abandon_log()
         await trio.sleep(10)
         assert bench.ends[-1] == LogEnd(2, 0)
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_restarted_log_has_the_writes_that_were_batched_with_its_snapshot(autojump_clock):
+    bench = Bench()
+    snapshot = Snapshot(SnapshotMetadata(10, 1, ConfState((1,))))
+    async with trio.open_nursery() as nursery:
+        wal = await bench.start(nursery)
+        await wal.abandon_log()
+        first = Write(1, snapshot, entries(11, 1), HardState(1, 1, 10))
+        wal.inbox.notify(WriteLog([first, Write(2, None, entries(12, 1), None)]))
+        await trio.sleep(1)
+        assert bench.persisted == [(2, 12)]
         nursery.cancel_scope.cancel()

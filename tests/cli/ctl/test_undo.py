@@ -132,7 +132,6 @@ async def test_many_keys_and_large_values_fit_small_limits(monkeypatch):
         assert await contents(client) == then
 
 
-@pytest.mark.slow
 async def test_keys_that_change_after_the_question_are_reported_and_kept(monkeypatch):
     async with opened() as (terminal, client):
         revision = await fill(client, dict.fromkeys("abcde", "old"))

@@ -18,13 +18,14 @@ from tests.actors.backup.world import World
 from tests.interop.etcd_process import program
 from trioetcd import NodeSettings, open_node
 from trioetcd.actors.backup import retention
-from trioetcd.actors.backup.layout import SNAPSHOT
+from trioetcd.actors.backup.layout import SNAPSHOT, Position
 from trioetcd.actors.backup.leader.shipping import actor as shipping
 from trioetcd.actors.cluster.member import cluster_id, member_id
 from trioetcd.cli.moments import format_time
 from trioetcd.client import put
 from trioetcd.errors import Compacted, EtcdError
 from trioetcd.server.offline import archive_replay
+from trioetcd.server.offline.archive_replay import Target
 from trioetcd.wire.pb import etcdserverpb as pb
 
 LAST = 12  # the revision of a transaction; each one before it is a put, a second after the other
@@ -516,3 +517,19 @@ async def test_the_first_moment_of_a_restored_cluster_is_restored(run, world, re
     assert restore(f"--at={moment.isoformat()}") in (first, first + 1)
     assert "the previous history is" in restore(f"--at={format_time(new.start.time - 9)}")
     assert run("backup", "verify", world.directory, "--max-age=1h").status == 0
+
+
+@pytest.mark.parametrize(
+    ("target", "is_allowed"),
+    [
+        (Target(20), True),
+        (Target(19), False),
+        (Target(30, revision=11), True),
+        (Target(30, revision=10), False),  # leases and users can change within a revision
+        (Target(30, revision=9), False),
+        (Target(30, same_from=20), True),
+        (Target(30, same_from=19), False),
+    ],
+)
+def test_a_replay_begins_at_a_snapshot_with_nothing_from_after_its_target(target, is_allowed):
+    assert target.allows(Position(index=20, term=2, revision=10, time=0, request="")) == is_allowed

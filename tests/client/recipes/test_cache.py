@@ -216,3 +216,18 @@ async def test_another_history_with_a_higher_revision_is_read_anew(autojump_cloc
             await restore()
             await trio.sleep(20)
             assert (cache.keys(), cache.staleness) == ([b"c/new"], 0)
+
+
+@pytest.mark.parametrize("change", [None, "put", "delete"])
+async def test_a_poll_advances_the_revision_only_if_nothing_has_changed(change, autojump_clock):
+    cached = KeyValue(b"a", b"", 2, 2, 1, 0)
+
+    async def read_changed(since: int) -> Listing:
+        changed = (cached._replace(mod_revision=3),) if change == "put" and since <= 3 else ()
+        return Listing(changed, 0 if change == "delete" else 1, False, 3)
+
+    cache = Cache(b"", read_changed)
+    cache.take(Batch(2, listing=Listing((cached,), 1, False, 2)))
+    with trio.move_on_after(5):
+        await cache.wait_revision(3)
+    assert cache.revision == (2 if change else 3)

@@ -205,3 +205,17 @@ async def test_a_cron_time_without_workers_is_made_up_for_once(local, autojump_c
         await one_run(local, every=None, cron="0 3 * * *")
     run = await one_run(local, every=None, cron="0 3 * * *", clock=lambda: 60 * 3600)
     assert (run.due, run.missed, run.previous_finished) == (51 * 3600, 2, True)
+
+
+async def test_a_late_claim_does_not_repeat_a_finished_period(local, autojump_clock, monkeypatch):
+    grant, delays, runs = type(local).grant_lease, [0.5], []
+
+    async def delay_first_grant(*arguments):
+        await trio.sleep(delays.pop() if delays else 0)
+        return await grant(*arguments)
+
+    monkeypatch.setattr(type(local), "grant_lease", delay_first_grant)
+    async with background_tasks(*[lambda: work(local, runs)] * 2):
+        await trio.sleep(2)
+    assert not delays
+    assert [run.due for run in runs] == [0]

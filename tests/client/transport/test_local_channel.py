@@ -9,7 +9,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from tests.client.conftest import CHANNELS, in_process, over_http2
-from trioetcd import NodeSettings, open_node
+from trioetcd import MaybeApplied, NodeSettings, open_node
 from trioetcd.client.errors import CallTimeout
 from trioetcd.server.api.observe.interceptors import observe
 from trioetcd.wire.errors import EtcdError, NoAnswer, PermissionDenied, Status
@@ -239,3 +239,16 @@ async def test_a_watch_that_is_not_read_holds_little_and_loses_nothing():
         while len(events) < 30:
             events += await anext(watch)
         assert [event.revision for event in events] == list(range(2, 32))
+
+
+async def test_a_write_that_is_open_when_the_connection_closes_may_be_applied(autojump_clock):
+    async def close(call):
+        call.connection.close("the member has stopped")
+        return b""
+
+    async with open_node() as node:
+        node.registry.unary("/etcdserverpb.KV/Put", close)
+        async with node.client() as client:
+            with pytest.raises(EtcdError) as failure:
+                await client.put("key", "value")
+            assert isinstance(failure.value, MaybeApplied)

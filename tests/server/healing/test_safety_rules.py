@@ -12,9 +12,17 @@ import trio
 
 from trioetcd import Node, open_node
 from trioetcd.server.healing import identity
-from trioetcd.server.peer.protocol import ForeignReplica, Introduction
+from trioetcd.server.peer.protocol import (
+    HEAL,
+    MESSAGES,
+    PROBE,
+    SEND_DATABASE,
+    STANDING,
+    ForeignReplica,
+    Introduction,
+)
 from trioetcd.testing.nodes import open_cluster
-from trioetcd.wire.errors import NotLeader, Refused
+from trioetcd.wire.errors import EtcdError, NotLeader, Refused, Status
 from trioetcd.wire.replica_ids import replica_id
 
 
@@ -133,3 +141,68 @@ async def test_a_healing_is_refused_until_it_is_saved(autojump_clock, monkeypatc
                     await node.parts.peer_filter.note_healed({7: 40})
         await node.parts.peer_filter.note_healed({7: 40})
         assert node.parts.identity_file.is_saved
+
+
+async def test_a_healed_member_refuses_clients_until_its_snapshot_is_applied(
+    nodes, autojump_clock, monkeypatch
+):
+    parts, applied = nodes[1].parts, trio.Event()
+    monkeypatch.setattr(parts.healer, "_applied", lambda index: applied.wait())
+    parts.raft.abstain("its log is cut short")
+    await trio.sleep(1)
+    assert parts.core.abstainer is None
+    assert parts.gate.damage
+    applied.set()
+    await trio.sleep(0.1)
+    assert not parts.gate.damage
+
+
+async def test_a_leader_heals_no_member_whose_entries_it_lacks(nodes, autojump_clock, monkeypatch):
+    leader, member, _ = (node.parts for node in nodes)
+    own = leader.peer_filter.standing()._replace(token=7)
+    for standing, why in (
+        (own._replace(commit=own.commit + 1), "it lacks entry"),
+        (
+            own._replace(origin=own.origin._replace(first=own.origin.first ^ 4)),
+            "different histories",
+        ),
+    ):
+        monkeypatch.setattr(member.peer_filter, "standing", lambda standing=standing: standing)
+        with pytest.raises(Refused, match=why):
+            await leader.healer.heal(b"%x 7" % member.core.id)
+    assert leader.peer_filter.standing().healed_at == {}
+
+
+async def test_only_the_current_process_of_a_member_may_offer_a_tunnel(autojump_clock):
+    async with open_node() as node:
+        await node.parts.peer_filter.note_healed({7: 40})
+        require = node.parts.peer_filter.require_current_process
+        require(introduction(node, node, commit=40)._replace(sender=7))
+        for changes in ({"commit": 39}, {"commit": 40, "token": 1}):
+            with pytest.raises(Refused):
+                require(introduction(node, node, **changes)._replace(sender=7))
+
+
+async def test_an_open_stream_is_refused_once_its_sender_was_healed(nodes, autojump_clock):
+    leader, sender, _ = nodes
+    channel = sender.parts.links.channel(leader.member_id)
+    async with channel.stream(
+        MESSAGES, metadata=introduction(sender, leader, commit=1).headers()
+    ) as stream:
+        assert await stream.receive() == b""
+        leader.parts.identity_file.identity.healed_at[sender.member_id] = 2
+        await stream.send(b"")
+        stream.done_sending()
+        with pytest.raises(EtcdError, match="another process was healed"):
+            await stream.receive()
+
+
+async def test_calls_for_another_cluster_or_member_are_refused(nodes, autojump_clock):
+    leader, sender, _ = nodes
+    channel, right = sender.parts.links.channel(leader.member_id), introduction(sender, leader)
+    assert await channel.unary(STANDING, b"", metadata=right.headers())
+    for path in (STANDING, HEAL, SEND_DATABASE, PROBE, MESSAGES):
+        for wrong in (right._replace(cluster_id=7), right._replace(to=7)):
+            with pytest.raises(EtcdError) as refusal:
+                await channel.unary(path, b"", metadata=wrong.headers())
+            assert refusal.value.status is Status.FAILED_PRECONDITION

@@ -6,6 +6,8 @@ import pytest
 import trio
 
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
+from trioetcd.testing import open_cluster
+from trioetcd.wire.errors import LearnerNotReady
 from trioetcd.wire.pb import etcdserverpb
 
 ADD = "/etcdserverpb.Cluster/MemberAdd"
@@ -96,3 +98,27 @@ async def test_the_cluster_continues_after_its_leader_is_removed(autojump_clock)
         await leader.kill()
         await cluster.leader()
         assert (await other.caller.put(b"x")).header.revision == 2
+
+
+async def test_changes_that_would_endanger_the_quorum_are_refused(autojump_clock):
+    async with three_members() as cluster:
+        leader = await cluster.leader()
+        healthy, down = (one for one in cluster.running if one is not leader)
+        await trio.sleep(6)
+        async with leader.node.client() as client:
+            learner = await client.cluster.add("http://d:2380", learner=True)
+            with pytest.raises(LearnerNotReady):
+                await client.cluster.promote(learner.id)
+        await down.kill()
+        await trio.sleep(0.5)
+        request = etcdserverpb.MemberRemoveRequest(ID=healthy.node.member_id)
+        refusal = await leader.caller.call(REMOVE, request, etcdserverpb.MemberRemoveResponse)
+        assert refusal == "etcdserver: unhealthy cluster"
+
+
+async def test_only_a_linearizable_member_list_needs_a_quorum(autojump_clock):
+    async with open_cluster(2) as cluster, cluster[0].client() as client:
+        cluster.partition(cluster[0])
+        assert len(await client.cluster.members(linearizable=False)) == 2
+        with pytest.raises(trio.TooSlowError), trio.fail_after(0.5):
+            await client.cluster.members(linearizable=True)

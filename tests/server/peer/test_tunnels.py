@@ -12,6 +12,7 @@ from tests.server.peer.members import Member, Scene, append, indexes, scene, sna
 from tests.wire.ca_files import Authority
 from trioetcd.actors.raft.types import HEALING
 from trioetcd.server.peer.dialing.connector import failure_of_call
+from trioetcd.server.peer.dialing.tunnels import TunnelListeners
 from trioetcd.server.peer.protocol import PROBE
 from trioetcd.wire.errors import EtcdError, Status, from_status
 from trioetcd.wire.grpc.client.errors import NotGRPC, TimedOut, UnansweredNotGRPC, Unavailable
@@ -163,3 +164,11 @@ async def test_a_tunnel_has_the_tls_checks_of_a_dialed_connection(
 )
 def test_a_call_counts_as_rejected_only_if_a_member_has_sent_the_error(error, step):
     assert failure_of_call(error).step is step
+
+
+@pytest.mark.parametrize("schemes", [["http"], ["https"], ["http", "https"]])
+async def test_tunnels_are_accepted_only_with_an_advertised_scheme(schemes):
+    """A plain tunnel would bypass the certificate checks of a member that has only TLS."""
+    listeners = TunnelListeners([f"{scheme}://a:2380" for scheme in schemes])
+    assert bool(await listeners.listen(secure=False)) == ("http" in schemes)
+    assert bool(await listeners.listen(secure=True)) == ("https" in schemes)

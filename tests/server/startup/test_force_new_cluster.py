@@ -11,9 +11,11 @@ import trio
 
 from tests.server.peer.cluster import PATIENCE, Cluster, Member, three_members
 from tests.server.peer.test_membership import REMOVE, add_member
+from tests.server.startup.member_files import database
 from tests.server.startup.storage import open_storage
 from trioetcd import StartError
 from trioetcd.actors.apply.actor import SLICE_ENTRIES
+from trioetcd.actors.backend.backend import Backend
 from trioetcd.actors.cluster.change_checks import addition, promotion, update
 from trioetcd.actors.cluster.member import Member as Named
 from trioetcd.actors.raft.types import (
@@ -23,6 +25,7 @@ from trioetcd.actors.raft.types import (
     ConfChangeTransition,
     ConfChangeType,
     ConfChangeV2,
+    ConfState,
     Entry,
     HardState,
     Snapshot,
@@ -32,6 +35,7 @@ from trioetcd.actors.snapshot import files
 from trioetcd.actors.snapshot.recovery import Recovered, recover
 from trioetcd.actors.wal.records import SnapshotRecord
 from trioetcd.actors.wal.writer import LogWriter
+from trioetcd.server.startup.force_new_cluster import go_on_alone
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.testing.machine import Mount
 from trioetcd.wire.pb import etcdserverpb
@@ -324,3 +328,19 @@ def test_a_member_without_entries_is_refused_with_advice_and_unchanged():
         open_storage(cluster, disk)
     assert {name: disk.peek(f"{WAL}/{name}") for name in disk.list(WAL)} == before
     open_storage(replace(cluster, force_new_cluster=False), disk)
+
+
+@pytest.mark.parametrize("term", [3, 9])
+@pytest.mark.parametrize("removed", [1, 2])
+def test_the_whole_log_is_committed_in_a_new_term_under_a_permitted_id(term, removed):
+    removal, voters = ConfChange.removal(removed), ConfState((1, 2, 3))
+    entries = [Entry(removal.entry_type, 3, 7, removal.marshal())]
+    backend, snapshot = Backend(database(6)), SnapshotMetadata(6, 3, voters)
+    last = go_on_alone(
+        1, ["http://m1:2380"], backend, voters, snapshot, entries, HardState(term, 2, 6)
+    )
+    own, log, hard_state = last.member_id, last.entries, last.hard_state
+    assert (own == 1) == (removed != 1)
+    assert log[:1] == entries
+    assert {entry.term for entry in log[1:]} == {term + 1}
+    assert hard_state == HardState(term + 1, own, log[-1].index)

@@ -191,3 +191,12 @@ def test_a_new_member_needs_room_for_log_database_and_reserve(free, keeps_copy, 
     space = Space(free * MIB, 400 * MIB, 1)
     lack = lack_of_room_to_join(space, space, 100 * MIB, has_log=False, keeps_copy=keeps_copy)
     assert (lack == 0) == fits
+
+
+@pytest.mark.parametrize("learner", [ROOMY, SHORT])
+@pytest.mark.parametrize("voter", [ROOMY, SHORT])
+def test_the_room_of_a_learner_does_not_count(voter: Report, learner: Report):
+    member = Member()
+    member.peers = Peers({1, 2, 3}, {2, 3, 4}, leader=1, has_alarm=False)
+    decision = member.step(disk(10), ROOMY, voter, learner)
+    assert decision.is_aside == (decision.allowance > 0) == (voter is ROOMY)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import sys
+from copy import copy
 from pathlib import Path
+from types import SimpleNamespace
 
 import lmdb
 import pytest
@@ -13,11 +15,14 @@ from tests.cli.ctl.terminal import URL, Terminal
 from trioetcd import NodeSettings, StartError, open_node
 from trioetcd.actors.backend import checksums
 from trioetcd.actors.backend.lmdb_environment import LIB_VERSION
+from trioetcd.actors.raft.types import ConfState, SnapshotMetadata
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import MemberDamaged
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.testing import open_cluster
+from trioetcd.wire.errors import Refused
 from trioetcd.wire.net.memory_network import MemoryNetwork
+from trioetcd.wire.pb import etcdserverpb
 
 
 def database_of(node) -> Path:
@@ -122,3 +127,39 @@ async def test_an_unreadable_row_without_checksums_is_reported_as_damage(tmp_pat
     with pytest.raises(StartError, match=f"^{path} is damaged: a row is unreadable"):
         async with open_node(settings):
             pass
+
+
+async def test_a_member_with_a_corrupt_alarm_is_the_last_source_of_a_database(autojump_clock):
+    async with open_cluster(3) as cluster:
+        source, first, second = cluster
+        alarm = etcdserverpb.AlarmRequest(
+            action="ACTIVATE", memberID=source.member_id, alarm="CORRUPT"
+        )
+        await source.parts.proposals.propose("alarm", alarm.SerializeToString())
+        with pytest.raises(Refused, match="may have better data"):
+            await source.parts.repair.send_database(b"%x 0" % first.member_id)
+        assert await source.parts.repair.send_database(b"%x 0" % second.member_id) == b""
+
+
+@pytest.mark.parametrize(("committed", "stable"), [(5, 7), (7, 5)])
+async def test_a_rebuild_has_only_committed_and_durable_entries(committed, stable, autojump_clock):
+    def rebuild(engine, index, term):
+        yield SnapshotMetadata(index, term, ConfState())
+
+    async with open_node() as node:
+        repair = copy(node.parts.repair)
+        log = SimpleNamespace(committed=committed, stable=stable, term=lambda _: 2)
+        repair._core, repair._rebuilder = SimpleNamespace(log=log), SimpleNamespace(rebuild=rebuild)
+        assert (await repair._rebuild()).metadata.index == 5
+
+
+async def test_a_repair_lasts_until_the_committed_entries_are_applied(autojump_clock):
+    async with open_node() as node:
+        await trio.sleep(1)
+        repair = copy(node.parts.repair)
+        for missing in (0, 1):
+            log = SimpleNamespace(committed=node.parts.rows.applied_index + missing)
+            repair._core = SimpleNamespace(log=log)
+            with trio.move_on_after(0.5) as waiting:
+                assert await repair._catch_up()
+            assert waiting.cancelled_caught == bool(missing)

@@ -19,6 +19,7 @@ from trioetcd.wire.errors import EtcdError, LeaseNotFound
 from trioetcd.wire.grpc.server.service import Context
 from trioetcd.wire.net.network import Peer
 from trioetcd.wire.pb import etcdserverpb, v3electionpb, v3lockpb
+from trioetcd.wire.support.tasks import background_tasks
 
 LOCK, UNLOCK = "/v3lockpb.Lock/Lock", "/v3lockpb.Lock/Unlock"
 CAMPAIGN, PROCLAIM, LEADER, OBSERVE, RESIGN = (
@@ -276,3 +277,31 @@ async def test_calls_are_made_in_the_callers_name(node: Node):
     context = replace(Context(LOCK, {"token": (b"t",)}, Peer("1.2.3.4:5", "cn")), timeout=3.0)
     _, inner = LocalCaller(node.registry, context)._method("/etcdserverpb.KV/Txn")
     assert (inner.metadata, inner.peer, inner.timeout) == (context.metadata, context.peer, None)
+
+
+async def test_a_waiter_waits_for_all_of_its_predecessors(autojump_clock, node: Node, held):
+    await grant(node, 3)
+    async with background_tasks() as nursery:
+        second = Later(nursery, lock, node, 2)
+        await trio.sleep(0.1)
+        third = Later(nursery, lock, node, 3)
+        await trio.sleep(0.1)
+        second.scope.cancel()
+        await trio.sleep(0.1)
+        assert not third.done.is_set()
+        await revoke(node, 1)
+        await trio.sleep(0.1)
+        assert third.value.key == b"n/3"
+
+
+async def test_an_earlier_leadership_cannot_change_a_later_one(autojump_clock, node: Node):
+    candidacy = v3electionpb.CampaignRequest(name=b"n", lease=await grant(node, 1))
+    earlier = (await call(node, CAMPAIGN, candidacy, v3electionpb.CampaignResponse)).leader
+    resignation = v3electionpb.ResignRequest(leader=earlier)
+    await call(node, RESIGN, resignation, v3electionpb.ResignResponse)
+    await call(node, CAMPAIGN, candidacy, v3electionpb.CampaignResponse)
+    proclamation = v3electionpb.ProclaimRequest(leader=earlier)
+    with pytest.raises(EtcdError, match="not leader"):
+        await call(node, PROCLAIM, proclamation, v3electionpb.ProclaimResponse)
+    await call(node, RESIGN, resignation, v3electionpb.ResignResponse)
+    assert await keys(node) == [earlier.key]

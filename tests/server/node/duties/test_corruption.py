@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 import trio
 
+from tests.server.node.caller import Caller
 from tests.server.peer.cluster import Member, three_members
 from trioetcd.server.node.duties import corruption
 from trioetcd.server.node.duties.corruption import Inconsistent
+from trioetcd.testing import open_cluster
 from trioetcd.wire.pb import etcdserverpb
 
 
@@ -233,3 +237,29 @@ async def test_a_member_that_catches_up_while_it_is_checked_begins_to_serve(auto
             nursery.start_soon(follower.node.services.corruption.check_initially)
             await write_and_compact()
         assert (await follower.caller.get(b"0")).kvs[0].version == 4
+
+
+@pytest.mark.parametrize("size", [2, 3])
+async def test_a_member_is_blamed_only_by_a_majority(size, autojump_clock):
+    async with open_cluster(size) as cluster:
+        leader = await cluster.wait_leader()
+        wrong = next(node for node in cluster if node is not leader)
+        await Caller(wrong).put(b"key", b"right")
+        await trio.sleep(0.2)
+        falsify(SimpleNamespace(node=wrong))
+        await leader.services.corruption.check_now()
+        blamed = wrong.member_id if size == 3 else 0
+        assert leader.parts.alarms.is_raised(blamed, etcdserverpb.CORRUPT)
+
+
+async def test_an_alarm_stays_until_all_members_that_it_may_mean_are_compared(autojump_clock):
+    async with three_members() as cluster:
+        leader = await cluster.leader()
+        present, absent = (one for one in cluster.running if one is not leader)
+        kept = {0, absent.node.member_id}
+        for member in (*kept, present.node.member_id):
+            alarm = etcdserverpb.AlarmRequest(action="ACTIVATE", memberID=member, alarm="CORRUPT")
+            await leader.node.parts.proposals.propose("alarm", alarm.SerializeToString())
+        await absent.kill()
+        await leader.node.services.corruption.check_now()
+        assert {member for member, _ in await alarms(leader)} == kept
