@@ -633,3 +633,19 @@ def test_a_member_that_cannot_repair_stops_and_names_the_way_out(
         assert way_out in describe(failure)
 
     scenario(play, members=members, **settings)
+
+
+@pytest.mark.slow
+def test_a_member_that_waits_for_its_repair_does_not_delay_the_startup_of_others():
+    async def play(cluster: Cluster) -> None:
+        damaged, restarted = await followers(cluster)
+        damaged.node.parts.repair._replace_database = trio.sleep_forever
+        assert damaged.flip_bit(KEY)
+        await until(lambda: is_damaged(damaged))
+        restarted.kill()
+        await restarted.ended()
+        restarted.boot()
+        await trio.sleep(3)
+        assert restarted.node is not None
+
+    scenario(play, check_initially=True)
