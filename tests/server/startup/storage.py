@@ -7,7 +7,7 @@ import random
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.server.errors import StartError
 from trioetcd.server.startup import actions
-from trioetcd.server.startup.decision import decide
+from trioetcd.server.startup.decision.rules import decide
 from trioetcd.server.startup.disk_state import classify
 from trioetcd.server.startup.inspection import inspect
 from trioetcd.server.startup.plan import Action

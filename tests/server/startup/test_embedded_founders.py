@@ -11,6 +11,7 @@ import trio
 
 from tests.server.node.application import application, leave, stop
 from trioetcd import NodeSettings, NodeStopped, StartError, errors, open_client
+from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.lobby import Lobby
 from trioetcd.wire.errors import Status
 
@@ -125,7 +126,7 @@ async def test_founders_found_nothing_while_members_call_one_of_them(autojump_cl
 
 
 def test_a_founder_without_data_sends_members_that_join_to_another():
-    lobby = Lobby(NodeSettings(), Mock(), is_empty=True)
+    lobby = Lobby(NodeSettings(), Mock(), DiskState(Condition.EMPTY))
     assert lobby.unknown("/etcdserverpb.Cluster/MemberList").status is Status.UNAVAILABLE
 
 

@@ -232,7 +232,7 @@ def _awaited(
             absent += [] if _is_older(response) else [f"{peer:x} ({response})"]
         elif peer not in standings:
             absent.append(f"{peer:x} (it has another history)")
-        elif response.token:
+        elif response.token or response.is_copy:
             absent.append(f"{peer:x} (it abstains, too)")
     if absent:
         return (

@@ -71,11 +71,17 @@ class PeerFilter:
 
     def standing(self) -> Standing:
         core = self._core
-        token = core.abstainer.token if core.abstainer else 0
-        is_replica = has_replica_mark(core.id) and not core.configuration.is_voter(core.id)
-        origin, commit = self._origins.own, core.log.committed
-        kind, last = (is_replica, self._is_in_memory), self._digests.last()
-        return Standing(origin, commit, core.leader, token, self._healed_at, *kind, last)
+        return Standing(
+            self._origins.own,
+            core.log.committed,
+            core.leader,
+            core.abstainer.token if core.abstainer else 0,
+            self._healed_at,
+            is_replica=has_replica_mark(core.id) and not core.configuration.is_voter(core.id),
+            is_in_memory=self._is_in_memory,
+            last_request=self._digests.last(),
+            last_entry=(core.log.last_term, core.log.last_index),
+        )
 
     async def report_standing(self, request: bytes) -> bytes:
         """The RPC `STANDING`."""

@@ -27,6 +27,8 @@ class Standing(NamedTuple):
     is_replica: bool = False  # the receiver may not list it
     is_in_memory: bool = False  # it has no data directory
     last_request: tuple[int, int] = (0, 0)  # see `RequestDigests.last`
+    last_entry: tuple[int, int] = (0, 0)  # the term and the index; release 0.4 does not say
+    is_copy: bool = False  # see `startup/decision/earlier_copy.py`
 
     def encode(self) -> bytes:
         fields = self._asdict() | {"healed_at": list(self.healed_at.items())}
@@ -39,6 +41,7 @@ class Standing(NamedTuple):
             fields = json.loads(data)
             seed, first, is_settled = fields["origin"]
             index, digest = fields.get("last_request", (0, 0))
+            last_term, last_index = fields.get("last_entry", (0, 0))
             return cls(
                 Origin(int(seed), int(first), bool(is_settled)),
                 int(fields["commit"]),
@@ -48,6 +51,8 @@ class Standing(NamedTuple):
                 bool(fields.get("is_replica")),
                 bool(fields.get("is_in_memory")),
                 (int(index), int(digest)),
+                (int(last_term), int(last_index)),
+                bool(fields.get("is_copy")),
             )
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
             raise Refused(Status.INVALID_ARGUMENT, "not the standing of a member") from None

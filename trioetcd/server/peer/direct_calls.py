@@ -46,11 +46,11 @@ class PeerReport:
     connected: frozenset[int] | None = None  # the members that it reaches; None: it does not tell
 
 
-class ReplicaCheck(Enum):
-    """What a voter makes of a replica's data."""
+class CallerCheck(Enum):
+    """What a member makes of a caller.  It accepts a replica only if it has all of its writes."""
 
-    ACCEPTED = "accepted"  # the voter has the replica's writes
-    REMOVED = "removed"  # and its removal
+    ACCEPTED = "accepted"
+    REMOVED = "removed"  # it has the caller's removal, and also a replica's writes
     FOREIGN = "foreign"
 
 
@@ -106,19 +106,23 @@ class DirectCalls:
                 return PeerReport(str(failure))
         return report if view.cluster_id == cluster_id else PeerReport("cluster ID mismatch")
 
-    async def check_replica(self, url: str, caller: Introduction) -> ReplicaCheck | None:
-        """Have the voter at a peer URL check a replica's standing; None if it does not respond."""
+    async def ask_standing(
+        self, url: str, caller: Introduction
+    ) -> tuple[CallerCheck | None, bytes]:
+        """Have the member at a peer URL check this caller; None if it does not respond.
+
+        A member that accepts the caller also returns its own standing.
+        """
         try:
-            await self._call(url, STANDING, caller.headers())
+            return CallerCheck.ACCEPTED, await self._call(url, STANDING, caller.headers())
         except EtcdError as error:
             if is_removal(error):
-                return ReplicaCheck.REMOVED
+                return CallerCheck.REMOVED, b""
             # Release 0.3 does not implement the call.
             is_foreign = error.status in (Status.FAILED_PRECONDITION, Status.UNIMPLEMENTED)
-            return ReplicaCheck.FOREIGN if is_foreign else None
+            return CallerCheck.FOREIGN if is_foreign else None, b""
         except (BadURL, *_FAILURES):
-            return None
-        return ReplicaCheck.ACCEPTED
+            return None, b""
 
     async def passes_only_http1(self, url: str) -> bool:
         """Whether a trioetcd member responds at this peer URL to HTTP/1.1, and not to gRPC."""

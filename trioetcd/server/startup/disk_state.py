@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from trioetcd.actors.cluster.member import Member
-from trioetcd.actors.cluster.origin import EMPTY, FIRST_TERM, FORGOTTEN
+from trioetcd.actors.cluster.origin import EMPTY, FIRST_TERM, FORGOTTEN, Origin
 from trioetcd.actors.raft.core.configuration import Configuration
 from trioetcd.actors.raft.types import (
     ConfChangeSingle,
@@ -26,8 +26,10 @@ from trioetcd.actors.snapshot.recovery import Recovered
 from trioetcd.actors.wal.log_end import LogEnd
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.identity import Identity
+from trioetcd.server.healing.standing import Standing
 from trioetcd.server.storage.data_directory import Paths
 
+_UNKNOWN = Origin(is_settled=True)
 _RESTORE_BOTH = "restore into an empty directory, and use both its wal and its snap"
 
 
@@ -78,11 +80,12 @@ class DiskState:
     problem: str = ""  # what is wrong, unless it is empty or intact
     identity: Identity | None = None  # None if no file has the ids
     members: tuple[Member, ...] = ()  # as far as the database and the log name them
-    has_origin: bool = False  # the files say to which history they belong; see `Origin`
+    origin: Origin = _UNKNOWN  # the history to which the files belong
     is_blank: bool = False  # the member has joined, but has never received data
     # The incomplete log is readable and includes the database, as in a copy of a running member.
     log_fits_database: bool = False
     database_problem: str = ""  # also where the log is incomplete
+    last_entry: tuple[int, int] = (0, 0)  # the term and the index, if the log fits the database
 
     @property
     def member_id(self) -> NodeID:
@@ -91,6 +94,19 @@ class DiskState:
     @property
     def peers(self) -> list[Member]:
         return [member for member in self.members if member.id != self.member_id]
+
+    @property
+    def voters(self) -> set[NodeID]:
+        return {member.id for member in self.members if not member.is_learner}
+
+    @property
+    def is_copy_of_voter(self) -> bool:
+        return self.log_fits_database and self.member_id in self.voters
+
+    @property
+    def standing(self) -> Standing:
+        """What the copy of a voter reports to its peers."""
+        return Standing(self.origin, 0, 0, 0, {}, last_entry=self.last_entry, is_copy=True)
 
     @property
     def is_alone(self) -> bool:
@@ -116,7 +132,7 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
     state = DiskState(
         Condition.INTACT,
         identity=identity,
-        has_origin=bool(facts.first_request or (identity and identity.origin.first)),
+        origin=_origin(facts, identity),
         members=_members(facts),
         database_problem=_database_problem(facts),
     )
@@ -124,13 +140,25 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
         return replace(state, condition=Condition.LOG_INCOMPLETE, problem=facts.log_error)
     lacking = _entries_lacking(facts, log)
     if problem := _shorter_than_recorded(facts, log) or lacking:
-        fits = not lacking and database.position.term > FIRST_TERM and not _is_foreign(facts, log)
         members = state.members if database.members else ()  # a cut log may lack additions
-        state = replace(state, members=members, log_fits_database=fits)
-        return replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem)
+        state = replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem, members=members)
+        fits = not lacking and database.position.term > FIRST_TERM and not _is_foreign(facts, log)
+        return _as_earlier_copy(state, log) if fits else state
     if state.database_problem:
         return replace(state, condition=Condition.DATABASE_DAMAGED, problem=state.database_problem)
     return replace(state, is_blank=not (log.log.last_index or database.position.index))
+
+
+def _as_earlier_copy(state: DiskState, log: Recovered) -> DiskState:
+    """The healings in `member/identity` were recorded for a later log, so they are dropped."""
+    assert state.identity is not None  # a readable log has the ids
+    last = log.entries[-1] if log.entries else log.position
+    return replace(
+        state,
+        identity=replace(state.identity, healed_at={}),
+        log_fits_database=True,
+        last_entry=(last.term, last.index),
+    )
 
 
 # -- Whether the files belong together
@@ -187,6 +215,12 @@ def _identity(facts: Facts) -> Identity | None:
     if facts.log_ids is not None:
         return stored if stored and stored.metadata == facts.log_ids.metadata else facts.log_ids
     return stored if stored and (not listed or stored.member_id in listed) else None
+
+
+def _origin(facts: Facts, identity: Identity | None) -> Origin:
+    if identity is not None and identity.origin.is_settled and identity.origin.first:
+        return identity.origin
+    return Origin(0, facts.first_request, is_settled=True)
 
 
 # -- The log

@@ -110,11 +110,8 @@ def _has_received(backend: Backend, index: int) -> bool:
         return False
 
 
-def replica_standing(identity: Identity, facts: Facts, disk: Disk) -> Standing:
+def replica_standing(identity: Identity, origin: Origin, facts: Facts, disk: Disk) -> Standing:
     """What a replica with these files tells the voters, so that they can compare its data."""
-    origin = identity.origin
-    if not (origin.is_settled and origin.first):
-        origin = Origin(0, facts.first_request, is_settled=True)
     applied, log = facts.database.position, facts.log
     entries = RaftLog(applied) if log is None else RaftLog(log.position, log.entries)
     if log is not None:

@@ -10,18 +10,20 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.errors import StartError
+from trioetcd.server.healing.standing import Standing
 from trioetcd.server.node.components import Seams
 from trioetcd.server.node.ports import ServeLobby, lobby_answers
 from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.server.peer.protocol import Introduction
 from trioetcd.server.startup.actions import Situation
-from trioetcd.server.startup.decision import checks_replica, decide, urls_to_ask
-from trioetcd.server.startup.disk_state import Condition
+from trioetcd.server.startup.decision.rules import checks_replica, decide, urls_to_ask
 from trioetcd.server.startup.inspection import replica_standing
 from trioetcd.server.startup.lobby import Lobby
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey, Surveyor
+from trioetcd.wire.errors import Refused
 from trioetcd.wire.support.tasks import background_tasks
 
 if TYPE_CHECKING:
@@ -60,7 +62,7 @@ class Planner:
         async with background_tasks() as nursery:
             urls = urls_to_ask(settings, self._state)
             surveyor = Surveyor(urls, settings.peer_urls, self._ask, nursery)
-            lobby = Lobby(settings, surveyor, is_empty=self._state.condition is Condition.EMPTY)
+            lobby = Lobby(settings, surveyor, self._state)
             answers = lobby_answers(lobby, self._seams.unix_seconds)
             async with serve_lobby(answers) if settings.has_peers else nullcontext():
                 while not _is_complete(plan):
@@ -104,23 +106,31 @@ class Planner:
         calls = self._seams.direct_calls(self._settings)
         try:
             view = await calls.ask_members(url)
-        except NoResponse as error:
+            caller = self._introduction_to(view)
+            if caller is None:
+                return Response(view)
+            check, theirs = await calls.ask_standing(url, caller)
+            return Response(view, check=check, standing=Standing.decode(theirs) if theirs else None)
+        except (NoResponse, Refused) as error:
             return Response(error=str(error))
-        if self._replica is None or view.member(view.responder) not in view.voters:
-            return Response(view)
-        caller = self._replica._replace(to=view.responder)
-        return Response(view, replica_check=await calls.check_replica(url, caller))
+
+    def _introduction_to(self, peer: ClusterView) -> Introduction | None:
+        """A copy compares its log with all members, and a replica with the voters."""
+        state = self._state
+        if state.identity is None or not peer.responder:
+            return None
+        caller = Introduction(state.identity.cluster_id, state.member_id, peer.responder)
+        is_checked = checks_replica(self._settings, state, is_embedded=self._is_embedded)
+        if is_checked and peer.member(peer.responder) in peer.voters:
+            return caller._replace(standing=self._replica_standing)
+        return caller if state.is_copy_of_voter else None
 
     @cached_property
-    def _replica(self) -> Introduction | None:
-        """How this member introduces itself to voters that have to check its data, if they do."""
+    def _replica_standing(self) -> bytes:
         identity, facts = self._state.identity, self._situation.facts
-        if not checks_replica(self._settings, self._state, is_embedded=self._is_embedded):
-            return None
         assert identity is not None
         assert facts is not None
-        standing = replica_standing(identity, facts, self._seams.disk).encode()
-        return Introduction(identity.cluster_id, identity.member_id, 0, standing=standing)
+        return replica_standing(identity, self._state.origin, facts, self._seams.disk).encode()
 
 
 def _is_complete(plan: Plan) -> bool:

@@ -13,8 +13,9 @@ from functools import cached_property
 import trio
 
 from trioetcd.actors.cluster.view import ClusterView
+from trioetcd.server.healing.standing import Standing
 from trioetcd.server.peer.dialing.link_settings import MAX_PAUSE
-from trioetcd.server.peer.direct_calls import ReplicaCheck
+from trioetcd.server.peer.direct_calls import CallerCheck
 from trioetcd.server.peer.links import MAX_CALLERS
 
 LISTEN_SECONDS = 2 * MAX_PAUSE  # within which a running member connects to one that it misses
@@ -29,7 +30,8 @@ class Response:
     view: ClusterView | None = None
     error: str = ""  # why there is no view
     is_final: bool = False  # repeating the request would not change the error
-    replica_check: ReplicaCheck | None = None  # if this member is a replica, and has asked a voter
+    check: CallerCheck | None = None  # if this member has introduced itself; see `Planner._ask`
+    standing: Standing | None = None  # if the peer has accepted this member then
     had_history: bool = False  # the latest view from this URL had one, even if it is down now
 
 

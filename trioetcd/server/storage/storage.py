@@ -56,13 +56,16 @@ class Storage:
         write_end(self.disk, self.paths.log_end, self.log.metadata, end)
 
     def record_identity(self) -> None:
-        """Write the two files that describe the log.  Blocks."""
-        if not self.lost:  # else it counts again if it comes back, as when its disk is mounted
-            with suppress(DiskFull):  # the record may lag behind the log
-                self.record_end(self.log.end)
+        """Write the two files that describe the log.  Blocks.
+
+        `log-end` comes last, because it is what shows that `identity` is from a later log.
+        """
         if read_identity(self.disk, self.paths.identity) != self.identity:
             with suppress(DiskFull):  # the running member tries again
                 store_identity(self.disk, self.paths.identity, self.identity.encode())
+        if not self.lost:  # else it counts again if it comes back, as when its disk is mounted
+            with suppress(DiskFull):  # the record may lag behind the log
+                self.record_end(self.log.end)
 
     def take_entries(self) -> list[Entry]:
         """Hand over the entries, so that their memory is freed when raft drops them."""

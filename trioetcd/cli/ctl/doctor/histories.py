@@ -21,12 +21,10 @@ _WAIT = (
 _IF_LOST = (
     "# if there are none, or they are lost: see docs/operate/members.md, The majority is lost"
 )
-_IF_COPIED = "# if you restored copies of files: see docs/operate/damage.md, A copy of the files"
 _BEGIN_AGAIN = (
     "# too few members have an intact log to elect a leader: keep the data of every member",
     "# an incomplete log may still have the latest writes; see docs/operate/members.md, "
     "The majority is lost",
-    _IF_COPIED,
 )
 
 
@@ -50,7 +48,7 @@ def _incomplete_logs(facts: ClusterFacts) -> Iterator[Finding]:
     errors = [one.error for one in facts.members if not one.is_learner]
     is_majority_lost = 2 * errors.count(LogIncomplete.text) >= facts.voter_count
     is_stuck = is_majority_lost and not (facts.has_leader or facts.list_error)
-    wait = _WAIT if facts.has_leader else (*_WAIT, _IF_LOST, _IF_COPIED)
+    wait = _WAIT if facts.has_leader else (*_WAIT, _IF_LOST)
     for one in facts.members:
         if one.error == LogIncomplete.text:
             yield Finding.about(

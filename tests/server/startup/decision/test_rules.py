@@ -14,22 +14,25 @@ import pytest
 from trioetcd import NodeSettings
 from trioetcd.actors.cluster.initial_cluster import initial_members
 from trioetcd.actors.cluster.member import Member, cluster_id
+from trioetcd.actors.cluster.origin import Origin
 from trioetcd.actors.cluster.view import ClusterView
 from trioetcd.server.healing.identity import Identity
-from trioetcd.server.peer.direct_calls import ReplicaCheck
-from trioetcd.server.startup.decision import decide
+from trioetcd.server.healing.standing import Standing
+from trioetcd.server.peer.direct_calls import CallerCheck
+from trioetcd.server.startup.decision.rules import decide
 from trioetcd.server.startup.disk_state import Condition, DiskState
 from trioetcd.server.startup.plan import Action, Plan
 from trioetcd.server.startup.survey import JOIN_URLS, Response, Survey
 from trioetcd.wire.replica_ids import replica_id
 
-PAGE = Path(__file__).parents[3] / "docs/internals/startup.md"
+PAGE = Path(__file__).parents[4] / "docs/internals/startup.md"
 
 URLS = {name: (f"http://{name}:2380",) for name in "abc"}
 UNSTARTED = initial_members(URLS, NodeSettings.cluster_token)
 A, B, C = (replace(one, client_urls=("http://x:2379",)) for one in UNSTARTED.values())
 CLUSTER = cluster_id([A.id, B.id, C.id])
 REPLICA = replace(A, id=replica_id(1), is_learner=True)
+ORIGIN = Origin(0, 42, is_settled=True)
 ADDED = Member(77, A.peer_urls)
 
 # The member that starts is always `a`.
@@ -58,10 +61,11 @@ def disks():
     yield DiskState(Condition.INTACT, identity=Identity(ADDED.id, CLUSTER), is_blank=True)
     yield DiskState(Condition.LOG_INCOMPLETE, "no log")
     for own, members in ((A, (A,)), (A, (A, B, C)), (REPLICA, (REPLICA, B, C))):
-        intact = DiskState(Condition.INTACT, "", Identity(own.id, CLUSTER), members, True)
+        intact = DiskState(Condition.INTACT, "", Identity(own.id, CLUSTER), members, ORIGIN)
         cut = replace(intact, condition=Condition.LOG_INCOMPLETE, problem="cut")
+        cut = replace(cut, last_entry=(2, 9))
         yield intact
-        yield replace(intact, has_origin=False)
+        yield replace(intact, origin=Origin())
         yield replace(intact, condition=Condition.DATABASE_DAMAGED, database_problem="damaged")
         yield cut
         yield replace(cut, log_fits_database=True)
@@ -72,7 +76,7 @@ def responses(peer: Member):
     """What the member `peer` may respond; None while the request is under way."""
 
     def listing(*members, cluster=CLUSTER, check=None):
-        return Response(ClusterView(cluster, members, peer.id), replica_check=check)
+        return Response(ClusterView(cluster, members, peer.id), check=check)
 
     moved = replace(REPLICA, peer_urls=("http://earlier:2380",))
     return [
@@ -82,14 +86,14 @@ def responses(peer: Member):
         listing(cluster=0),  # it has not decided either
         listing(UNSTARTED[peer.name]),  # a founder's consent
         Response(ClusterView(CLUSTER, tuple(UNSTARTED.values()), peer.id, revision=2)),  # restored
-        listing(A, B, C),
+        replace(listing(A, B, C), standing=Standing(ORIGIN, 0, 0, 0, {}, is_copy=True)),
         listing(UNSTARTED["a"], B, C),
         listing(ADDED, B, C),
         listing(ADDED, peer),  # it cannot remove the second voter without that voter
-        listing(peer, check=ReplicaCheck.REMOVED),
-        listing(replace(peer, id=peer.id ^ 1), cluster=peer.id, check=ReplicaCheck.FOREIGN),
-        listing(REPLICA, B, C, check=ReplicaCheck.ACCEPTED),
-        listing(moved, B, C, check=ReplicaCheck.ACCEPTED),
+        listing(peer, check=CallerCheck.REMOVED),
+        listing(replace(peer, id=peer.id ^ 1), cluster=peer.id, check=CallerCheck.FOREIGN),
+        listing(REPLICA, B, C, check=CallerCheck.ACCEPTED),
+        listing(moved, B, C, check=CallerCheck.ACCEPTED),
     ]
 
 
@@ -162,12 +166,13 @@ def test_a_voter_that_has_lost_its_data_recovers_whenever_a_peer_says_that_it_ha
     assert {case.plan.rule for case in lost} == {"lost-data", "asking", "two-clusters"}
 
 
-def test_an_incomplete_log_is_continued_only_if_it_fits_and_no_peer_may_have_more():
+def test_an_incomplete_log_is_continued_only_if_it_fits_and_no_voter_is_unheard():
     for action in (Action.RESUME, Action.RECOVER, Action.FORCE):
-        for settings, disk, _, plan in cases(action):
+        for settings, disk, survey, plan in cases(action):
             if disk.condition is Condition.LOG_INCOMPLETE and not plan.lost_log:
                 assert disk.log_fits_database
-                assert settings.force_new_cluster or not disk.peers
+                heard = sum(one.standing is not None for one in survey.responses.values())
+                assert settings.force_new_cluster or heard == len(disk.peers)
                 assert plan.is_warning
                 assert "later writes may be missing" in str(plan)
 
@@ -175,11 +180,11 @@ def test_an_incomplete_log_is_continued_only_if_it_fits_and_no_peer_may_have_mor
 def test_data_are_given_up_only_by_a_replica_whose_writes_a_voter_has():
     for settings, disk, survey, _ in cases(Action.JOIN):
         if disk.condition is not Condition.EMPTY and not disk.is_blank:
-            checks = {one.replica_check for one in survey.responses.values()} - {None}
-            assert (settings.replica, disk.is_replica, disk.has_origin) == (True, True, True)
+            checks = {one.check for one in survey.responses.values()} - {None}
+            assert (settings.replica, disk.is_replica, disk.origin) == (True, True, ORIGIN)
             assert survey.is_complete
             assert checks
-            assert ReplicaCheck.FOREIGN not in checks
+            assert CallerCheck.FOREIGN not in checks
 
 
 def test_only_the_flag_forces_and_a_replica_only_after_no_voter_has_responded():

@@ -13,8 +13,9 @@ from trioetcd.actors.cluster.urls import share_url
 from trioetcd.server.config.node_settings import NodeSettings
 from trioetcd.server.healing.healer import LAST_RESORT, without_healing
 from trioetcd.server.healing.identity import Identity
-from trioetcd.server.peer.direct_calls import ReplicaCheck
-from trioetcd.server.startup.decision_without_data import (
+from trioetcd.server.peer.direct_calls import CallerCheck
+from trioetcd.server.startup.decision.earlier_copy import leaves_it_to_a_leader, why_copy_waits
+from trioetcd.server.startup.decision.without_data import (
     decide_without_data,
     has_heard_most,
     started_member,
@@ -70,8 +71,8 @@ def _with_log(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan:
         return _forced(settings, disk, survey)
     if disk.condition is Condition.LOG_INCOMPLETE:
         reason = (
-            "its log is readable and it has no peers to recover from; later writes may be missing, "
-            f"as in a copy of a running member ({disk.problem})"
+            "its log is readable and it has no intact majority to recover from; later writes may "
+            f"be missing, as in an earlier copy of its files ({disk.problem})"
         )
         action = Action.RECOVER if disk.database_problem else Action.RESUME
         return Plan(action, "earlier-copy", reason, is_warning=True)
@@ -118,11 +119,8 @@ def _without_log(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
         return Plan(Action.REFUSE, "no-source", reason + unless_cluster_runs(settings))
     if not settings.auto_repair:
         return Plan(Action.REFUSE, "repair-is-off", without_healing(problem))
-    if disk.log_fits_database:
-        problem += (
-            "; if you have restored all members from copies of their files, stop them all, delete "
-            "member/log-end and member/identity on each, and start them again"
-        )
+    if disk.is_copy_of_voter and not leaves_it_to_a_leader(disk, survey):
+        return _next_to_other_copies(settings, disk, survey)
     identity = disk.identity or next(_listed_identities(settings, survey), None)
     if identity is not None:
         return Plan(Action.RECOVER, "incomplete-log", problem, True, identity, lost_log=problem)
@@ -133,6 +131,15 @@ def _without_log(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
         return Plan(Action.REFUSE, "no-source", reason)
     reason = f"{lost}: start a member that knows it by its name and its peer URLs, or {remedy}"
     return Plan(Action.WAIT, "unknown-ids", reason, is_warning=True)
+
+
+def _next_to_other_copies(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan:
+    found = f"its log is incomplete or an earlier copy ({disk.problem})"
+    if not has_heard_most(settings, survey):
+        return Plan(Action.WAIT, "asking", f"{found}, and it asks the other members for theirs")
+    if awaited := why_copy_waits(disk, survey):
+        return Plan(Action.WAIT, "other-logs", f"{found}; {awaited}", is_warning=True)
+    return _with_log(settings, disk, survey)
 
 
 def _listed_identities(settings: NodeSettings, survey: Survey) -> Iterator[Identity]:
@@ -147,9 +154,9 @@ def _for_replica(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
     It gives its data up only when a voter confirms that the cluster has them.  A cluster that is
     down, or was restored, forced or bootstrapped again, may lack what this directory holds.
     """
-    checks = {one.replica_check for one in survey.responses.values()} - {None}
+    checks = {one.check for one in survey.responses.values()} - {None}
     listed = list(_as_listed_by_accepting_voters(disk, survey))
-    is_removed = ReplicaCheck.REMOVED in checks
+    is_removed = CallerCheck.REMOVED in checks
     stays = any(
         not own.is_replica or share_url(own.peer_urls, settings.peer_urls) for own in listed
     )
@@ -163,7 +170,7 @@ def _for_replica(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
     has_moved = any(own.name == settings.name for own in listed)  # else another one has its id
     # One denial counts: a voter that was healed or has dropped its log cannot tell.  Without the
     # origin, any cluster with these ids would confirm.
-    if ReplicaCheck.FOREIGN in checks or not (disk.has_origin and (is_removed or has_moved)):
+    if CallerCheck.FOREIGN in checks or not (disk.origin.first and (is_removed or has_moved)):
         reason = (
             "the cluster lacks writes of this replica, or cannot confirm that it has them: it may "
             "have been restored, forced, rolled back or bootstrapped again; to join it, delete the "
@@ -177,5 +184,5 @@ def _for_replica(settings: NodeSettings, disk: DiskState, survey: Survey) -> Pla
 def _as_listed_by_accepting_voters(disk: DiskState, survey: Survey) -> Iterator[Member]:
     for url, view in survey.views.items():
         own = view.member(disk.member_id)
-        if own is not None and survey.responses[url].replica_check is ReplicaCheck.ACCEPTED:
+        if own is not None and survey.responses[url].check is CallerCheck.ACCEPTED:
             yield own

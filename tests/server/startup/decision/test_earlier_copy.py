@@ -1,0 +1,118 @@
+"""Which earlier copies resume, in every order in which their members may decide."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import combinations, product
+
+import pytest
+
+from trioetcd import NodeSettings
+from trioetcd.actors.cluster.member import Member
+from trioetcd.actors.cluster.origin import EMPTY, Origin
+from trioetcd.actors.cluster.view import ClusterView
+from trioetcd.server.healing.identity import Identity
+from trioetcd.server.healing.standing import Standing
+from trioetcd.server.peer.direct_calls import CallerCheck
+from trioetcd.server.startup.decision.rules import decide
+from trioetcd.server.startup.disk_state import Condition, DiskState
+from trioetcd.server.startup.plan import Action, Plan
+from trioetcd.server.startup.survey import Response, Survey
+
+CLUSTER, ORIGIN, SETTINGS = 9, Origin(0, 42, is_settled=True), NodeSettings()
+VOTERS = tuple(
+    Member(number, (f"http://m{number}",), name=f"m{number}", client_urls=("http://x",))
+    for number in range(1, 6)
+)
+EARLY, LATE = (2, 30), (3, 20)  # the term counts first
+
+
+def report(member: int, voters: int = 3, **fields) -> Response:
+    standing = Standing(ORIGIN, 0, 0, 0, {}, last_entry=EARLY, is_copy=True)._replace(**fields)
+    view = ClusterView(CLUSTER, VOTERS[:voters], member)
+    return Response(view, check=CallerCheck.ACCEPTED, standing=Standing.decode(standing.encode()))
+
+
+def plan_of(own: int, last_entry, responses: dict[int, Response], voters: int = 3) -> Plan:
+    disk = DiskState(
+        Condition.LOG_INCOMPLETE,
+        "short",
+        Identity(own, CLUSTER),
+        VOTERS[:voters],
+        ORIGIN,
+        log_fits_database=True,
+        last_entry=last_entry,
+    )
+    by_url = {f"http://m{peer}": one for peer, one in responses.items() if peer != own}
+    return decide(SETTINGS, disk, Survey(by_url, is_complete=True), is_embedded=False)
+
+
+def running(logs: dict[int, tuple[int, int]], intact: set[int]) -> set[int]:
+    """The intact members, and the copies that resume next to them."""
+    count = len(logs)
+    reports = {
+        one: report(one, count, last_entry=logs[one], is_copy=one not in intact) for one in logs
+    }
+    plans = {one: plan_of(one, logs[one], reports, count) for one in logs.keys() - intact}
+    assert {plan.action for plan in plans.values()} <= {Action.RESUME, Action.WAIT}
+    return intact | {one for one, plan in plans.items() if plan.action is Action.RESUME}
+
+
+@pytest.mark.parametrize("count", [2, 3, 4, 5])
+def test_a_bare_majority_with_the_latest_log_runs_whichever_member_decides_first(count):
+    majority = count // 2 + 1
+    for entries, size in product(product((EARLY, LATE), repeat=count), range(majority)):
+        logs = dict(enumerate(entries, 1))
+        for intact in map(set, combinations(logs, size)):
+            chosen = running(logs, intact)
+            assert len(chosen) == majority
+            assert max(logs[one] for one in chosen) == max(entries)
+            assert all(running(logs, intact | {first}) == chosen for first in chosen - intact)
+
+
+@pytest.mark.parametrize(
+    ("third", "words"),
+    [
+        (Response(error="connection refused"), "m3 (connection refused)"),
+        (Response(ClusterView(0)), "m3 (it has not reported its log)"),
+        (replace(report(3), check=None, standing=None), "m3 (it has not reported its log)"),
+        (report(3, token=7), "m3 (it has no usable log"),
+        (report(3, origin=Origin(EMPTY)), "m3 (it has no usable log"),
+        (report(3, origin=ORIGIN._replace(first=43)), "m3 (it has no usable log"),
+        (report(3, voters=4), "m3 (it lists other voters)"),
+    ],
+)
+def test_the_latest_copy_waits_for_a_voter_that_it_cannot_compare_itself_with(third, words):
+    plan = plan_of(1, LATE, {2: report(2), 3: third})
+    assert plan.action is Action.WAIT
+    assert words in plan.reason
+
+
+@pytest.mark.parametrize(
+    ("fields", "action"),
+    [
+        ({"last_entry": LATE}, Action.WAIT),
+        ({"last_entry": LATE, "is_replica": True}, Action.RESUME),
+        ({"last_entry": EARLY}, Action.RESUME),
+    ],
+)
+def test_copies_wait_next_to_a_learner_with_later_writes(fields, action):
+    assert plan_of(3, EARLY, {1: report(1), 2: report(2), 4: report(4, **fields)}).action is action
+
+
+@pytest.mark.parametrize(
+    "peer",
+    [
+        report(2, leader=3, is_copy=False),
+        Response(ClusterView(CLUSTER, VOTERS[:3])),  # Go's etcd
+        replace(report(2), check=CallerCheck.FOREIGN, standing=None),
+        replace(report(2), check=CallerCheck.REMOVED, standing=None),
+    ],
+)
+def test_a_copy_abstains_if_there_is_a_leader_or_a_peer_refuses_it(peer):
+    assert plan_of(1, LATE, {2: peer}).lost_log
+
+
+def test_a_copy_does_not_count_on_a_leader_that_needs_its_vote():
+    leader = report(2, voters=2, leader=2, is_copy=False, last_entry=LATE)
+    assert plan_of(1, EARLY, {2: leader}, voters=2).action is Action.WAIT

@@ -1,0 +1,143 @@
+"""Clusters in which `member/wal` and `member/snap` are replaced by earlier copies."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+import trio
+
+from tests.sim.cluster import Cluster
+from tests.sim.damage.images import Image
+from tests.sim.damage.test_healing import damage, healings, refusal
+from tests.sim.member import FaultyMember
+from tests.sim.test_join import outcome
+from tests.sim.test_repair import KEYS, assert_whole, scenario, until
+from tests.sim.test_scenarios import library
+from tests.sim.test_startup import allow_two_histories, keys_at
+
+pytestmark = pytest.mark.slow
+
+
+async def put(cluster: Cluster, key: str) -> None:
+    async with library(cluster, *cluster.serving) as client:
+        await client.put(key, "1")
+    await trio.sleep(2)  # until the databases and `log-end` have it
+
+
+async def copy_each(cluster: Cluster) -> dict[FaultyMember, Image]:
+    """Copy one member after the other.  Only the last copy has all keys but `later`."""
+    copies = {}
+    for member in cluster.members:
+        await put(cluster, member.name)
+        copies[member] = Image.of(member)
+    await put(cluster, "later")
+    return copies
+
+
+def copied_keys(cluster: Cluster) -> dict[bytes, bytes]:
+    return {member.name.encode(): b"1" for member in cluster.members}
+
+
+async def roll_back(cluster: Cluster, copies: dict[FaultyMember, Image]) -> None:
+    """Stop all members and put the copies back, but leave `log-end` and `identity` in place."""
+    allow_two_histories(cluster)
+    for member in cluster.members:
+        await damage(member)
+    for member, copy in copies.items():
+        now = Image.of(member)
+        leftovers = {path: now.files[path] for path in map(now.path_of, ("log-end", "identity"))}
+        replace(copy, files=copy.files | leftovers).install(member)
+
+
+async def boot(*members: FaultyMember, pause: float = 0) -> None:
+    for member in members:
+        member.boot()
+        await trio.sleep(pause)
+
+
+def serving(cluster: Cluster) -> list[FaultyMember]:
+    return [member for member in cluster.members if member.node and not refusal(member)]
+
+
+@pytest.mark.parametrize("pause", [0, 10])
+@pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0), (0, 1), (0, 1, 2, 3, 4)], ids=str)
+def test_a_cluster_of_copies_continues_from_the_latest_one(order, pause):
+    async def play(cluster: Cluster) -> None:
+        await roll_back(cluster, await copy_each(cluster))
+        await boot(*(cluster.members[number] for number in order), pause=pause)
+        await assert_whole(cluster, copied_keys(cluster))
+
+    scenario(play, members=len(order))
+
+
+@pytest.mark.parametrize("complete", range(3))
+def test_copies_continue_next_to_one_that_has_its_own_log_end(complete):
+    async def play(cluster: Cluster) -> None:
+        copies, member = await copy_each(cluster), cluster.members[complete]
+        await roll_back(cluster, copies)
+        copies[member].install(member)
+        await boot(*cluster.members)
+        await assert_whole(cluster, copied_keys(cluster))
+
+    scenario(play)
+
+
+def test_healings_since_the_copies_were_made_do_not_count():
+    async def play(cluster: Cluster) -> None:
+        copies = await copy_each(cluster)
+        for member in cluster.members:
+            await damage(member, "volume")
+            member.boot()
+            await until(lambda member=member: healings(member))
+        await roll_back(cluster, copies)
+        await boot(*cluster.members)
+        await assert_whole(cluster, copied_keys(cluster))
+
+    scenario(play)
+
+
+@pytest.mark.parametrize("operations", range(1, 30, 4))
+def test_a_power_loss_while_the_latest_copy_resumes_changes_nothing(operations):
+    async def play(cluster: Cluster) -> None:
+        await roll_back(cluster, await copy_each(cluster))
+        latest = cluster.members[-1]
+        latest.next_boot_loses_power_after = operations
+        await boot(*cluster.members)
+        await trio.sleep(10)
+        await latest.repair()
+        await assert_whole(cluster, copied_keys(cluster))
+
+    scenario(play)
+
+
+@pytest.mark.parametrize(("members", "rolled_back"), [(2, 1), (3, 2), (5, 3), (5, 4)])
+def test_copies_wait_for_the_member_that_has_the_later_writes(members, rolled_back):
+    async def play(cluster: Cluster) -> None:
+        copies, (*others, last) = await copy_each(cluster), cluster.members
+        await roll_back(cluster, {one: copies[one] for one in others[:rolled_back]})
+        await boot(*others)
+        await trio.sleep(60)
+        assert serving(cluster) == []
+        last.boot()
+        await assert_whole(cluster, copied_keys(cluster) | {b"later": b"1"})
+
+    scenario(play, members=members)
+
+
+@pytest.mark.parametrize("emptied", [1, 2])
+def test_copies_next_to_empty_members_serve_only_when_forced(emptied):
+    async def play(cluster: Cluster) -> None:
+        await roll_back(cluster, await copy_each(cluster))
+        for member in cluster.members[:emptied]:
+            await damage(member, "volume")
+        await boot(*reversed(cluster.members), pause=1)
+        await trio.sleep(60)
+        assert serving(cluster) == []
+        await roll_back(cluster, {})
+        latest = cluster.members[-1]
+        latest.settings = replace(latest.settings, force_new_cluster=True)
+        assert await outcome(latest) == ""
+        assert await keys_at(cluster, latest) == {*KEYS, *copied_keys(cluster)}
+
+    scenario(play)

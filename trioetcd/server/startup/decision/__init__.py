@@ -1,0 +1,1 @@
+"""The pure decision of a startup.  It begins at `decide` in `rules.py`."""
