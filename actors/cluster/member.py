@@ -45,6 +45,11 @@ class Member:
         """Whether it is a learner that serves clients, and on which no other member depends."""
         return self.is_learner and has_replica_mark(self.id)
 
+    @property
+    def serves_clients(self) -> bool:
+        """Whether it accepts all calls.  Other learners accept only a few, as in etcd."""
+        return not self.is_learner or self.is_replica
+
     def with_attributes(self, name: str, client_urls: tuple[str, ...]) -> Member:
         return replace(self, name=name, client_urls=client_urls)
 

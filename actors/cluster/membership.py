@@ -117,6 +117,10 @@ class Membership:
         """The members that the cluster's checks and decisions consider, by id."""
         return {one.id: one for one in self.members.values() if not one.is_replica}
 
+    def peers_of(self, member_id: int) -> list[int]:
+        """The ids of the other members on which this one may depend, so no replicas; in order."""
+        return sorted(self.without_replicas.keys() - {member_id})
+
     # -- Applied entries
 
     def apply_change(self, change: AnyConfChange, index: int) -> AnyConfChange | EtcdError:

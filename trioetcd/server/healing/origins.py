@@ -234,8 +234,8 @@ class Origins:
 
         Such a history still differs from any that begins later.
         """
-        others = self._membership.without_replicas.keys() - {self._core.id}
-        if not (self._membership.members and self._callers >= others):
+        others = self._membership.peers_of(self._core.id)
+        if not (self._membership.members and self._callers.issuperset(others)):
             return False
         responses = await ask_standings(self._links, others)
         origins = [one.origin for one in responses.values() if isinstance(one, Standing)]

@@ -233,7 +233,7 @@ def _make_auth(parts: Components, seams: Seams) -> AuthService:
         parts.reads,
         parts.headers.write,
         parts.log_to,
-        lambda: parts.membership.without_replicas.keys() - {parts.member_id},
+        lambda: parts.membership.peers_of(parts.member_id),
         parts.formats,
         lambda: may_hold_3_4(parts.membership, parts.links),
         lambda: parts.links.etcd_members.values(),

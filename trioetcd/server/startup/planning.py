@@ -18,7 +18,8 @@ from trioetcd.server.node.ports import ServeLobby, lobby_answers
 from trioetcd.server.peer.direct_calls import NoResponse
 from trioetcd.server.peer.protocol import Introduction
 from trioetcd.server.startup.actions import Situation
-from trioetcd.server.startup.decision.rules import checks_replica, decide, urls_to_ask
+from trioetcd.server.startup.decision.replica import checks_replica
+from trioetcd.server.startup.decision.rules import decide, urls_to_ask
 from trioetcd.server.startup.inspection import replica_standing
 from trioetcd.server.startup.lobby import Lobby
 from trioetcd.server.startup.plan import Action, Plan

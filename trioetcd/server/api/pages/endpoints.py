@@ -274,5 +274,5 @@ class Probes:
     async def _non_learner(self) -> str:
         await trio.lowlevel.checkpoint()
         me = self._membership.members.get(self._status.node_id)
-        is_learner = me is not None and me.is_learner and not me.is_replica
+        is_learner = me is not None and not me.serves_clients
         return "not supported for learner" if is_learner else ""

@@ -92,7 +92,7 @@ class CallFilter:
     def is_open(self) -> bool:
         """Whether all calls may pass: there is a leader, and this member serves and is healthy."""
         me = self._membership.members.get(self._status.node_id)
-        serves = me is not None and (not me.is_learner or me.is_replica) and not self.is_removed
+        serves = me is not None and me.serves_clients and not self.is_removed
         return self._status.leader != 0 and serves and not self.is_refusing
 
     @property
@@ -142,7 +142,7 @@ class CallFilter:
         me = self._membership.members.get(self._status.node_id)
         if self.is_removed or (me is None and self._membership.is_removed(self._status.node_id)):
             raise NoLeader
-        return me is not None and me.is_learner and not me.is_replica
+        return me is not None and not me.serves_clients
 
     def check(self, call: UnaryCall) -> None:
         """Raises EtcdError."""

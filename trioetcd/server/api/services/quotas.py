@@ -104,4 +104,4 @@ class QuotaService:
             )
 
     def _others(self) -> tuple[int, ...]:
-        return tuple(sorted(self._membership.without_replicas.keys() - {self._own}))
+        return tuple(self._membership.peers_of(self._own))

@@ -362,7 +362,7 @@ class CorruptionChecks:
     # -- Steps
 
     def _others(self) -> list[int]:
-        return [member for member in self._membership.without_replicas if member != self._own]
+        return self._membership.peers_of(self._own)
 
     async def _hash(self, revision: int) -> Hash:
         request = etcdserverpb.HashKVRequest(revision=revision)

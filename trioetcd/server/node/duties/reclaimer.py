@@ -273,7 +273,7 @@ class Reclaimer:
     async def _ask_members(self) -> dict[NodeID, MemberState]:
         """The states of this member and of those that respond."""
         parts = self._parts
-        others = parts.membership.without_replicas.keys() - {parts.member_id}
+        others = parts.membership.peers_of(parts.member_id)
         states = await ask_all(others, self._state_of, ignoring=(EtcdError, struct.error))
         return {**states, parts.member_id: await self._own_state()}
 
