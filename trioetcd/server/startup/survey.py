@@ -32,7 +32,11 @@ class Response:
     is_final: bool = False  # repeating the request would not change the error
     check: CallerCheck | None = None  # if this member has introduced itself; see `Planner._ask`
     standing: Standing | None = None  # if the peer has accepted this member then
-    had_history: bool = False  # the latest view from this URL had one, even if it is down now
+    last_view: ClusterView | None = None  # from this URL, even if it is down now
+
+    @property
+    def had_history(self) -> bool:
+        return self.last_view is not None and self.last_view.has_history
 
 
 @dataclass(frozen=True)
@@ -118,11 +122,7 @@ class Surveyor:
 
     async def _update(self, url: str) -> None:
         response, before = await self._ask(url), self._responses.get(url, Response())
-        had_history = before.had_history if response.view is None else response.view.has_history
-        # Once a cluster has responded at `--join`, the attempts to join deal with its outages.
-        is_outage = url == JOIN_URLS and response.view is None and not response.is_final
-        if not (is_outage and url in self.current().views):
-            self._responses[url] = replace(response, had_history=had_history)
+        self._responses[url] = replace(response, last_view=response.view or before.last_view)
         self._has_response.set()
         await trio.sleep(self._pause())
         self._busy.remove(url)

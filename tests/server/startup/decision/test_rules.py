@@ -82,7 +82,7 @@ def responses(peer: Member):
     return [
         None,
         Response(error="connection refused"),
-        Response(error="connection refused", had_history=True),
+        Response(error="connection refused", last_view=ClusterView(CLUSTER, (B, C))),
         listing(cluster=0),  # it has not decided either
         listing(UNSTARTED[peer.name]),  # a founder's consent
         Response(ClusterView(CLUSTER, tuple(UNSTARTED.values()), peer.id, revision=2)),  # restored

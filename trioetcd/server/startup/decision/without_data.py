@@ -194,12 +194,13 @@ def _as_added_member(settings: NodeSettings, survey: Survey) -> Plan:
 def _by_client_urls(settings: NodeSettings, disk: DiskState, survey: Survey) -> Plan:
     """`--join`."""
     response = survey.responses.get(JOIN_URLS, Response())
-    if response.view is not None:
-        return _joining_itself(settings, disk, [response.view])
-    if not response.error:
-        return _ASKING
     if response.is_final:
         return Plan(Action.REFUSE, "cannot-join", response.error)
+    # Once a cluster has responded, the attempts to join deal with its outages.
+    if view := response.view or response.last_view:
+        return _joining_itself(settings, disk, [view])
+    if not response.error:
+        return _ASKING
     reason = f"{','.join(settings.join)}: {response.error}"
     if survey.seconds > PeerTimeouts(settings.election_timeout).join:
         return Plan(Action.REFUSE, "cannot-join", f"cannot join the cluster: {reason}")
