@@ -57,7 +57,7 @@ from trioetcd.actors.raft.types import (
     conf_change_of,
     data_bytes,
 )
-from trioetcd.wire.errors import EtcdError
+from trioetcd.wire.errors import EtcdError, MemberDamaged
 from trioetcd.wire.support.log import Log, NullLog
 from trioetcd.wire.support.timing import long_steps
 
@@ -207,7 +207,11 @@ class ApplyActor:
                 call.reply.answer(None)  # cancelled: the actor may forget the call
 
     async def wait_compaction_idle(self) -> None:
-        """Wait until no compaction is removing rows. Call it under a pin, so that none begins."""
+        """Wait until no compaction is removing rows. Call it under a pin, so that none begins.
+
+        Raises:
+            MemberDamaged: the database is being repaired.
+        """
         await self.inbox.call(WaitCompactionIdle())
 
     async def wait_compacted(self, revision: int) -> None:
@@ -286,6 +290,7 @@ class _Apply:
                     self._compaction_waiters.append(message)
         if self._backend.damage:
             self._entries, self.deadline = [], math.inf
+            self._refuse_hash_requests()
             if self._snapshot is None:
                 return None
         try:
@@ -477,6 +482,13 @@ class _Apply:
         if self._compaction_waiters and not self._compaction.is_running:
             self._answer_compaction_waiters()
         return self._compact_at if self._store.is_compaction_due else math.inf
+
+    def _refuse_hash_requests(self) -> None:
+        """A peer that compares hashes at its startup must not wait for the end of a repair."""
+        for call in self._compaction_waiters[:]:
+            if isinstance(call, WaitCompactionIdle):
+                self._compaction_waiters.remove(call)
+                call.reply.refuse(MemberDamaged())
 
     def _answer_compaction_waiters(self) -> None:
         calls, self._compaction_waiters = self._compaction_waiters, []

@@ -20,6 +20,7 @@ from trioetcd.actors.backend.buckets import ALL, AUTH_USERS, KEY, LEASE, META
 from trioetcd.actors.kernel import describe
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.errors import EtcdError, MemberDamaged
+from trioetcd.server.config.node_settings import CompactionSettings
 from trioetcd.server.storage.rebuild import CannotRebuild, Rebuilder
 from trioetcd.wire.http import HTTPRequest
 from trioetcd.wire.pb import etcdserverpb, v3lockpb
@@ -649,3 +650,20 @@ def test_a_member_that_waits_for_its_repair_does_not_delay_the_startup_of_others
         assert restarted.node is not None
 
     scenario(play, check_initially=True)
+
+
+@pytest.mark.slow
+def test_a_hash_request_that_waits_for_a_compaction_is_refused_when_damage_is_found():
+    async def play(cluster: Cluster) -> None:
+        damaged, _ = await followers(cluster)
+        damaged.node.parts.repair._replace_database = trio.sleep_forever
+        async with library(cluster, damaged) as client:
+            for key, value in KEYS.items():
+                await client.put(key, value)
+            await client.compact(damaged.node.parts.store.revision)
+        await trio.sleep(1)
+        assert damaged.flip_bit(KEY)
+        with trio.fail_after(30), pytest.raises(MemberDamaged):
+            await damaged.node.services.maintenance.hash_kv_of(b"")
+
+    scenario(play, compaction=CompactionSettings(batch_keys=1, pause=5))

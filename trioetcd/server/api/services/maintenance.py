@@ -182,8 +182,6 @@ class MaintenanceService:
 
     async def hash_kv_of(self, payload: bytes) -> bytes:
         """The hash of all keys at a revision, computed in slices between other calls."""
-        if self._backend.damage:  # a starting member must not wait for the end of the repair
-            raise MemberDamaged
         request = etcdserverpb.HashKVRequest.FromString(payload)
         with self._apply_actor.pins.pinned(0):  # no compaction starts while rows are hashed
             await self._apply_actor.wait_compaction_idle()
