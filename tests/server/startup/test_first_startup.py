@@ -15,7 +15,10 @@ from trioetcd import StartError, open_node
 from trioetcd.actors.backend.engine import MemoryEngine
 from trioetcd.actors.raft.types import Entry, EntryType
 from trioetcd.server.config.node_settings import NodeSettings
+from trioetcd.server.node.ports import PeerTLS
 from trioetcd.server.node.publication import LEADERLESS_SECONDS
+from trioetcd.server.node.seams import real_databases, real_seams
+from trioetcd.server.startup.start import Host, start_node
 from trioetcd.testing.disk import SimulatedDisk
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -101,3 +104,24 @@ async def test_a_member_without_a_leader_logs_what_it_waits_for(autojump_clock):
     said = [fields for _, message, fields in log.lines if message.startswith("no leader yet")]
     assert [fields["advertise_peer_urls"] for fields in said] == 2 * [["http://a:2380"]]
     assert sorted(said[0]["waiting_for"].split(", ")) == ["b", "c"]
+
+
+@pytest.mark.slow
+async def test_a_member_without_a_leader_says_why_its_peers_refuse_it(autojump_clock, nursery):
+    urls = {name: (f"http://{name}:2380",) for name in "ab"}
+    network, log, hosts = MemoryNetwork("a"), LinesLog(), {name: Host() for name in urls}
+
+    async def start(name: str) -> None:
+        own = NodeSettings(
+            name=name, peer_urls=urls[name], initial_cluster=urls, cluster_token=name
+        )
+        async with (
+            real_seams(own, network.host(name), None, None, None, None) as seams,
+            start_node(own, seams, real_databases(own), log=log, tls=PeerTLS(), host=hosts[name]),
+        ):
+            raise AssertionError("it cannot have joined")
+
+    for name in urls:
+        nursery.start_soon(start, name)
+    await trio.sleep(LEADERLESS_SECONDS)
+    assert "b (cluster ID mismatch)" in hosts["a"].why_waiting()

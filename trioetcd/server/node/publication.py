@@ -5,6 +5,7 @@ Source: etcd server/etcdserver/server.go (publishV3).
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 import trio
@@ -83,8 +84,15 @@ class Publisher:
     @property
     def missing_voters(self) -> str:
         """The names of the voters that this member does not reach, or that take no part in raft."""
-        return ", ".join(
-            voter.name or f"{voter.id:x}"
-            for voter in self.membership.voters
-            if voter.id != self.raft.status.node_id and self.links.active_since(voter.id) is None
-        )
+        return ", ".join(name for name, _ in self._missing())
+
+    def why_no_leader(self) -> str:
+        missing = ", ".join(f"{name} ({error})" for name, error in self._missing())
+        remedy = f"; start the missing voters, or correct the error: {missing}"
+        return NO_LEADER_YET + (remedy if missing else "")
+
+    def _missing(self) -> Iterator[tuple[str, str]]:
+        for voter in self.membership.voters:
+            link = self.links.link(voter.id)
+            if link is not None and link.active_since is None:
+                yield voter.name or f"{voter.id:x}", link.reachability.error or "connecting"

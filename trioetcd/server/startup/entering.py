@@ -10,7 +10,7 @@ import trio
 from trioetcd.actors.kernel import ActorStopped
 from trioetcd.server.errors import StartError
 from trioetcd.server.node.duties.corruption import Inconsistent
-from trioetcd.server.node.publication import NO_LEADER_YET, RETRY_SECONDS
+from trioetcd.server.node.publication import RETRY_SECONDS
 from trioetcd.server.node.running_node import Node
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.support.tasks import background_tasks, move_on_when
@@ -35,9 +35,7 @@ class Entrance:
     def why_waiting(self) -> str:
         if self._gate.damage or self._status.leader:
             return self._gate.damage or "the member is catching up with its cluster"
-        missing = self._node.publisher.missing_voters
-        remedy = f"; start {missing}, or else see this member's log for why they do not connect"
-        return NO_LEADER_YET + (remedy if missing else "")
+        return self._node.publisher.why_no_leader()
 
     async def enter(self) -> None:
         """Raises StartError."""

@@ -35,6 +35,7 @@ class Reachability:
     def clear(self) -> None:
         """Record that the member was reached."""
         self.failing_step: DialStep | None = None  # set once the failures have lasted
+        self.error = ""  # of the latest failure, likewise
         self._count = 0
         self._since = 0.0
         self._logged: set[DialFailure] = set()
@@ -48,7 +49,7 @@ class Reachability:
         self._count += 1
         if self._count < REPORT_FAILURES and now - self._since < REPORT_SECONDS:
             return
-        self.failing_step = failure.step
+        self.failing_step, self.error = failure
         if failure not in self._logged and len(self._logged) < MAX_REASONS:
             self._logged.add(failure)
             self._warn("prober detected unhealthy status", failure)
