@@ -50,6 +50,7 @@ class Entrance:
                 await self._require_contact(self._join_request)
             await node.publish()
             await self._promote_if_due()
+            await self._gate.until_undamaged()  # it may have met another history before its own
         if node.stopped.is_set():
             raise StartError(node.why_removed)
         node.parts.begin_revision_times()  # it has caught up
