@@ -117,7 +117,7 @@ def test_copies_wait_for_the_member_that_has_the_later_writes(members, rolled_ba
         copies, (*others, last) = await copy_each(cluster), cluster.members
         await roll_back(cluster, {one: copies[one] for one in others[:rolled_back]})
         await boot(*others)
-        await trio.sleep(60)
+        await trio.sleep(20)
         assert serving(cluster) == []
         last.boot()
         await assert_whole(cluster, copied_keys(cluster) | {b"later": b"1"})
@@ -125,14 +125,40 @@ def test_copies_wait_for_the_member_that_has_the_later_writes(members, rolled_ba
     scenario(play, members=members)
 
 
-@pytest.mark.parametrize("emptied", [1, 2])
-def test_copies_next_to_empty_members_serve_only_when_forced(emptied):
+@pytest.mark.parametrize("is_first", [False, True])
+@pytest.mark.parametrize(("file", "kind"), [("volume", "missing"), ("last segment", "cut")])
+def test_a_majority_of_copies_heals_a_member_without_a_usable_log(file, kind, is_first):
     async def play(cluster: Cluster) -> None:
         await roll_back(cluster, await copy_each(cluster))
-        for member in cluster.members[:emptied]:
+        await damage(cluster.members[0], file, kind=kind)
+        await boot(*cluster.members[:: 1 if is_first else -1], pause=5)
+        await assert_whole(cluster, copied_keys(cluster))
+
+    scenario(play)
+
+
+def test_copies_wait_until_a_damaged_member_with_later_writes_is_emptied():
+    async def play(cluster: Cluster) -> None:
+        await roll_back(cluster, await copy_each(cluster))
+        *others, latest = cluster.members
+        await damage(latest, "log")
+        await boot(*cluster.members)
+        await trio.sleep(20)
+        assert serving(cluster) == []
+        await damage(latest, "volume")
+        latest.boot()
+        await assert_whole(cluster, {member.name.encode(): b"1" for member in others})
+
+    scenario(play)
+
+
+def test_a_copy_next_to_a_majority_of_empty_members_serves_only_when_forced():
+    async def play(cluster: Cluster) -> None:
+        await roll_back(cluster, await copy_each(cluster))
+        for member in cluster.members[:2]:
             await damage(member, "volume")
         await boot(*reversed(cluster.members), pause=1)
-        await trio.sleep(60)
+        await trio.sleep(20)
         assert serving(cluster) == []
         await roll_back(cluster, {})
         latest = cluster.members[-1]

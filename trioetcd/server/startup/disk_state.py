@@ -139,7 +139,7 @@ def classify(facts: Facts | None, settings: NodeSettings) -> DiskState:
     if log is None:
         return replace(state, condition=Condition.LOG_INCOMPLETE, problem=facts.log_error)
     lacking = _entries_lacking(facts, log)
-    if problem := _shorter_than_recorded(facts, log) or lacking:
+    if problem := lacking or _shorter_than_recorded(facts, log):
         members = state.members if database.members else ()  # a cut log may lack additions
         state = replace(state, condition=Condition.LOG_INCOMPLETE, problem=problem, members=members)
         fits = not lacking and database.position.term > FIRST_TERM and not _is_foreign(facts, log)
@@ -275,7 +275,8 @@ def _database_problem(facts: Facts) -> str:
     if database.position.index < log.position.index:
         return (
             f"the database in {facts.paths.snap} ends at log index {database.position.index}, "
-            f"but the log begins at {log.position.index}: a file is missing or was replaced"
+            f"but the log begins at {log.position.index}: a file is missing or was replaced; "
+            "before you put a copy back, delete member/wal and member/snap"
         )
     return ""
 

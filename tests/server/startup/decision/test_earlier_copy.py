@@ -33,12 +33,12 @@ def report(member: int, voters: int = 3, **fields) -> Response:
     return Response(view, check=CallerCheck.ACCEPTED, standing=Standing.decode(standing.encode()))
 
 
-def plan_of(own: int, last_entry, responses: dict[int, Response], voters: int = 3) -> Plan:
+def plan_of(own: int, last_entry, responses: dict[int, Response], voters=3, learners=()) -> Plan:
     disk = DiskState(
         Condition.LOG_INCOMPLETE,
         "short",
         Identity(own, CLUSTER),
-        VOTERS[:voters],
+        (*VOTERS[:voters], *learners),
         ORIGIN,
         log_fits_database=True,
         last_entry=last_entry,
@@ -74,11 +74,10 @@ def test_a_bare_majority_with_the_latest_log_runs_whichever_member_decides_first
     ("third", "words"),
     [
         (Response(error="connection refused"), "m3 (connection refused)"),
-        (Response(ClusterView(0)), "m3 (it has not reported its log)"),
         (replace(report(3), check=None, standing=None), "m3 (it has not reported its log)"),
-        (report(3, token=7), "m3 (it has no usable log"),
-        (report(3, origin=Origin(EMPTY)), "m3 (it has no usable log"),
-        (report(3, origin=ORIGIN._replace(first=43)), "m3 (it has no usable log"),
+        (report(3, token=7, last_entry=(3, 21)), "m3 has the latest writes"),
+        (report(3, voters=0), "m3 (its database is damaged"),
+        (report(3, origin=ORIGIN._replace(first=43)), "m3 (it has another history)"),
         (report(3, voters=4), "m3 (it lists other voters)"),
     ],
 )
@@ -116,3 +115,23 @@ def test_a_copy_abstains_if_there_is_a_leader_or_a_peer_refuses_it(peer):
 def test_a_copy_does_not_count_on_a_leader_that_needs_its_vote():
     leader = report(2, voters=2, leader=2, is_copy=False, last_entry=LATE)
     assert plan_of(1, EARLY, {2: leader}, voters=2).action is Action.WAIT
+
+
+@pytest.mark.parametrize(
+    "without_log",
+    [
+        lambda member: Response(ClusterView(0)),  # it is empty, and has not decided yet
+        lambda member: report(member, token=7, is_copy=False),
+        lambda member: report(member, origin=Origin(EMPTY), is_copy=False),
+    ],
+)
+def test_a_voter_without_a_log_neither_counts_nor_blocks_a_majority(without_log):
+    assert plan_of(1, EARLY, {2: report(2), 3: without_log(3)}).action is Action.RESUME
+    assert plan_of(1, LATE, {2: without_log(2), 3: without_log(3)}).action is Action.WAIT
+
+
+def test_copies_wait_for_a_learner_that_has_run():
+    others, learner = {2: report(2), 3: report(3)}, replace(VOTERS[3], is_learner=True)
+    assert "waits for m4" in plan_of(1, LATE, others, learners=[learner]).reason
+    unstarted = learner.with_attributes("", ())
+    assert plan_of(1, LATE, others, learners=[unstarted]).action is Action.RESUME

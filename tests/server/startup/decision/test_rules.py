@@ -171,7 +171,7 @@ def test_an_incomplete_log_is_continued_only_if_it_fits_and_no_voter_is_unheard(
         for settings, disk, survey, plan in cases(action):
             if disk.condition is Condition.LOG_INCOMPLETE and not plan.lost_log:
                 assert disk.log_fits_database
-                heard = sum(one.standing is not None for one in survey.responses.values())
+                heard = len(survey.views)
                 assert settings.force_new_cluster or heard == len(disk.peers)
                 assert plan.is_warning
                 assert "later writes may be missing" in str(plan)

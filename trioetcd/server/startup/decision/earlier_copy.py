@@ -1,7 +1,7 @@
 """The part of a startup's decision for a voter whose log and database are an earlier copy.
 
 Such a member has lost writes, and normally recovers from a leader.  If most voters were rolled
-back, there will never be one.  So once all voters have reported their logs, the latest copies
+back, there will never be one.  So once all members have reported their logs, the latest copies
 resume, but only as many as a majority needs.  A candidate then needs every vote, so the latest log
 wins, and no member has applied an entry that the leader lacks.  The other copies recover from it.
 
@@ -13,6 +13,8 @@ Pure.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from trioetcd.actors.cluster.member import Member
 from trioetcd.actors.cluster.origin import Relation, relation
 from trioetcd.actors.raft.types import NodeID
@@ -22,10 +24,7 @@ from trioetcd.server.startup.disk_state import DiskState
 from trioetcd.server.startup.survey import Response, Survey
 
 _ELECTION = "it waits for an election: keep the other voters running and able to reach each other"
-_FORCE = (
-    "or stop all members and restart the one with the latest data with --force-new-cluster, which "
-    "gives up any later writes"
-)
+_FORCE = "use --force-new-cluster as in docs/operate/members.md, The majority is lost"
 
 
 def leaves_it_to_a_leader(disk: DiskState, survey: Survey) -> bool:
@@ -44,43 +43,55 @@ def leaves_it_to_a_leader(disk: DiskState, survey: Survey) -> bool:
 
 def why_copy_waits(disk: DiskState, survey: Survey) -> str:
     """What the member waits for, and what ends the wait; empty if it resumes."""
-    voters = disk.voters
-    obstacles = [
-        f"{voter.name or format(voter.id, 'x')} ({obstacle})"
-        for voter in disk.peers
-        if voter.id in voters and (obstacle := _obstacle(voter, disk, survey))
-    ]
-    if obstacles:
+    if awaited := ", ".join(_awaited_members(disk, survey)):
         return (
-            f"it needs a leader, or the logs of all voters, and waits for {', '.join(obstacles)}: "
-            f"start every voter with its data or its own copy, {_FORCE}"
+            f"it needs a leader, or the logs of all members, and waits for {awaited}: start each "
+            f"of them with its data, its own copy or an empty data directory; otherwise {_FORCE}"
         )
-    logs = _standings(disk, survey)
+    logs, majority = _standings(disk, survey), len(disk.voters) // 2 + 1
+    usable = [one for one in disk.voters & logs.keys() if _has_log(logs[one], disk)]
     if any(standing.leader for standing in logs.values()):
         return _ELECTION  # that leader has to step down first: it counts on the lost entries
-    latest = max(logs, key=lambda member: (logs[member].last_entry, member in voters))
-    if latest not in voters:
+    if len(usable) < majority:
+        return f"too few voters have a usable log: start them with their own copies, or {_FORCE}"
+    latest = max(logs, key=lambda one: (logs[one].last_entry, one in usable))
+    if latest not in usable:
         return (
-            f"member {latest:x} has later writes than all voters of this copy: stop that member "
-            f"and move its data directory away, {_FORCE}"
+            f"{_name_of(latest, survey)} has the latest writes, but is not a voter with a usable "
+            "log: restart that member with an empty data directory to give those writes up, or "
+            "save them with `trioetcd util salvage` and restore the result"
         )
-    ranked = sorted(voters, key=lambda one: (not logs[one].is_copy, logs[one].last_entry, one))
-    if disk.member_id in ranked[-(len(voters) // 2 + 1) :]:
-        return ""
-    return _ELECTION
+    usable.sort(key=lambda one: (not logs[one].is_copy, logs[one].last_entry, one), reverse=True)
+    return "" if disk.member_id in usable[:majority] else _ELECTION
 
 
-def _obstacle(voter: Member, disk: DiskState, survey: Survey) -> str:
-    """Why this voter's log cannot be compared with this member's; empty if it can."""
+def _awaited_members(disk: DiskState, survey: Survey) -> Iterator[str]:
+    """A learner with later writes would differ from the voters for good, so it counts, too."""
+    for peer in disk.peers:
+        may_have_writes = not peer.is_learner or (peer.has_published and not peer.is_replica)
+        if may_have_writes and (obstacle := _obstacle(peer, disk, survey)):
+            yield f"{peer.name or format(peer.id, 'x')} ({obstacle})"
+
+
+def _obstacle(peer: Member, disk: DiskState, survey: Survey) -> str:
+    """Why this peer's data cannot be compared with this member's; empty if they can."""
     for url, view in survey.views.items():
         theirs = survey.responses[url].standing
-        if view.responder != voter.id or theirs is None:
+        if url in peer.peer_urls and not view.responder:
+            return ""  # the lobby of a member without data
+        if view.responder != peer.id or theirs is None:
             continue
-        if theirs.token or relation(disk.origin, theirs.origin) is not Relation.SAME:
-            return "it has no usable log of this cluster"
-        return "" if {one.id for one in view.voters} == disk.voters else "it lists other voters"
-    errors = (survey.responses.get(url, Response()).error for url in voter.peer_urls)
+        if relation(disk.origin, theirs.origin) is Relation.FOREIGN:
+            return "it has another history"
+        if not _has_log(theirs, disk) or {one.id for one in view.voters} == disk.voters:
+            return ""
+        return "it lists other voters" if view.voters else "its database is damaged; see its log"
+    errors = (survey.responses.get(url, Response()).error for url in peer.peer_urls)
     return next(filter(None, errors), "it has not reported its log")
+
+
+def _has_log(standing: Standing, disk: DiskState) -> bool:
+    return not standing.token and relation(disk.origin, standing.origin) is Relation.SAME
 
 
 def _standings(disk: DiskState, survey: Survey) -> dict[NodeID, Standing]:
@@ -91,3 +102,8 @@ def _standings(disk: DiskState, survey: Survey) -> dict[NodeID, Standing]:
         if theirs is not None and not theirs.is_replica:
             found[view.responder] = theirs
     return found
+
+
+def _name_of(member_id: NodeID, survey: Survey) -> str:
+    listed = (view.member(member_id) for view in survey.views.values())
+    return next((one.name for one in listed if one and one.name), f"member {member_id:x}")
