@@ -42,6 +42,9 @@ from trioetcd.actors.raft.types import (
 # Election timeouts for which a leader may fail to store entries that the others have committed.
 # A write that follows the start of a new segment waits for two more syncs than theirs.
 STUCK_DISK_TIMEOUTS = 2
+# Likewise for entries that too few others have for a commit.  The next leader may reach more
+# members, but it may also need this member's disk, so a slow sync is no reason to step down.
+STUCK_COMMIT_TIMEOUTS = 10
 
 # Globals are faster to look up than members of an enum.
 _PROPOSE, _APPEND_REPLY = MessageType.PROPOSE, MessageType.APPEND_REPLY
@@ -63,9 +66,9 @@ class Leader:
         self._heartbeat_at = now + raft.config.heartbeat_interval
         self._check_quorum_at = now + raft.config.election_timeout
         self._grace_given = False
-        # The receipt of a write that lags behind the commit index (0: none), and the number of
-        # further quorum checks that have found it unfinished.
-        self._late_write = self._late_checks = 0
+        # The receipt of a write that lags behind another voter's (0: none), and its time limit.
+        self._late_write = 0, 0
+        self._late_checks = 0  # further quorum checks that have found it unfinished
         self._deferred = DeferredProposals(raft.config.max_uncommitted_bytes)
         self._commit_delay = CommitDelay(raft.config.commit_delay)
         self._batching = AppendBatching(raft.log, raft.config.cpus_are_busy)
@@ -132,7 +135,7 @@ class Leader:
         heard = raft.configuration.vote_result(self.replication.take_recent_active())
         if config.check_quorum and heard is not Vote.WON and not self._vote_lost_at:
             raft.terms.become_follower(raft.term, NO_NODE, now)
-        elif self._is_disk_stuck() and not raft.configuration.is_alone(raft.id):
+        elif self._is_disk_stuck():
             self._hand_over(now)
 
     def resign(self, now: float) -> None:
@@ -143,17 +146,20 @@ class Leader:
             self.transfer_leadership(self.replication.most_advanced_voter(), now)
 
     def _is_disk_stuck(self) -> bool:
-        """Whether this member's disk has stopped while those of a quorum work.
+        """Whether this member's disk has stopped while that of another voter works.
 
         The others can commit without this member's disk. But a leader that cannot apply what is
         committed cannot respond to clients, and its leases are outdated. If the others' disks are
         just as slow, another leader would do no better.
         """
-        log = self._raft.log
-        late = log.oldest_write if log.committed > log.stable else 0
-        self._late_checks = self._late_checks + 1 if late == self._late_write != 0 else 0
-        self._late_write = late
-        return self._late_checks >= STUCK_DISK_TIMEOUTS
+        log, is_voter = self._raft.log, self._raft.configuration.is_voter
+        stored = (progress.match for peer, progress in self.replication.peers if is_voter(peer))
+        receipt = log.oldest_write if max(stored, default=0) > log.stable else 0
+        limit = STUCK_DISK_TIMEOUTS if log.committed > log.stable else STUCK_COMMIT_TIMEOUTS
+        is_same = receipt and (receipt, limit) == self._late_write
+        self._late_checks = self._late_checks + 1 if is_same else 0
+        self._late_write = receipt, limit
+        return self._late_checks >= limit
 
     def _hand_over(self, now: float) -> None:
         """Step down and have the most advanced voter elected at once."""

@@ -595,6 +595,20 @@ def test_a_leader_whose_disk_hangs_gives_way():
     assert cluster.applied_data(1) == [b"x"]
 
 
+def test_a_leader_whose_disk_hangs_gives_way_if_it_reaches_too_few_to_commit():
+    cluster = Cluster(3)
+    cluster.elect(1)
+    cluster.cut = {(1, 3), (3, 1)}
+    write = cluster.write
+    cluster.write = lambda node, count=None: write(node, count) if node != 1 else None
+    cluster.propose(1, b"x")
+    cluster.run(9 * T)
+    assert cluster.leader == 1, "its disk may only be slow, and member 3 may be down"
+    cluster.run(3 * T)
+    assert cluster.leader == 2
+    assert cluster.applied_data(3) == [b"x"]
+
+
 @pytest.mark.slow
 def test_a_leader_whose_disk_is_slow_stays():
     cluster = Cluster(3)
@@ -615,7 +629,7 @@ def test_a_leader_stays_if_the_other_disks_are_just_as_slow():
     cluster.elect(1)
     cluster.write = lambda node, count=None: None
     cluster.propose(1, b"x")
-    cluster.run(10 * T)
+    cluster.run(20 * T)
     assert cluster.leader == 1
 
 
