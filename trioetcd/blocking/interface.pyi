@@ -10,7 +10,6 @@ from trioetcd.blocking.handles import CallbackWatch, Lock
 from trioetcd.client.auth import Access, AuthStatus, Permission
 from trioetcd.client.cluster import Member
 from trioetcd.client.errors import InvalidSettings, LeaseLost
-from trioetcd.client.kv import Order
 from trioetcd.client.lease import GrantedLease, TimeToLive
 from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, SavedSnapshot
 from trioetcd.client.recipes.background import JobFunction, ScheduledJob
@@ -18,7 +17,7 @@ from trioetcd.client.recipes.cache import Change
 from trioetcd.client.recipes.queue_store.failures import DeadLetter
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
-from trioetcd.client.txn import AnyCondition, Deleted, Operation, Put, Txn
+from trioetcd.client.txn import AnyCondition, Deleted, Operation, Order, Put, Txn
 from trioetcd.client.values import AnyLease, Data, KeyValue, Listing, Value
 from trioetcd.client.watch import Batch, WatchRange
 from trioetcd.errors import EtcdError

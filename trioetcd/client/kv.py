@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Literal, Self, get_args
+from typing import Self
 
 import trio
 
@@ -19,12 +19,15 @@ from trioetcd.client.txn import (
     Decision,
     Deleted,
     Operation,
+    Order,
     Put,
     Txn,
     decision_of,
     deleted_of,
+    is_serializable,
     listing_of,
     put_of,
+    set_order,
     writes,
 )
 from trioetcd.client.values import (
@@ -48,8 +51,6 @@ from trioetcd.wire.pb.etcdserverpb import PutResponse, RangeRequest, RangeRespon
 
 PAGE_KEYS = 1000
 ONE_BYTE = 127  # the largest length that protobuf writes in one byte
-Order = Literal["key", "version", "create", "mod", "value"]
-ORDERS = get_args(Order)
 _RANGE, _PUT = "/etcdserverpb.KV/Range", "/etcdserverpb.KV/Put"
 _DELETE, _TXN = "/etcdserverpb.KV/DeleteRange", "/etcdserverpb.KV/Txn"
 _COMPACT, _RANGE_STREAM = "/etcdserverpb.KV/Compact", "/etcdserverpb.KV/RangeStream"
@@ -166,11 +167,7 @@ class KV:
             min_create_revision=min_create_revision,
             max_create_revision=max_create_revision,
         )
-        if order_by not in ORDERS:
-            raise ValueError(f"order_by must be one of {', '.join(ORDERS)}, not {order_by!r}")
-        if descending or order_by != "key":
-            request.sort_order = request.SortOrder.Value("DESCEND" if descending else "ASCEND")
-            request.sort_target = request.SortTarget.Value(order_by.upper())
+        set_order(request, order_by, descending)
         return await self._range(request)
 
     async def _range(self, request: RangeRequest) -> Listing:
@@ -317,11 +314,11 @@ class KV:
 
     async def _txn(self, decision: Decision, leases: Mapping[float, int]) -> Txn:
         request = decision.request(leases)
-        call_kind = WRITE if writes(request) else READ
+        call_kind = WRITE if writes(request) else LOCAL if is_serializable(request) else READ
         answer = await self._endpoints.call(
             _TXN, request.SerializeToString(), etcdserverpb.TxnResponse, call_kind
         )
-        return decision.result(answer)
+        return decision.result(answer, answer.header.revision)
 
     async def compact(self, revision: int, *, physical: bool = False) -> None:
         """Discard the history before `revision`, so that it can no longer be read or watched.

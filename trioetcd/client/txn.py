@@ -18,9 +18,10 @@ import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple, TypeAlias, get_args
 
 from trioetcd.client.values import (
+    ALL,
     AnyLease,
     Data,
     KeyValue,
@@ -37,6 +38,8 @@ from trioetcd.wire.pb import etcdserverpb
 
 Operation: TypeAlias = "etcdserverpb.RequestOp | Decision | ExpiringPut"
 AnyCondition: TypeAlias = "Condition | Combination"
+Order = Literal["key", "version", "create", "mod", "value"]
+ORDERS = get_args(Order)
 MAX_BRANCHES = 1024  # leaves of a decision tree; their number multiplies with each `any_of`
 
 
@@ -66,7 +69,7 @@ class Txn(NamedTuple):
     """
 
     succeeded: bool  # True if `then` ran, and False if `otherwise` ran.
-    revision: int  # The store's revision after the transaction.
+    revision: int  # The store's revision after the outermost transaction.
     results: tuple[Put | Deleted | Listing | Txn, ...]  # One result for each operation.
 
     def __bool__(self) -> bool:
@@ -90,7 +93,7 @@ class Txn(NamedTuple):
 
     @property
     def listings(self) -> tuple[Listing, ...]:
-        """The results of the `get` and `get_prefix` operations."""
+        """The results of the operations that read, such as `get` and `get_prefix`."""
         return tuple(one for one in self.results if isinstance(one, Listing))
 
     @property
@@ -100,7 +103,7 @@ class Txn(NamedTuple):
 
     @property
     def deletes(self) -> tuple[Deleted, ...]:
-        """The results of the `delete` and `delete_prefix` operations."""
+        """The results of the `delete`, `delete_prefix` and `delete_range` operations."""
         return tuple(one for one in self.results if isinstance(one, Deleted))
 
     @property
@@ -265,27 +268,108 @@ def put(
     return ExpiringPut(request, key_ttl(ttl))
 
 
-def get(name: Data) -> Operation:
-    """Return an operation that reads a key.  Its result is a `Listing` of one key or none."""
-    return etcdserverpb.RequestOp(request_range=etcdserverpb.RangeRequest(key=to_bytes(name)))
+def get(name: Data, *, revision: int = 0, serializable: bool = False) -> Operation:
+    """Return an operation that reads a key.  Its result is a `Listing` of one key or none.
+
+    The options work as in `Client.get`.  `serializable` has an effect only if all operations in
+    both branches are serializable reads.  One member then answers from its own copy.
+    """
+    return get_range(name, b"", revision=revision, serializable=serializable)
 
 
-def get_prefix(prefix: Data) -> Operation:
-    """Return an operation that reads all keys with a prefix.  Its result is a `Listing`."""
+def get_prefix(
+    prefix: Data,
+    *,
+    limit: int = 0,
+    revision: int = 0,
+    keys_only: bool = False,
+    serializable: bool = False,
+    order_by: Order = "key",
+    descending: bool = False,
+) -> Operation:
+    """Return an operation that reads all keys with a prefix.  Its result is a `Listing`.
+
+    The options work as in `Client.get_prefix`.  For `serializable`, see `get`.
+    """
+    return get_range(
+        *prefix_range(prefix),
+        limit=limit,
+        revision=revision,
+        keys_only=keys_only,
+        serializable=serializable,
+        order_by=order_by,
+        descending=descending,
+    )
+
+
+def get_from(name: Data, *, limit: int = 0, revision: int = 0) -> Operation:
+    """Return an operation that reads a key and all keys after it.  Its result is a `Listing`."""
+    return get_range(to_bytes(name) or b"\0", ALL, limit=limit, revision=revision)
+
+
+def get_range(
+    start: Data,
+    end: Data,
+    *,
+    limit: int = 0,
+    revision: int = 0,
+    keys_only: bool = False,
+    serializable: bool = False,
+    order_by: Order = "key",
+    descending: bool = False,
+    min_mod_revision: int = 0,
+    max_mod_revision: int = 0,
+    min_create_revision: int = 0,
+    max_create_revision: int = 0,
+) -> Operation:
+    """Return an operation that reads the keys from `start` up to, but not including, `end`.
+
+    Its result is a `Listing`.  The options work as in `Client.range`.
+    """
+    request = etcdserverpb.RangeRequest(
+        key=to_bytes(start),
+        range_end=to_bytes(end),
+        limit=limit,
+        revision=revision,
+        keys_only=keys_only,
+        serializable=serializable,
+        min_mod_revision=min_mod_revision,
+        max_mod_revision=max_mod_revision,
+        min_create_revision=min_create_revision,
+        max_create_revision=max_create_revision,
+    )
+    set_order(request, order_by, descending)
+    return etcdserverpb.RequestOp(request_range=request)
+
+
+def count_prefix(prefix: Data) -> Operation:
+    """Return an operation that counts the keys with a prefix.
+
+    Its result is a `Listing` without items, whose `count` is the number of keys.
+    """
     start, end = prefix_range(prefix)
-    return etcdserverpb.RequestOp(request_range=etcdserverpb.RangeRequest(key=start, range_end=end))
+    request = etcdserverpb.RangeRequest(key=start, range_end=end, count_only=True)
+    return etcdserverpb.RequestOp(request_range=request)
 
 
 def delete(name: Data, *, previous: bool = False) -> Operation:
     """Return an operation that deletes a key.  Its result is a `Deleted`."""
-    request = etcdserverpb.DeleteRangeRequest(key=to_bytes(name), prev_kv=previous)
-    return etcdserverpb.RequestOp(request_delete_range=request)
+    return delete_range(name, b"", previous=previous)
 
 
 def delete_prefix(prefix: Data, *, previous: bool = False) -> Operation:
     """Return an operation that deletes all keys with a prefix.  Its result is a `Deleted`."""
-    start, end = prefix_range(prefix)
-    request = etcdserverpb.DeleteRangeRequest(key=start, range_end=end, prev_kv=previous)
+    return delete_range(*prefix_range(prefix), previous=previous)
+
+
+def delete_range(start: Data, end: Data, *, previous: bool = False) -> Operation:
+    """Return an operation that deletes the keys from `start` up to, but not including, `end`.
+
+    Its result is a `Deleted`.
+    """
+    request = etcdserverpb.DeleteRangeRequest(
+        key=to_bytes(start), range_end=to_bytes(end), prev_kv=previous
+    )
     return etcdserverpb.RequestOp(request_delete_range=request)
 
 
@@ -302,6 +386,15 @@ def txn(
 
 
 # -- Requests
+
+
+def set_order(request: etcdserverpb.RangeRequest, order_by: Order, descending: bool) -> None:
+    """Make the server sort the result.  Raises ValueError."""
+    if order_by not in ORDERS:
+        raise ValueError(f"order_by must be one of {', '.join(ORDERS)}, not {order_by!r}")
+    if descending or order_by != "key":
+        request.sort_order = request.SortOrder.Value("DESCEND" if descending else "ASCEND")
+        request.sort_target = request.SortTarget.Value(order_by.upper())
 
 
 @dataclass(frozen=True, slots=True)
@@ -356,15 +449,19 @@ class Decision:
         success, failure = _requests(self._yes, leases), _requests(self._no, leases)
         return etcdserverpb.TxnRequest(compare=self._compare, success=success, failure=failure)
 
-    def result(self, answer: etcdserverpb.TxnResponse) -> Txn:
-        """The result of the leaf that the server has reached."""
-        revision = answer.header.revision
+    def result(self, answer: etcdserverpb.TxnResponse, revision: int) -> Txn:
+        """The result of the leaf that the server has reached.
+
+        `revision` is the outermost response's, because nested responses have an empty header.
+        """
         reached = self._yes if answer.succeeded else self._no
         while isinstance(reached, Decision):
             answer = answer.responses[0].response_txn
             reached = reached._yes if answer.succeeded else reached._no
         results = (
-            operation.result(one.response_txn) if isinstance(operation, Decision) else _result(one)
+            operation.result(one.response_txn, revision)
+            if isinstance(operation, Decision)
+            else _result(one, revision)
             for operation, one in zip(reached.operations, answer.responses, strict=False)
         )
         return Txn(reached.succeeded, revision, tuple(results))
@@ -455,6 +552,12 @@ def writes(request: etcdserverpb.TxnRequest) -> bool:
     )
 
 
+def is_serializable(request: etcdserverpb.TxnRequest) -> bool:
+    """Whether a transaction has only serializable reads, and so needs no leader."""
+    operations = (*request.success, *request.failure)
+    return bool(operations) and all(one.request_range.serializable for one in operations)
+
+
 # -- Responses
 
 
@@ -473,18 +576,14 @@ def listing_of(answer: etcdserverpb.RangeResponse) -> Listing:
     return Listing(items, answer.count, answer.more, answer.header.revision)
 
 
-def txn_of(answer: etcdserverpb.TxnResponse) -> Txn:
-    results = tuple(map(_result, answer.responses))
-    return Txn(answer.succeeded, answer.header.revision, results)
-
-
-def _result(answer: etcdserverpb.ResponseOp) -> Put | Deleted | Listing | Txn:
+def _result(answer: etcdserverpb.ResponseOp, revision: int) -> Put | Deleted | Listing | Txn:
     match answer.WhichOneof("response"):
         case "response_put":
             return put_of(answer.response_put)
         case "response_delete_range":
             return deleted_of(answer.response_delete_range)
         case "response_txn":
-            return txn_of(answer.response_txn)
+            results = tuple(_result(one, revision) for one in answer.response_txn.responses)
+            return Txn(answer.response_txn.succeeded, revision, results)
         case _:
             return listing_of(answer.response_range)
