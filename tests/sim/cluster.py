@@ -24,8 +24,10 @@ from typing import Any
 
 import trio
 
-from tests.sim.checks.linearizability import Violation
 from tests.sim.checks.observer import Observer
+from tests.sim.checks.violations import (
+    Stall,
+)
 from tests.sim.clock import SimulatedClock
 from tests.sim.member import FaultyMember
 from tests.sim.process import processes
@@ -120,7 +122,7 @@ class Cluster:
                     await member.changed.wait()
         if waiting.cancelled_caught:
             down = [member.name for member in self.members if member.node is None]
-            raise Violation(f"{down} do not serve after {within} s")
+            raise Stall(f"{down} do not serve after {within} s")
 
     async def leader(self, within: float = 10.0) -> FaultyMember:
         """Wait for a leader that a majority follows, and return it."""

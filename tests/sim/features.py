@@ -6,13 +6,10 @@ switched on and never had anything to do is not reported as tested.
 
 from __future__ import annotations
 
-import random
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any
-from unittest.mock import patch
 
 import trio
 
@@ -20,10 +17,13 @@ from tests.actors.apply.test_quotas import counted, recount
 from tests.actors.backup.world import World
 from tests.sim.checks.final_checks import LEASED_RANGE
 from tests.sim.checks.history import WatchRecord
-from tests.sim.checks.linearizability import Violation
 from tests.sim.checks.liveness import check_liveness
 from tests.sim.checks.slowness import check_slow_cluster
+from tests.sim.checks.violations import (
+    Violation,
+)
 from tests.sim.cluster import Cluster, replica_settings, until
+from tests.sim.feature import Feature, Settings
 from tests.sim.member import FaultyMember
 from tests.sim.real_storage import MountedLMDB, data_directories
 from tests.sim.workloads.admin import WORKER, add_users, change_permissions, maintain
@@ -39,68 +39,16 @@ from trioetcd.actors.mvcc import incremental_txn, store
 from trioetcd.actors.mvcc import txn as comparisons
 from trioetcd.actors.snapshot.actor import Retention
 from trioetcd.cli.util.archive_points import PointRequest, keys_at
-from trioetcd.server.config.node_settings import NodeSettings, SimpleTokenSettings
+from trioetcd.server.config.node_settings import SimpleTokenSettings
 from trioetcd.server.healing import origins
 from trioetcd.server.node import components
 from trioetcd.server.node.duties import reclaimer
 from trioetcd.server.offline.archive_replay import open_replay
 from trioetcd.server.storage.state import ReplicatedState
 from trioetcd.testing.network import Route
-from trioetcd.testing.trace import Trace, TraceLog
+from trioetcd.testing.trace import Trace
 from trioetcd.wire.errors import EtcdError
 from trioetcd.wire.pb import etcdserverpb
-
-Settings = list[NodeSettings]
-
-
-class Feature:
-    """One feature in one run.  The simulation calls the methods in this order."""
-
-    chance = 0.2  # that a seed chooses it
-
-    def __init__(self, rng: random.Random, cleanup: ExitStack) -> None:
-        self.uses = 0
-        self._rng = rng
-        self._cleanup = cleanup
-
-    def configure(self, members: Settings) -> Settings:
-        """Return the members' settings with this feature."""
-        return members
-
-    async def prepare(self, cluster: Cluster) -> None:
-        """Called when all members serve."""
-
-    async def watch(self, cluster: Cluster) -> None:
-        """Run clients that only read; cancelled after the history was checked."""
-
-    async def work(self, cluster: Cluster) -> None:
-        """Run clients; cancelled when the faults end."""
-
-    async def check(self, cluster: Cluster) -> None:
-        """Called when the cluster has recovered and is idle.  Raises Violation."""
-
-    def _patch(self, owner: object, name: str, value: object) -> None:
-        self._cleanup.enter_context(patch.object(owner, name, value))
-
-    def _after(self, owner: type, method: str, observe: Callable[..., None]) -> None:
-        """Call `observe` with the positional arguments of each successful call of a method."""
-        original = getattr(owner, method)
-
-        def observed(*arguments: Any, **keywords: Any) -> Any:
-            result = original(*arguments, **keywords)
-            observe(*arguments)
-            return result
-
-        self._patch(owner, method, observed)
-
-    def _count(self, *_: object) -> None:
-        self.uses += 1
-
-    def _count_log_lines(self, *beginnings: str) -> None:
-        def observe(log: TraceLog, message: str) -> None:
-            self.uses += message.startswith(beginnings)
-
-        self._after(TraceLog, "info", observe)
 
 
 def _changed(members: Settings, **settings: Any) -> Settings:

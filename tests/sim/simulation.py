@@ -28,7 +28,10 @@ import trio
 from tests.sim.checks.availability import check_availability
 from tests.sim.checks.final_checks import Findings, check_findings, final_events, hashes
 from tests.sim.checks.history import Put
-from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.violations import (
+    Stall,
+    UnrequestedWrite,
+)
 from tests.sim.cluster import Cluster, run_cluster, simple_settings, until
 from tests.sim.faults import FAULTS
 from tests.sim.faults.injector import WARNING_SECONDS, FaultInjector
@@ -192,7 +195,7 @@ class _Simulation:
         await until(lambda: findings.are_watches_current, self.patience)
         cluster.check()
         if {revision for revision, _ in self._revisions()} != {findings.revision}:
-            raise Violation(f"something was written after {findings.revision} by no client")
+            raise UnrequestedWrite(f"something was written after {findings.revision} by no client")
         return findings
 
     async def _write(self, client: Client, member: str) -> None:
@@ -202,7 +205,7 @@ class _Simulation:
                 if operation is not None and operation.is_known:
                     return
                 await trio.sleep(RETRY_SECONDS)
-        raise Violation(f"{member} accepts no writes {self.patience} s after the last fault")
+        raise Stall(f"{member} accepts no writes {self.patience} s after the last fault")
 
     def _is_idle(self) -> bool:
         observer = self.cluster.observer

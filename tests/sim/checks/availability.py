@@ -12,7 +12,9 @@ from functools import partial
 import trio
 
 from tests.sim.checks.history import Put
-from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.violations import (
+    Stall,
+)
 from tests.sim.cluster import Cluster, until
 from tests.sim.faults import processes
 from tests.sim.faults.injector import FaultInjector
@@ -50,7 +52,7 @@ async def check_availability(cluster: Cluster, injector: FaultInjector) -> None:
         bound = COMMIT_TIMEOUTS * majority[0].settings.election_timeout
         await until(have_committed, bound)
         if not have_committed():
-            raise Violation(
+            raise Stall(
                 f"no write commits through {[one.name for one in waiting]} for {bound} s "
                 f"during {[fault.name for fault in injector.active]}"
             )
@@ -94,4 +96,4 @@ async def _check_leader_stays(leader: FaultyMember) -> None:
     term = raft.status.term
     await trio.sleep(STEADY_SECONDS * min(1.0, 2 * seconds))
     if raft.status.term != term or not raft.status.is_leader:
-        raise Violation(f"syncs of {seconds} s have cost {leader.name} the leadership")
+        raise Stall(f"syncs of {seconds} s have cost {leader.name} the leadership")

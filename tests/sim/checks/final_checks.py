@@ -16,8 +16,15 @@ from dataclasses import dataclass
 import trio
 
 from tests.sim.checks.history import Event, Operation, WatchRecord, keys_of
-from tests.sim.checks.linearizability import Violation, check_keys
+from tests.sim.checks.linearizability import check_keys
 from tests.sim.checks.serializability import FIRST_REVISION, Log, check_replay, decided, log_of
+from tests.sim.checks.violations import (
+    Divergence,
+    EarlyExpiry,
+    MissedEvent,
+    MissedExpiry,
+    Violation,
+)
 from tests.sim.checks.watches import check_watch
 from tests.sim.workloads.client import (
     LEASED,
@@ -119,7 +126,7 @@ def check_findings(findings: Findings) -> None:
 
 def check_members(findings: Findings) -> None:
     if len(set(findings.hashes)) > 1:
-        raise Violation(f"members differ: {findings.hashes}")
+        raise Divergence(f"members differ: {findings.hashes}")
     for (_, compacted, _), reported in zip(findings.hashes, findings.events, strict=True):
         applied = [
             event
@@ -128,7 +135,7 @@ def check_members(findings: Findings) -> None:
             for event in findings.log[revision]
         ]
         if reported != applied:
-            raise Violation(
+            raise MissedEvent(
                 f"a member reports other events than it applied: {set(reported) ^ set(applied)}"
             )
 
@@ -145,7 +152,7 @@ def _check_lock_is_free(log: Log) -> None:
     last = {event.key: event for revision in sorted(log) for event in log[revision]}
     for key, event in last.items():
         if key.startswith(LOCK) and event.value is not None:
-            raise Violation(f"the lock still has a key: {event}")
+            raise MissedExpiry(f"the lock still has a key: {event}")
 
 
 def _is_leased(one: Operation) -> bool:
@@ -158,13 +165,13 @@ def _check_lease(held: LeasedKey, notes: ClientRecords, log: Log) -> None:
     if not changes:
         return  # the put was of unknown outcome, and did not happen
     if changes[-1].value is not None:
-        raise Violation(f"{held} has never expired")
+        raise MissedExpiry(f"{held} has never expired")
     seen = _first_seen(held.key, notes)
     if held.revoked is not None and seen >= held.revoked:
         return
     for asked, _ in held.renewed:
         if seen < asked + held.ttl:
-            raise Violation(f"{held} was gone at {seen}, {asked + held.ttl - seen} s too early")
+            raise EarlyExpiry(f"{held} was gone at {seen}, {asked + held.ttl - seen} s too early")
 
 
 def _first_seen(key: bytes, notes: ClientRecords) -> float:

@@ -20,11 +20,8 @@ from tests.sim.checks.history import (
     WriteResult,
     by_key,
 )
+from tests.sim.checks.violations import Violation
 from trioetcd.testing.linearizability import is_linearizable
-
-
-class Violation(Exception):
-    """A history that no correct server can cause."""
 
 
 class Key(NamedTuple):

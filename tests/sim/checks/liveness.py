@@ -7,7 +7,9 @@ from __future__ import annotations
 
 import trio
 
-from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.violations import (
+    Violation,
+)
 from tests.sim.cluster import Cluster
 from tests.sim.member import FaultyMember
 from tests.sim.workloads.admin import take_snapshot

@@ -15,8 +15,12 @@ from unittest.mock import patch
 import trio
 
 from tests.sim.checks.history import Event
-from tests.sim.checks.linearizability import Violation
 from tests.sim.checks.serializability import FIRST_REVISION
+from tests.sim.checks.violations import (
+    Divergence,
+    TwoLeaders,
+    Violation,
+)
 from tests.sim.member import FaultyMember
 from trioetcd import Node
 from trioetcd.actors.mvcc.change_feed import Event as StoredEvent
@@ -72,7 +76,7 @@ class Observer:
     def _note_leader(self, name: str, node: Node) -> None:
         status = node.parts.raft.status
         if status.is_leader and self._leaders.setdefault(status.term, name) != name:
-            raise Violation(
+            raise TwoLeaders(
                 f"{self._leaders[status.term]} and {name} both lead in term {status.term}"
             )
 
@@ -100,7 +104,7 @@ class Observer:
                 self.log[revision] = changes
                 self.revision = revision
             elif self.log.get(revision) != changes:
-                raise Violation(f"{name} applied {changes}, others {self.log.get(revision)}")
+                raise Divergence(f"{name} applied {changes}, others {self.log.get(revision)}")
 
 
 def _event(stored: StoredEvent) -> Event:

@@ -25,7 +25,13 @@ from tests.sim.checks.history import (
     WriteResult,
     is_serializable,
 )
-from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.violations import (
+    LostWrite,
+    StaleRead,
+    UnrequestedWrite,
+    Violation,
+    WrongResult,
+)
 
 Log = Mapping[int, Sequence[Event]]  # what happened at each revision
 FIRST_REVISION = 1  # of an empty store
@@ -107,9 +113,9 @@ class _States:
         before = self.at(event.key, event.revision - 1)
         if event.value is None:
             if before is None:
-                raise Violation(f"{event} deletes what is not there")
+                raise WrongResult(f"{event} deletes what is not there")
         elif event.version != (1 if before is None else before.version + 1):
-            raise Violation(f"{event} does not follow {before}")
+            raise WrongResult(f"{event} does not follow {before}")
 
     def at(self, key: bytes, revision: int) -> Event | None:
         """The newest change of a key up to a revision; None if it is not there."""
@@ -138,33 +144,33 @@ def _check_write(
     request = one.request
     if isinstance(request, Delete) and not result.deleted:
         if found := states.deleted_by(request, result.revision + 1):
-            raise Violation(f"{one} found nothing, but {found[:3]} were there")
+            raise WrongResult(f"{one} found nothing, but {found[:3]} were there")
         return
     _check_comparison(one, result.revision, states)
     changes = open_changes.pop(result.revision, None)
     if changes is None or not _explains(request, changes, states):
-        raise Violation(f"{one} was acknowledged; the log has {changes} there")
+        raise LostWrite(f"{one} was acknowledged; the log has {changes} there")
     if isinstance(request, Delete) and result.deleted != len(changes):
-        raise Violation(f"{one} deleted {len(changes)}")
+        raise WrongResult(f"{one} deleted {len(changes)}")
 
 
 def _check_comparison(one: Operation, revision: int, states: _States) -> None:
     if isinstance(one.request, Swap):
         before = states.at(one.request.key, revision - 1)
         if (before.value if before else None) != one.request.expected:
-            raise Violation(f"{one} was done, but before it there was {before}")
+            raise WrongResult(f"{one} was done, but before it there was {before}")
 
 
 def _check_read(one: Operation, result: ReadResult, states: _States) -> None:
     assert isinstance(one.request, Get | Swap)
     if result.revision > states.last:
-        raise Violation(f"{one} saw revision {result.revision}; the log ends at {states.last}")
+        raise LostWrite(f"{one} saw revision {result.revision}; the log ends at {states.last}")
     seen = states.at(one.request.key, result.revision)
     wanted = (None, 0, 0) if seen is None else (seen.value, seen.revision, seen.version)
     if result[1:] != wanted:
-        raise Violation(f"{one} at a revision where there was {seen}")
+        raise WrongResult(f"{one} at a revision where there was {seen}")
     if isinstance(one.request, Swap) and result.value == one.request.expected:
-        raise Violation(f"{one} was refused, but had what it expected")
+        raise WrongResult(f"{one} was refused, but had what it expected")
 
 
 def _explains(request: Request, changes: Sequence[Event], states: _States) -> bool:
@@ -205,10 +211,10 @@ def _explain(
             continue
         cause = by_value.pop((first.key, first.value), None)
         if cause is None or not _explains(cause.request, events, states):
-            raise Violation(f"no client asked for {events}, or it was done twice")
+            raise UnrequestedWrite(f"no client asked for {events}, or it was done twice")
         _check_comparison(cause, revision, states)
         if revision <= done.before(cause.called):
-            raise Violation(f"{events} came before it was asked for: {cause}")
+            raise UnrequestedWrite(f"{events} came before it was asked for: {cause}")
     _explain_deletions(deleted, unknown, states, done)
 
 
@@ -246,7 +252,7 @@ def _explain_deletions(
 
     for deletion, events in enumerate(deleted):
         if not has_cause(deletion, set()):
-            raise Violation(f"no client asked for {events}")
+            raise UnrequestedWrite(f"no client asked for {events}")
 
 
 def _mark(request: Request) -> tuple[bytes, bytes] | None:
@@ -295,4 +301,5 @@ def check_time(operations: Sequence[Operation]) -> None:
             not isinstance(one.request, Delete) or one.result.deleted > 0
         )
         if one.result.revision < known or (changed and one.result.revision == known):
-            raise Violation(f"{one}, but revision {known} had been seen before it was called")
+            kind = LostWrite if changed else StaleRead
+            raise kind(f"{one}, but revision {known} had been seen before it was called")

@@ -12,9 +12,12 @@ from itertools import combinations
 import trio
 
 from tests.sim.checks.history import keys_of
-from tests.sim.checks.linearizability import Violation, check_keys
+from tests.sim.checks.linearizability import check_keys
 from tests.sim.checks.liveness import check_liveness
 from tests.sim.checks.serializability import decided
+from tests.sim.checks.violations import (
+    Violation,
+)
 from tests.sim.cluster import Cluster
 from tests.sim.workloads.client import KEYS
 from trioetcd.testing.network import Route

@@ -8,8 +8,11 @@ bookmarkable).
 from __future__ import annotations
 
 from tests.sim.checks.history import Delivery, Event, WatchRecord
-from tests.sim.checks.linearizability import Violation
 from tests.sim.checks.serializability import Log
+from tests.sim.checks.violations import (
+    MissedEvent,
+    WrongEvent,
+)
 
 
 def check_watch(watching: WatchRecord, log: Log, complete_to: int | None = None) -> list[Event]:
@@ -29,7 +32,7 @@ def check_watch(watching: WatchRecord, log: Log, complete_to: int | None = None)
         if watching.covers(event.key)
     ]
     if invented := set(seen) - set(wanted):
-        raise Violation(f"{_name(watching)} saw what never was: {sorted(invented, key=_place)}")
+        raise WrongEvent(f"{_name(watching)} saw what never was: {sorted(invented, key=_place)}")
     last = seen[-1].revision if seen else 0
     _check_complete(watching, seen, [event for event in wanted if event.revision <= last])
     if complete_to is not None:
@@ -65,22 +68,22 @@ def _check_response(
 ) -> None:
     revisions = [event.revision for event in events]
     if revisions != sorted(revisions):
-        raise Violation(f"{_name(watching)} is out of order: {events}")
+        raise WrongEvent(f"{_name(watching)} is out of order: {events}")
     if len({(event.revision, event.key) for event in events}) < len(events):
-        raise Violation(f"{_name(watching)} reports something twice: {events}")
+        raise WrongEvent(f"{_name(watching)} reports something twice: {events}")
     if revisions and revisions[0] <= reached:
-        raise Violation(f"{_name(watching)} had reported all of {reached}, and now {events[0]}")
+        raise WrongEvent(f"{_name(watching)} had reported all of {reached}, and now {events[0]}")
     if revisions and revisions[-1] > delivery.revision:
-        raise Violation(f"{_name(watching)}: {events[-1]} in a response of {delivery.revision}")
+        raise WrongEvent(f"{_name(watching)}: {events[-1]} in a response of {delivery.revision}")
     for event in events:
         if not watching.covers(event.key):
-            raise Violation(f"{_name(watching)} reports {event}")
+            raise WrongEvent(f"{_name(watching)} reports {event}")
 
 
 def _check_complete(watching: WatchRecord, seen: list[Event], wanted: list[Event]) -> None:
     if seen != wanted:
         missing = sorted(set(wanted) - set(seen), key=_place)
-        raise Violation(f"{_name(watching)} missed {missing}" if missing else "keys out of order")
+        raise MissedEvent(f"{_name(watching)} missed {missing}" if missing else "keys out of order")
 
 
 def _check_progress(watching: WatchRecord, wanted: list[Event]) -> None:
@@ -91,7 +94,9 @@ def _check_progress(watching: WatchRecord, wanted: list[Event]) -> None:
         if not delivery.events:
             missing = [e for e in wanted if e.revision <= delivery.revision and e not in reported]
             if missing:
-                raise Violation(f"{_name(watching)} was at {delivery.revision}, without {missing}")
+                raise MissedEvent(
+                    f"{_name(watching)} was at {delivery.revision}, without {missing}"
+                )
 
 
 def _place(event: Event) -> tuple[int, bytes]:

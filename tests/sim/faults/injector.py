@@ -16,7 +16,9 @@ from typing import NamedTuple
 
 import trio
 
-from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.violations import (
+    Stall,
+)
 from tests.sim.cluster import Cluster, until
 from tests.sim.member import FaultyMember
 
@@ -165,7 +167,7 @@ class FaultInjector:
         await until(lambda: not self.active, within)
         if self.active:
             names = [fault.name for fault in self.active]
-            raise Violation(f"the cluster has not recovered from {names} after {within} s")
+            raise Stall(f"the cluster has not recovered from {names} after {within} s")
         await self.cluster.until_serving(within)
 
     async def _run(self, fault: Fault, cause: Callable[[Fault], Awaitable[None]]) -> None:

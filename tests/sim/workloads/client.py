@@ -30,7 +30,10 @@ from tests.sim.checks.history import (
     WatchRecord,
     WriteResult,
 )
-from tests.sim.checks.linearizability import Violation
+from tests.sim.checks.violations import (
+    MissedExpiry,
+    StaleRead,
+)
 from tests.sim.workloads.locks import LockOwnership
 from tests.sim.workloads.rpc import Connection, User, describe
 from trioetcd.testing.trace import Trace
@@ -381,7 +384,7 @@ class Client:
         """Raises Violation: the lease exists, without the key whose put was acknowledged."""
         left = await self.rpc("Lease/LeaseTimeToLive", ID=held.lease, keys=True)
         if left.grantedTTL and list(left.keys) != [held.key]:
-            raise Violation(f"TimeToLive of {held} reports the keys {left.keys}")
+            raise StaleRead(f"TimeToLive of {held} reports the keys {left.keys}")
 
     async def _revoke(self, held: LeasedKey) -> None:
         """Raises Violation: the lease is reported or renewed after its revoke was acknowledged."""
@@ -389,9 +392,9 @@ class Client:
         await self.rpc("Lease/LeaseRevoke", ID=held.lease)
         if self.rng.random() < 0.5:
             if (await self.rpc("Lease/LeaseTimeToLive", ID=held.lease)).grantedTTL:
-                raise Violation(f"{held} has a time to live after its revoke")
+                raise MissedExpiry(f"{held} has a time to live after its revoke")
         elif await self.renew(held.lease) > 0:
-            raise Violation(f"{held} is renewed after its revoke")
+            raise MissedExpiry(f"{held} is renewed after its revoke")
 
     async def _try(self, call: Awaitable[object]) -> bool:
         try:
