@@ -42,6 +42,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=0, help="the first of them (default: 0)")
     parser.add_argument("--seed", type=int, help="only this one")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
+    parser.add_argument("--until", metavar="KIND", help="stop at a violation such as StaleRead")
     parser.add_argument("--trace", action="store_true", help="with --seed: show what happens")
     parser.add_argument("--bulk", action="store_true", help="see tests/sim/bulk.py")
     parser.add_argument("--actions", help="with --bulk: what clients do, as in list,compact")
@@ -96,24 +97,29 @@ def in_short(error: BaseException) -> str:
     return "\n    ".join([message, *getattr(error, "__notes__", ())])
 
 
-def campaign(seeds: range, scenario: Scenario | Bulk, jobs: int) -> list[Outcome]:
-    """Run all seeds, and return the outcomes of those that pass."""
+def campaign(
+    seeds: range, scenario: Scenario | Bulk, jobs: int, until: str | None
+) -> list[Outcome]:
+    """Run the seeds, up to a failure of the kind `until`.  Return the passing outcomes."""
     started = time.monotonic()
     passed: list[Outcome] = []
     with multiprocessing.get_context("fork").Pool(jobs, maxtasksperchild=200) as pool:
-        outcomes = pool.imap_unordered(partial(attempt, scenario=scenario), seeds)
+        outcomes = pool.imap(partial(attempt, scenario=scenario), seeds)
         for done, outcome in enumerate(outcomes, 1):
             if isinstance(outcome, str):
                 print(outcome, flush=True)
             else:
                 passed.append(outcome)
-            if done % REPORT_EVERY == 0 or done == len(seeds):
+            is_found = str(outcome).startswith(f"seed {seeds[done - 1]}: {until}:")
+            if done % REPORT_EVERY == 0 or done == len(seeds) or is_found:
                 print(
                     f"{done} seeds in {time.monotonic() - started:.0f} s, "
                     f"{done - len(passed)} failed; "
                     f"{sum(one.operations for one in passed)} operations",
                     flush=True,
                 )
+            if is_found:
+                break
     return passed
 
 
@@ -130,7 +136,8 @@ def main() -> None:
     if options.seed is not None:
         print(run(options.seed, scenario, Trace(print) if options.trace else None))
         return
-    passed = campaign(range(options.first, options.first + options.seeds), scenario, options.jobs)
+    seeds = range(options.first, options.first + options.seeds)
+    passed = campaign(seeds, scenario, options.jobs, options.until)
     if not options.bulk:
         print_coverage("feature", FEATURES, [one.features for one in passed])
     print_coverage("fault", scenario.faults or FAULTS, [one.faults for one in passed])

@@ -1,0 +1,5 @@
+"""Bugs that `scripts/plant_bugs.py` plants in a copy of the source, to test the simulation."""
+
+from tests.sim.planted import server
+
+BUGS = {bug.name: bug for bug in server.BUGS}
