@@ -19,7 +19,14 @@ from trioetcd.actors.kernel.supervisor import (
     TreeNode,
     describe,
 )
-from trioetcd.actors.kernel.worker import DedicatedThread, InlineWorker, ThreadWorker, Worker
+from trioetcd.actors.kernel.worker import (
+    DedicatedThread,
+    InlineWorker,
+    StillRunning,
+    ThreadWorker,
+    TimedWorker,
+    Worker,
+)
 
 __all__ = [
     "Actor",
@@ -35,9 +42,11 @@ __all__ = [
     "Notice",
     "Reply",
     "Restart",
+    "StillRunning",
     "Strategy",
     "Supervisor",
     "ThreadWorker",
+    "TimedWorker",
     "TreeNode",
     "Worker",
     "describe",

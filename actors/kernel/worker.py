@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import queue
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import outcome
 import trio
@@ -31,12 +31,34 @@ class Worker(Protocol):
         ...
 
 
+class StillRunning(Exception):
+    """A function has not returned in time.  The caller must await `finish()` for its result."""
+
+    def __init__(self, finish: Callable[[], Awaitable[Any]]) -> None:
+        self.finish = finish
+
+
+class TimedWorker(Worker, Protocol):
+    """A worker for which the event loop can also wait, which costs much less than `run`."""
+
+    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+        """Return what `function()` returns, and block the event loop for at most `seconds`.
+
+        Raises:
+            StillRunning: the function continues on the worker.
+        """
+        ...
+
+
 class InlineWorker:
     """Runs the function at once on the event loop, for the simulator, which has no threads."""
 
     async def run(self, function: Callable[..., T], *args: object) -> T:
         await trio.lowlevel.checkpoint()
         return function(*args)
+
+    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+        return function()
 
 
 class ThreadWorker:
@@ -111,6 +133,17 @@ class DedicatedThread:
         await trio.lowlevel.checkpoint_if_cancelled()
         self._jobs.put(job)
         result: outcome.Outcome[T] = await trio.lowlevel.wait_task_rescheduled(_cannot_abort)
+        return result.unwrap()
+
+    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+        """See `TimedWorker`."""
+        results: queue.SimpleQueue[outcome.Outcome[T]] = queue.SimpleQueue()
+        self._jobs.put(lambda: results.put(outcome.capture(function)))
+        try:
+            result = results.get(timeout=seconds)
+        except queue.Empty:
+            # Jobs run in order, so the next job finds the result.
+            raise StillRunning(lambda: self.run(lambda: results.get().unwrap())) from None
         return result.unwrap()
 
 

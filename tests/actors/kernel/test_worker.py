@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import AsyncIterator
 
 import pytest
 import trio
 
-from trioetcd.actors.kernel import DedicatedThread, InlineWorker, ThreadWorker, Worker
+from trioetcd.actors.kernel import DedicatedThread, InlineWorker, StillRunning, ThreadWorker, Worker
 
 
 @pytest.fixture(params=["inline", "threads", "dedicated"])
@@ -47,3 +48,23 @@ async def test_a_dedicated_thread_works_in_order():
             nursery.start_soon(thread.run, order.append, number)
             await trio.testing.wait_all_tasks_blocked()
     assert order == list(range(20))
+
+
+async def test_a_function_that_returns_in_time_gives_its_outcome_without_an_await():
+    async with DedicatedThread("test") as thread:
+        assert thread.run_within(60, threading.current_thread).name == "test"
+        with pytest.raises(ZeroDivisionError):
+            thread.run_within(60, lambda: 1 / 0)
+
+
+async def test_a_function_that_hangs_releases_the_event_loop_and_gives_its_outcome_later():
+    released = threading.Event()
+    async with DedicatedThread("test") as thread:
+        with pytest.raises(StillRunning) as returning:
+            thread.run_within(0.001, lambda: released.wait() and 7)
+        with pytest.raises(StillRunning) as raising:
+            thread.run_within(0.001, lambda: 1 / 0)
+        released.set()
+        assert await returning.value.finish() == 7
+        with pytest.raises(ZeroDivisionError):
+            await raising.value.finish()
