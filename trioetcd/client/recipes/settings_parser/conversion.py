@@ -2,10 +2,12 @@
 
 A dataclass is constructed from the converted values.  A pydantic model validates them, and also
 gets the values that could not be converted, since its own types and validators may accept them.
+The exception is a value at whose meaning pydantic would guess, such as the duration `10:30`.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import inspect
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Mapping, Set
@@ -47,6 +49,10 @@ def parse_settings(
     return found
 
 
+class _Ambiguous(Exception):
+    """A value was refused, and must not be passed on, because pydantic would accept it."""
+
+
 @dataclass(frozen=True)
 class _Conversion:
     """Each method takes a type, the source of its value, and the default that parts change."""
@@ -55,9 +61,11 @@ class _Conversion:
     is_lenient: bool = False  # a value that cannot be converted is passed on as it is
     text_for_validators: bool = False  # fields that parse their own input get `keeps_text`
     keeps_text: bool = False  # single values stay as they are stored
+    # Collects the kept values that pydantic would misread, unless a validator converts them first.
+    doubtful: list[tuple[Any, InvalidSettings]] = dataclasses.field(default_factory=list)
 
     def value(self, hint: Any, source: Source, default: Any = MISSING) -> Any:
-        """Raises InvalidSettings."""
+        """Raises InvalidSettings, and _Ambiguous if the result is for pydantic."""
         try:
             return self._union(hints.alternatives(hint), source, default)
         except Unreadable as cause:
@@ -86,10 +94,10 @@ class _Conversion:
         for kind in sorted(kinds, key=lambda kind: _fit(kind, entry, default), reverse=True):
             try:
                 return replace(self, is_lenient=False)._single(kind, source, default)
-            except (Unreadable, InvalidSettings) as failure:
+            except (Unreadable, InvalidSettings, _Ambiguous) as failure:
                 failures.append(failure)
                 source.parts.clear()
-        raise failures[0]
+        raise next((one for one in failures if isinstance(one, _Ambiguous)), failures[0])
 
     def _single(self, hint: Any, source: Source, default: Any) -> Any:
         kind, entry = hints.class_of(hint), source.entry
@@ -116,10 +124,27 @@ class _Conversion:
             is_converted = kind is Literal
         else:
             is_converted = scalars.has_reader(hint) or not self.for_pydantic
-        if is_converted:
-            return scalars.read_scalar(hint, entry.text())
+        return self._converted(hint, source) if is_converted else self._kept(hint, source)
+
+    def _converted(self, hint: Any, source: Source) -> Any:
+        text = source.entry.text()
+        try:
+            return scalars.read_scalar(hint, text)
+        except Unreadable as cause:
+            if self.for_pydantic and scalars.pydantic_misreads(hint, source.entry.untyped(), text):
+                raise _Ambiguous(source.unreadable(hint, cause)) from None
+            raise
+
+    def _kept(self, hint: Any, source: Source) -> Any:
+        entry = source.entry
         is_key = isinstance(entry.value, bytes)
-        return scalars.trimmed(hint, entry.text()) if is_key else entry.untyped()
+        kept = scalars.trimmed(hint, entry.text()) if is_key else entry.untyped()
+        if isinstance(kept, str | int | float) and scalars.pydantic_misreads(
+            hint, kept, entry.text()
+        ):
+            cause = "pydantic would misread it: write it in another form"
+            self.doubtful.append((kept, source.unreadable(hint, cause)))
+        return kept
 
     # -- Collections
 
@@ -182,14 +207,24 @@ class _Conversion:
         """An object of the class, which has passed the class's own validation."""
         if not hints.is_pydantic(kind):
             return _construct(kind, _Conversion()._arguments(kind, source, default), source)
+        try:
+            return self._pydantic_instance(kind, source, default)
+        except _Ambiguous as problem:
+            raise InvalidSettings(str(problem)) from None
+
+    @staticmethod
+    def _pydantic_instance(kind: Any, source: Source, default: Any) -> Any:
         typed = _Conversion(for_pydantic=True, is_lenient=True)
         # A validator with mode="before" expects the stored text.  If it leaves the text alone,
         # pydantic may not understand it, so the converted values get a second try.
-        as_text = replace(typed, text_for_validators=True)._arguments(kind, source, default)
+        textual = replace(typed, text_for_validators=True)
+        as_text = textual._arguments(kind, source, default)
         try:
+            if textual.doubtful:  # the check gets its own input, which validators may change
+                _reject_guesses(kind, textual._arguments(kind, source, default), textual.doubtful)
             return _construct(kind, as_text, source)
         except InvalidSettings:
-            with suppress(InvalidSettings):
+            with suppress(InvalidSettings, _Ambiguous):
                 if (converted := typed._arguments(kind, source, default)) != as_text:
                     return _construct(kind, converted, source)
             raise
@@ -198,7 +233,9 @@ class _Conversion:
         """The input for a class: what is stored, and otherwise what the `default` object has."""
         fields = hints.fields_of(kind)
         if getattr(kind, "__pydantic_root_model__", False):
-            return self.value(fields[0].hint, source, getattr(default, "root", MISSING))
+            return self._for(fields[0]).value(
+                fields[0].hint, source, getattr(default, "root", MISSING)
+            )
         names = matching.key_names(kind)
         parts = source.entry.parts(lambda path, _: path in names)
         given: dict[Any, Any] = {}
@@ -235,8 +272,11 @@ class _Conversion:
     def _field(self, kind: Any, field: Field, source: Source, default: Any) -> Any:
         if default is MISSING and any(map(hints.has_parts, hints.alternatives(field.hint))):
             default = MISSING if hints.is_in_environment(kind, field) else field.default()
+        return self._for(field).value(field.hint, source, default)
+
+    def _for(self, field: Field) -> _Conversion:
         keeps_text = self.keeps_text or (self.text_for_validators and field.parses_input)
-        return replace(self, keeps_text=keeps_text).value(field.hint, source, default)
+        return replace(self, keeps_text=keeps_text)
 
     def _required(self, kind: Any, field: Field, source: Source) -> Any:
         """A field without key or default.  A nested class may have defaults for all its fields."""
@@ -257,6 +297,25 @@ def _construct(kind: Any, given: Any, source: Source) -> Any:
         return hints.class_of(kind)(**given)
     except Exception as error:
         raise source.rejected(error) from (None if hints.is_pydantic(kind) else error)
+
+
+def _reject_guesses(kind: Any, given: Any, doubtful: list[tuple[Any, InvalidSettings]]) -> None:
+    """Raise the error of a doubtful value that the program's validators leave to pydantic.
+
+    In strict mode pydantic converts nothing, so its findings show which values have reached it.
+    """
+    try:
+        if hasattr(kind, "model_validate"):
+            kind.model_validate(given, strict=True)
+        else:  # strict mode takes a dictionary for a dataclass only to initialize an instance
+            blank = object.__new__(kind)
+            kind.__pydantic_validator__.validate_python(given, strict=True, self_instance=blank)
+    except Exception as error:
+        findings = error.errors() if hasattr(error, "errors") else []
+        unconverted = [one["input"] for one in findings if one["type"].endswith("_type")]
+        for value, problem in doubtful:
+            if value in unconverted:
+                raise problem from None
 
 
 # -- Choosing among the members of a union

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from functools import cache, partial
 from typing import Any, Literal, get_args, get_origin
 
+from trioetcd.client.recipes.settings_parser.dates import read_date, read_datetime, read_time
+from trioetcd.client.recipes.settings_parser.durations import read_duration
 from trioetcd.client.recipes.settings_parser.entries import Unreadable, unquoted
 from trioetcd.client.recipes.settings_parser.hints import class_of, is_subclass
 
@@ -17,15 +21,11 @@ _BOOLEANS = {
     **dict.fromkeys(("true", "yes", "on", "1", "t", "y"), True),
     **dict.fromkeys(("false", "no", "off", "0", "f", "n"), False),
 }
-_DURATIONS = [  # `<unit>` stands for a number, which becomes that argument of `timedelta`
-    re.compile(re.sub(r"<\w+>", r"(?P\g<0>\\d+(?:\\.\\d+)?)", form), re.IGNORECASE)
-    for form in (
-        r"(<weeks>w)?(<days>d)?(<hours>h)?(<minutes>(?-i:m))?(<seconds>s)?(<milliseconds>ms)?",
-        r"P(<weeks>W)?(<days>D)?(T(<hours>H)?(<minutes>M)?(<seconds>S)?)?",  # ISO 8601
-        r"(<days>d(ays?)?,?)?<hours>:<minutes>:<seconds>",  # as `str` prints it
-    )
-]
-_UNIX_TIME = re.compile(r"(?!(\d{4}|\d{8})$)\d+(\.\d+)?")  # unless it looks like a year or a date
+_PYDANTIC_DATES = {  # classes that only stand for a constraint
+    **dict.fromkeys(("AwareDatetime", "NaiveDatetime", "PastDatetime", "FutureDatetime"), datetime),
+    **dict.fromkeys(("PastDate", "FutureDate"), date),
+}
+_BYTE_SIZE = "ByteSize"  # stands for pydantic's class, because pydantic is optional
 
 
 def is_choice(hint: Any) -> bool:
@@ -34,7 +34,7 @@ def is_choice(hint: Any) -> bool:
 
 def has_reader(hint: Any) -> bool:
     """Whether `read_scalar` knows the type.  For any other type it calls the constructor."""
-    return hint is str or is_choice(hint) or class_of(hint) in _READERS
+    return hint is str or is_choice(hint) or _reader_key(hint) in _READERS
 
 
 def read_scalar(hint: Any, text: str) -> Any:
@@ -43,13 +43,52 @@ def read_scalar(hint: Any, text: str) -> Any:
         return text
     if is_choice(hint):
         return _choice(hint, text)
-    constructor = getattr(hint, "fromisoformat", hint)
-    other = constructor, "text that the type's constructor accepts"
-    read, expected = _READERS.get(class_of(hint), other)
+    other = partial(_construct, hint), "text that the type's constructor accepts"
+    read, expected = _READERS.get(_reader_key(hint), other)
     try:
         return read(trimmed(hint, text))
+    except Unreadable:
+        raise
     except Exception:  # a constructor may raise anything, and its message may show the value
         raise Unreadable(f"expected {expected}") from None
+
+
+def pydantic_misreads(hint: Any, stored: Any, text: str) -> bool:
+    """Whether pydantic accepts a value, although `read_scalar` refuses its `text` or disagrees."""
+    key = _reader_key(hint)
+    if key not in (int, timedelta, datetime, date, time, _BYTE_SIZE):
+        return False
+    try:
+        guess = _pydantic_reader(key)(stored)
+    except (ValueError, OverflowError):
+        return False
+    try:
+        return bool(read_scalar(hint, text) != guess)
+    except Unreadable:
+        return True
+
+
+@cache
+def _pydantic_reader(key: Any) -> Callable[[Any], Any]:
+    pydantic = sys.modules["pydantic"]
+    adapter = pydantic.TypeAdapter(pydantic.ByteSize if key == _BYTE_SIZE else key)
+    read: Callable[[Any], Any] = adapter.validate_python
+    return read
+
+
+def _reader_key(hint: Any) -> Any:
+    """The key under which `_READERS` would have the type."""
+    kind = class_of(hint)
+    if isinstance(kind, type) and kind.__module__ == "pydantic.types":
+        return _PYDANTIC_DATES.get(kind.__name__, kind.__name__)
+    return kind
+
+
+def _construct(hint: Any, text: str) -> Any:
+    for base in (datetime, date, time):
+        if is_subclass(hint, base):
+            return hint.fromisoformat(read_scalar(base, text).isoformat())
+    return getattr(hint, "fromisoformat", hint)(text)
 
 
 def trimmed(hint: Any, text: str) -> str:
@@ -81,27 +120,20 @@ def _choice(hint: Any, text: str) -> Any:
 
 
 def _integer(text: str) -> int:
+    if re.fullmatch(r"[+-]?[1-9]\d{0,2}\.000", text):
+        raise Unreadable("the dot may separate thousands or decimals: write the number without it")
+    if re.fullmatch(r"0[4-7][0-7]{2}", text):
+        raise Unreadable("it may be an octal file mode: begin it with 0o, or remove the first zero")
+    if re.match(r"[+-]?0[box]", text, re.IGNORECASE):
+        return int(text, 0)
     return int(re.sub(r"\.0+$", "", text))
 
 
-def _duration(text: str) -> timedelta:
-    for form in _DURATIONS:
-        if (match := form.fullmatch(text.replace(" ", ""))) and any(match.groupdict().values()):
-            return timedelta(**{unit: float(n) for unit, n in match.groupdict("0").items()})
-    return timedelta(seconds=float(text))
-
-
-def _datetime(text: str) -> datetime:
-    if _UNIX_TIME.fullmatch(text):
-        return datetime.fromtimestamp(float(text), UTC)
-    return datetime.fromisoformat(text.upper())
-
-
-def _date(text: str) -> date:
-    moment = _datetime(text)
-    if moment.time() != time.min:
+def _byte_size(text: str) -> Any:
+    """pydantic ignores the rest of a text that begins like a size, so `1,5 GB` would be 1 byte."""
+    if not re.fullmatch(r"\+?[\d._]+\s*[A-Za-z]*", text):
         raise ValueError
-    return moment.date()
+    return _pydantic_reader(_BYTE_SIZE)(text)
 
 
 _READERS: dict[Any, tuple[Callable[[str], Any], str]] = {
@@ -109,9 +141,10 @@ _READERS: dict[Any, tuple[Callable[[str], Any], str]] = {
     int: (_integer, "a whole number"),
     float: (float, "a number, such as 1.5"),
     Decimal: (Decimal, "a number, such as 1.5"),
-    timedelta: (_duration, "seconds, or a duration such as 1h30m"),
-    datetime: (_datetime, "a date and time, such as 2030-01-02T03:04:05Z"),
-    date: (_date, "a date, such as 2030-01-02"),
-    time: (time.fromisoformat, "a time, such as 03:04"),
+    timedelta: (read_duration, "seconds, or a duration such as 1h30m"),
+    datetime: (read_datetime, "a date and time, such as 2030-01-02T03:04:05Z"),
+    date: (read_date, "a date, such as 2030-01-02"),
+    time: (read_time, "a time, such as 03:04"),
+    _BYTE_SIZE: (_byte_size, "a size, such as 1.5GiB"),
     re.Pattern: (re.compile, "a regular expression"),
 }
