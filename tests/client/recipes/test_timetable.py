@@ -59,6 +59,45 @@ def test_a_sixth_field_gives_the_seconds():
     assert times.count_between(0, 100_000 * HOUR) == MAX_COUNTED
 
 
+def first_times(cron, timezone=None):
+    times, found = timetable(None, 0, cron, timezone), [0]
+    for _ in range(12):
+        found.append(times.following(found[-1]))
+    return found
+
+
+@pytest.mark.parametrize(
+    ("dialect", "plain"),
+    [
+        ("0 3 ? * 1", "0 3 * * MON"),  # Kubernetes
+        ("0 3 5 * ?", "0 3 5 * *"),
+        ("0 0 3 * * 1", "0 3 * * MON"),  # nothing marks it as Quartz's
+        ("0 0/20 3 * * ?", "0,20,40 3 * * *"),
+        ("0 15 10 ? * MON-FRI *", "15 10 * * 1-5"),
+        ("0 15 10 ? * FRI#3", "15 10 * * 5#3"),
+        ("0 15 10 ? * FRIL", "15 10 * * 5L"),
+        ("0 15 10 LW JUL ?", "15 10 LW 7 *"),
+        ("0 3 * * sat-sun", "0 3 * * 0,6"),
+        ("0 3 * * MON-SUN", "0 3 * * *"),
+        ("0 3 * * 7-1,WED", "0 3 * * 0,1,3"),
+        ("0 3 * * FRI-TUE/2", "0 3 * * 0,2,5"),
+        ("0 22-3/2 * * *", "0 0,2,22 * * *"),
+        ("0 0 31-1 DEC-FEB *", "0 0 1,31 1,2,12 *"),
+        (" @Daily\n", "0 0 * * *"),
+        ("@every 5m", "*/5 * * * *"),
+        ("TZ=UTC @every 1h0m0s", "0 * * * *"),
+        ("CRON_TZ=Asia/Tokyo 0 12 * * *", "0 3 * * *"),
+        ('TZ="Asia/Tokyo"\n@daily', "0 15 * * *"),
+    ],
+)
+def test_other_dialects_give_the_times_that_they_mean(dialect, plain):
+    assert first_times(dialect) == first_times(plain)
+
+
+def test_a_zone_may_be_given_twice():
+    assert first_times("TZ=Asia/Tokyo @daily", ZoneInfo("Asia/Tokyo"))[1] == 15 * HOUR
+
+
 def test_an_interval_accepts_timedeltas():
     times = timetable(timedelta(days=1), timedelta(hours=3), None, None)
     assert (times.latest(26 * HOUR), times.following(26 * HOUR)) == (3 * HOUR, 27 * HOUR)
@@ -76,6 +115,28 @@ def test_an_interval_accepts_timedeltas():
         ({"cron": "0 24 * * *"}, "Bad hour"),
         ({"cron": "0 0 30 2 *"}, "Bad day"),
         ({"cron": "0 0 */31 2 MON#5"}, "matches no date"),
+        ({"cron": "0 0 3 ? * 2-6"}, "Sunday in Quartz"),
+        ({"cron": "0 0 3 ? * 6#3"}, "Sunday in Quartz"),
+        ({"cron": "0 0 3 * * 6L *"}, "Sunday in Quartz"),
+        ({"cron": "0 0 3 * * ? 2030"}, "the year"),
+        ({"cron": "0 12 * * ? *"}, "AWS"),
+        ({"cron": "0 12 ? * MON *"}, "AWS"),
+        ({"cron": "0 0 3 15W * ?"}, "nearest weekday"),
+        ({"cron": "0 0 3 L-2 * ?"}, "offset from the last day"),
+        ({"cron": "H/15 * * * *"}, "Jenkins"),
+        ({"cron": "0~30 * * * *"}, "random"),
+        ({"cron": "0 3 * * * /bin/backup"}, "command"),
+        ({"cron": "0 3 * * * root backup"}, "command"),
+        ({"cron": "0 3 * *"}, "five fields"),
+        ({"cron": ""}, "five fields"),
+        ({"cron": "MAILTO=root 0 3 * * *"}, "variables"),
+        ({"cron": "0 25-2 * * *"}, "Bad hour"),
+        ({"cron": "@reboot"}, "program starts"),
+        ({"cron": "@often"}, "@hourly"),
+        ({"cron": "@every 5"}, "must be a duration"),
+        ({"cron": "@every 0s"}, "0.001 or more"),
+        ({"cron": "CRON_TZ=Berlin @daily"}, "'Berlin' was not found"),
+        ({"cron": "TZ=Asia/Tokyo @daily", "timezone": "UTC"}, "another time zone"),
         ({"cron": "@daily", "timezone": "Berlin"}, "'Berlin'.*pip install tzdata"),
         ({"cron": "@daily", "timezone": "Europe"}, "not found"),
         ({"cron": "@daily", "timezone": ""}, "not found"),

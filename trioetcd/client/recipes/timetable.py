@@ -14,18 +14,11 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from cronsim import CronSim, CronSimError
 
 from trioetcd.client.recipes.clock import MILLISECONDS, duration_seconds
+from trioetcd.client.recipes.cron_dialects import six_fields, split_zone
+from trioetcd.wire.go import BadValue, parse_days
 
 MAX_COUNTED = 10_000  # missed times of a cron expression, which are counted one by one
 MINUTE = 60 * MILLISECONDS
-NICKNAMES = {  # crontab(5)
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
-}
 
 
 class Interval:
@@ -56,17 +49,13 @@ class Cron:
     """
 
     def __init__(self, expression: str, zone: tzinfo) -> None:
-        if not isinstance(expression, str):
-            raise ValueError(f'`cron` must be a string such as "0 3 * * *", not {expression!r}')
-        fields = NICKNAMES.get(expression.strip(), expression)
-        try:
-            parsed = CronSim(fields, datetime.fromtimestamp(0, UTC))
-        except CronSimError as error:
-            raise ValueError(f"{expression!r} is not a valid cron expression: {error}") from None
+        """Raises ValueError, CronSimError."""
+        fields = six_fields(expression)
+        parsed = CronSim(" ".join(fields), datetime.fromtimestamp(0, UTC))
         if next(parsed, None) is None:
-            raise ValueError(f"the cron expression {expression!r} matches no date")
+            raise ValueError("it matches no date")
         self._seconds = [second * MILLISECONDS for second in sorted(parsed.seconds)]
-        self._expression = " ".join(fields.split()[-5:])
+        self._expression = " ".join(fields[1:])
         self._zone = zone
 
     def latest(self, now: int) -> int:
@@ -105,8 +94,28 @@ def timetable(
     if cron is not None and every is None:
         if offset:
             raise ValueError("`offset` needs `every`: put the time into the cron expression")
-        return Cron(cron, _zone(timezone))
+        return _of_expression(cron, timezone)
     raise ValueError("a schedule needs either `every`, as a number of seconds, or `cron`")
+
+
+def _of_expression(expression: str, timezone: str | tzinfo | None) -> Interval | Cron:
+    if not isinstance(expression, str):
+        raise ValueError(f'`cron` must be a string such as "0 3 * * *", not {expression!r}')
+    own_zone, times = split_zone(expression)
+    zone = _zone(timezone if own_zone is None else own_zone)
+    if timezone is not None and str(_zone(timezone)) != str(zone):
+        raise ValueError(
+            f"{expression!r} names another time zone than `timezone`, which is {timezone}: give "
+            "only one of them"
+        )
+    try:
+        if times.lower().startswith("@every"):
+            return Interval(parse_days(times[len("@every") :]), 0)
+        return Cron(times, zone)
+    except BadValue as error:
+        raise ValueError(f"the interval in {expression!r} {error}") from None
+    except (ValueError, CronSimError) as error:
+        raise ValueError(f"{expression!r} is not a valid cron expression: {error}") from None
 
 
 def _zone(timezone: str | tzinfo | None) -> tzinfo:
