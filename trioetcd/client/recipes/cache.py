@@ -12,6 +12,7 @@ key, so a reader makes the cache keep at most one change for each key.
 from __future__ import annotations
 
 import weakref
+from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
@@ -266,7 +267,8 @@ class _Reader:
 
     def __init__(self, lifetime: Lifetime) -> None:
         self._lifetime = lifetime
-        self._waiting: dict[bytes, Change] = {}
+        # A dict would have to skip all removed items to find its first one.
+        self._waiting = OrderedDict[bytes, Change]()
         self._notified = trio.Event()
         self._has_ended = False
 
@@ -294,8 +296,7 @@ class _Reader:
                 raise StopAsyncIteration
             self._notified = trio.Event()
             await self._notified.wait()
-        key = next(iter(self._waiting))
-        return self._waiting.pop(key)
+        return self._waiting.popitem(last=False)[1]
 
 
 @asynccontextmanager
