@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from trioetcd import errors, op, open_node
+from trioetcd.wire.pb import etcdserverpb as pb
+from trioetcd.wire.pb import v3electionpb, v3lockpb
 
 
 async def keys(client) -> list[bytes]:
@@ -42,6 +44,37 @@ async def test_every_call_stays_inside_the_namespace(client):
     deleted = await shop.delete_prefix("", previous=True)
     assert [kv.key for kv in deleted.previous] == [b"a", b"c"]
     assert await keys(client) == outside
+
+
+async def test_calls_by_path_stay_inside_the_namespace(client):
+    shop = client.namespace("shop/")
+    await client.put("a", "outside")
+    await shop.put("a", "inside")
+    request = pb.RangeRequest(key=b"\0", range_end=b"\0")
+    [found] = await shop.answers("/etcdserverpb.KV/Range", request, pb.RangeResponse)
+    assert [(kv.key, kv.value) for kv in found.kvs] == [(b"a", b"inside")]
+
+
+async def test_the_servers_locks_and_elections_stay_inside_the_namespace(client):
+    shop = client.namespace("shop/")
+
+    async def call(method, **fields):
+        is_lock = method in ("Lock", "Unlock")
+        module = v3lockpb if is_lock else v3electionpb
+        path = f"/{'v3lockpb.Lock' if is_lock else 'v3electionpb.Election'}/{method}"
+        request = getattr(module, f"{method}Request")(**fields)
+        return await shop.call(path, request, getattr(module, f"{method}Response"))
+
+    async with shop.lease(60) as lease:
+        held = await call("Lock", name=b"l", lease=lease.id)
+        leader = (await call("Campaign", name=b"e", lease=lease.id)).leader
+        assert await keys(client) == [b"shop/" + leader.key, b"shop/" + held.key]
+        await call("Proclaim", leader=leader, value=b"me")
+        found = (await call("Leader", name=leader.name)).kv
+        assert (found.key, found.value) == (leader.key, b"me")
+        await call("Resign", leader=leader)
+        await call("Unlock", key=held.key)
+        assert await keys(client) == []
 
 
 @pytest.mark.slow

@@ -16,9 +16,9 @@ from trioetcd.client.transport.endpoints import (
     A,
     Endpoints,
     Kind,
-    decoded,
     may_repeat,
 )
+from trioetcd.client.transport.namespace import with_prefix
 from trioetcd.wire.errors import EtcdError, Status
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 
@@ -46,13 +46,14 @@ class Calls:
 
     async def answers(self, path: str, request: Message, kind: Kind[A]) -> list[A]:
         """Call a streaming gRPC method by its path, and return all its responses as a list."""
+        encoded = with_prefix(self._endpoints.prefix, path, request.SerializeToString())
 
         async def ask(stream: ClientStreamingCall) -> list[A]:
             # The stream has ended; reading it raises the reason.
             with suppress(trio.BrokenResourceError):
-                stream.send_nowait(request.SerializeToString())
+                stream.send_nowait(encoded)
                 stream.done_sending()
-            return [decoded(kind, message) async for message in stream]
+            return [self._endpoints.decode(kind, message) async for message in stream]
 
         return await self._endpoints.converse(path, await self._endpoints.metadata(), ask)
 

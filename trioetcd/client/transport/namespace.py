@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING
 
 from trioetcd.client.values import ALL, prefix_end
 from trioetcd.wire.pb import etcdserverpb as pb
+from trioetcd.wire.pb import v3electionpb as election
+from trioetcd.wire.pb import v3lockpb as lock
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -20,6 +22,13 @@ _REQUESTS_WITH_KEYS: dict[str, type[Message]] = {
     "/etcdserverpb.KV/DeleteRange": pb.DeleteRangeRequest,
     "/etcdserverpb.KV/Txn": pb.TxnRequest,
     "/etcdserverpb.Watch/Watch": pb.WatchRequest,
+    "/v3lockpb.Lock/Lock": lock.LockRequest,
+    "/v3lockpb.Lock/Unlock": lock.UnlockRequest,
+    "/v3electionpb.Election/Campaign": election.CampaignRequest,
+    "/v3electionpb.Election/Proclaim": election.ProclaimRequest,
+    "/v3electionpb.Election/Leader": election.LeaderRequest,
+    "/v3electionpb.Election/Observe": election.LeaderRequest,
+    "/v3electionpb.Election/Resign": election.ResignRequest,
 }
 
 
@@ -41,12 +50,17 @@ def _add_prefix(prefix: bytes, message: Message) -> None:
             for _, request in message.ListFields():
                 _add_prefix(prefix, request)
         # An empty key stays empty, so that the server rejects it as it does without a namespace.
-        case pb.PutRequest() if message.key:
+        case pb.PutRequest() | lock.UnlockRequest() if message.key:
             message.key = prefix + message.key
         case pb.RangeRequest() | pb.DeleteRangeRequest() | pb.Compare() if message.key:
             message.key, message.range_end = _range(prefix, message.key, message.range_end)
         case pb.WatchCreateRequest():  # the server accepts an empty key here, as the smallest key
             message.key, message.range_end = _range(prefix, message.key or b"\0", message.range_end)
+        case lock.LockRequest() | election.CampaignRequest() | election.LeaderRequest():
+            message.name = prefix + message.name
+        case election.ProclaimRequest() | election.ResignRequest() if message.HasField("leader"):
+            leader = message.leader
+            leader.name, leader.key = prefix + leader.name, prefix + leader.key
 
 
 def _range(prefix: bytes, key: bytes, end: bytes) -> tuple[bytes, bytes]:
@@ -78,6 +92,15 @@ def remove_prefix(prefix: bytes, response: Message) -> None:
             found = list(response.prev_kvs)
         case pb.WatchResponse():
             found = [kv for event in response.events for kv in (event.kv, event.prev_kv)]
+        case election.LeaderResponse():
+            found = [response.kv]
+        case election.CampaignResponse():
+            leader = response.leader
+            leader.name, leader.key = leader.name[len(prefix) :], leader.key[len(prefix) :]
+            return
+        case lock.LockResponse():
+            response.key = response.key[len(prefix) :]
+            return
         case _:
             return
     for kv in found:
