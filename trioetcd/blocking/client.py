@@ -14,6 +14,7 @@ import re
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, suppress
+from datetime import timedelta
 from functools import cache, partial, update_wrapper, wraps
 from math import inf
 from threading import RLock
@@ -523,14 +524,17 @@ class Opened(Proxy):
         """
         return CopyBlock(lambda old: Block(self._portal, open_cache(self._target, prefix, old)))
 
-    def settings(self, prefix: Data, kind: type[T]) -> AbstractContextManager[Settings[T]]:
+    def settings(
+        self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
+    ) -> AbstractContextManager[Settings[T]]:
         """`with`: the keys with this prefix as one object.  See `trioetcd.Client.settings`.
 
         In a forked child it behaves like a `cache`; while the keys are invalid it has its parent's.
         """
 
         def block(parent: Settings[T] | None) -> Block:
-            return Block(self._portal, open_settings(self._target, prefix, kind, parent))
+            opened = open_settings(self._target, prefix, kind, parent, wait=wait, fallback=fallback)
+            return Block(self._portal, opened)
 
         return CopyBlock(block)
 

@@ -535,7 +535,9 @@ class Client:
             ValueError: the times or the time zone are invalid.
             RuntimeError: the previous item of the loop was not entered with `with`.
         """
-    def settings(self, prefix: Data, kind: type[T]) -> AbstractContextManager[Settings[T]]:
+    def settings(
+        self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
+    ) -> AbstractContextManager[Settings[T]]:
         """`with`: the keys with this prefix as one object.  See `trioetcd.Client.settings`.
 
         In a forked child it behaves like a `cache`; while the keys are invalid it has its parent's.
@@ -1082,7 +1084,8 @@ class Schedule:
 class Settings(Generic[T]):
     """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
-    Invariant: `current` is what the keys were at one revision, or its parent's after a fork.
+    Invariant: `current` is what the keys were at one revision, the fallback, or its parent's
+    after a fork.
     """
     def changes(self) -> Iterator[T]:
         """Iterate over each new valid settings object, until the block ends.
@@ -1091,7 +1094,7 @@ class Settings(Generic[T]):
         """
     @property
     def current(self) -> T:
-        """The latest valid settings.
+        """The latest valid settings, or the `fallback` if the keys have not been valid yet.
 
         Read this property only once if you need several fields that belong together.  It sends no
         request, and raises the same errors as reading a `Cache`.

@@ -400,7 +400,9 @@ class Client(BaseClient):
 
         return open_cache(self, prefix)
 
-    def settings(self, prefix: Data, kind: type[T]) -> AbstractAsyncContextManager[Settings[T]]:
+    def settings(
+        self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
+    ) -> AbstractAsyncContextManager[Settings[T]]:
         """Load the keys with a prefix into a dataclass or pydantic model, and keep it up to date.
 
             import dataclasses
@@ -416,13 +418,20 @@ class Client(BaseClient):
         invalid, `current` remains the last valid object, `error` gives the reason, and the logger
         `trioetcd.client` gets a warning.
 
+        Two options help a program to start.  With `wait`, entering the block waits up to that many
+        seconds for the cluster, or without a limit for `math.inf`.  By default it gives up as soon
+        as any other call would.  `fallback` is an object of the class, which serves as `current`
+        if the keys are invalid from the start, until they become valid.
+
         Raises:
-            InvalidSettings: the keys are invalid when the block is entered.
+            NoAnswer: no server responded when the block was entered, even if there is a `fallback`.
+            InvalidSettings: the keys are invalid when the block is entered, and there is no
+                `fallback`.
             EtcdError: the settings can no longer be kept up to date.  The block was cancelled.
         """
         from trioetcd.client.recipes.settings import open_settings
 
-        return open_settings(self, prefix, kind)
+        return open_settings(self, prefix, kind, wait=wait, fallback=fallback)
 
     async def stm(
         self,

@@ -301,7 +301,7 @@ class _Reader:
 
 @asynccontextmanager
 async def open_cache(
-    client: BaseClient, prefix: Data, parent: Cache | None = None
+    client: BaseClient, prefix: Data, parent: Cache | None = None, *, wait: float = 0
 ) -> AsyncIterator[Cache]:
     """See `Client.cache`.  A forked child begins with the contents of its `parent`."""
     start, end = prefix_range(prefix)
@@ -314,9 +314,10 @@ async def open_cache(
     watch = CacheWatch(
         client._endpoints, start, end, None if parent is None else parent._staleness()
     )
-    async with watch if parent is None else aclosing(watch):
+    async with aclosing(watch):
         cache._lifetime, cache._staleness = client._endpoints.lifetime, watch.staleness
         if parent is None:
+            await watch.start(wait)
             cache.take(await anext(watch))
         else:
             cache._items, cache.revision = dict(parent._items), parent.revision

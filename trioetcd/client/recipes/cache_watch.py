@@ -7,12 +7,17 @@ the stream, so a store that is replaced at any later moment breaks that stream.
 
 from __future__ import annotations
 
+from itertools import count
+from math import inf
 from weakref import WeakSet
 
 import trio
 
+from trioetcd.client.errors import log, shown
+from trioetcd.client.transport.calls import is_resumable
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.watch import Watch, Watching, WatchRange
+from trioetcd.wire.errors import EtcdError, Status, Unanswered
 from trioetcd.wire.support import portability
 
 
@@ -32,6 +37,28 @@ class CacheWatch(Watch):
     def staleness(self) -> float:
         """Seconds since a server with a leader was last known to serve this watch."""
         return 0.0 if self._stale_since is None else self._now() - self._stale_since
+
+    async def start(self, wait: float) -> None:
+        """List the keys.  Keep trying for `wait` seconds, or as long as any call does if it is 0.
+
+        Raises:
+            EtcdError: the watch is not allowed, or no server has responded in time.
+        """
+        with trio.move_on_after(wait or inf):
+            for round_ in count():
+                try:
+                    await self.__aenter__()
+                    return
+                except EtcdError as error:
+                    if not wait or not is_resumable(error):
+                        raise
+                    if round_ == 0:
+                        prefix = shown(self._wanted.key)
+                        log.warning("waiting for the cluster, to read %r: %s", prefix, error)
+                await trio.sleep(self._endpoints.retry.pause(round_, self._endpoints.rng))
+        cause = self._connect_error
+        text = f"the cluster has not responded within {wait:g} s" + (f": {cause}" if cause else "")
+        raise Unanswered(Status.UNAVAILABLE, text) from cause
 
     async def _connect(self) -> None:
         was_patient = self._is_patient

@@ -8,6 +8,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from datetime import timedelta
+from functools import partial
+from math import inf
 from typing import Generic, Self, TypeVar
 
 import trio
@@ -15,6 +18,7 @@ import trio
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import InvalidSettings, log, shown
 from trioetcd.client.recipes.cache import Cache, open_cache
+from trioetcd.client.recipes.clock import duration_seconds
 from trioetcd.client.recipes.settings_parser import parse_settings, require_model
 from trioetcd.client.values import Data, to_bytes
 from trioetcd.wire.errors import PermissionDenied
@@ -25,24 +29,28 @@ T = TypeVar("T")
 class Settings(Generic[T]):
     """The result of `Client.settings`, whose `current` object is replaced when the keys change.
 
-    Invariant: `current` is what the keys were at one revision, or its parent's after a fork.
+    Invariant: `current` is what the keys were at one revision, the fallback, or its parent's
+    after a fork.
     """
 
-    def __init__(self, cache: Cache, kind: type[T], inherited: T | None) -> None:
+    def __init__(self, cache: Cache, kind: type[T], fallback: T | None) -> None:
+        """Raises InvalidSettings if the keys are invalid, and there is no `fallback`."""
         self._cache = cache
         self._kind = kind
         self._error: InvalidSettings | None = None
         self._warnings: list[str] = []  # about the present keys; each is logged once
-        if inherited is None:
+        try:
             self._current = self._parse()
-        else:
-            self._current = inherited
-            self._update()
+        except InvalidSettings as error:
+            if fallback is None:
+                raise
+            log.warning("starting with fallback settings: %s", error)
+            self._current, self._error = fallback, error
         cache._on_change = self._update
 
     @property
     def current(self) -> T:
-        """The latest valid settings.
+        """The latest valid settings, or the `fallback` if the keys have not been valid yet.
 
         Read this property only once if you need several fields that belong together.  It sends no
         request, and raises the same errors as reading a `Cache`.
@@ -121,18 +129,28 @@ class _Reader(Generic[T]):
 
 @asynccontextmanager
 async def open_settings(
-    client: BaseClient, prefix: Data, kind: type[T], parent: Settings[T] | None = None
+    client: BaseClient,
+    prefix: Data,
+    kind: type[T],
+    parent: Settings[T] | None = None,
+    *,
+    wait: float | timedelta = 0,
+    fallback: T | None = None,
 ) -> AsyncIterator[Settings[T]]:
     """See `Client.settings`.  A forked child begins with what its `parent` has."""
     require_model(kind)
+    if fallback is not None and not isinstance(fallback, kind):
+        raise TypeError(f"`fallback` must be an instance of {kind.__name__}")
+    seconds = inf if wait == inf else duration_seconds("wait", wait, 0)
+    cache_of = partial(open_cache, client, wait=seconds)
     inherited = None if parent is None else parent._cache
     start = to_bytes(prefix) if inherited is None else inherited.prefix
     async with AsyncExitStack() as stack:
         try:
-            cache = await stack.enter_async_context(open_cache(client, start, inherited))
+            cache = await stack.enter_async_context(cache_of(start, inherited))
         except PermissionDenied:
             if not start[-1:].isalnum():
                 raise
             # The prefix `app` stands for `app/`, which may be all that the user's role can read.
-            cache = await stack.enter_async_context(open_cache(client, start + b"/"))
-        yield Settings(cache, kind, None if parent is None else parent._current)
+            cache = await stack.enter_async_context(cache_of(start + b"/"))
+        yield Settings(cache, kind, fallback if parent is None else parent._current)
