@@ -5,6 +5,7 @@ python embedded_workers.py a http://127.0.0.1:7001  # and b, c; any further name
 SIGTERM stops a process, and SIGUSR1 takes it out of the cluster for good.
 """
 
+import math
 import os
 import signal
 import sys
@@ -23,7 +24,7 @@ class Config:
 
 
 async def write_reports(client: trioetcd.Client) -> None:
-    async with client.settings("app/config/", Config) as config:
+    async with client.settings("app/config/", Config, wait=math.inf, fallback=Config()) as config:
         async for period in client.schedule("app/report", every=EVERY, ttl=min(max(EVERY, 2), 10)):
             async with period as run:
                 print(config.current.title, run.due, run.token, flush=True)

@@ -13,10 +13,11 @@ waits for all three processes.  After that, the service works while any two of t
 
 import asyncio
 import logging
+import math
 import os
 import signal
 from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -75,21 +76,53 @@ def node_settings() -> NodeSettings:
 
 
 @asynccontextmanager
-async def lifespan(_: FastAPI) -> AsyncGenerator[dict[str, Service], None]:
+async def open_service() -> AsyncGenerator[Service, None]:
+    async with (
+        aio.open_node(node_settings()) as node,
+        node.client() as client,
+        # An invalid key must not stop the processes, because they are needed to correct it.
+        client.settings("config/", Config, wait=math.inf, fallback=Config()) as config,
+        asyncio.TaskGroup() as tasks,
+    ):
+        service = Service(client, config, client.queue("mails", max_attempts=3))
+        client.run_on_schedule(
+            "report", service.report, cron=REPORT_CRON, timezone="Europe/Berlin", ttl=TTL
+        )
+        sender = tasks.create_task(service.send_mails())
+        yield service
+        sender.cancel()
+
+
+@asynccontextmanager
+async def until_shutdown() -> AsyncGenerator[None, None]:
+    """Abandon the block on SIGTERM or Ctrl-C, for which uvicorn only sets a flag during startup."""
+    server = getattr(signal.getsignal(signal.SIGTERM), "__self__", None)  # the handler's owner
+    limit = asyncio.timeout(None)
+
+    async def poll() -> None:
+        while not getattr(server, "should_exit", False):  # noqa: ASYNC110 - there is no event
+            await asyncio.sleep(0.1)
+        limit.reschedule(0)
+
+    polling = asyncio.create_task(poll())
     try:
-        async with (
-            aio.open_node(node_settings()) as node,
-            node.client() as client,
-            client.settings("config/", Config) as config,
-            asyncio.TaskGroup() as tasks,
-        ):
-            service = Service(client, config, client.queue("mails", max_attempts=3))
-            client.run_on_schedule(
-                "report", service.report, cron=REPORT_CRON, timezone="Europe/Berlin", ttl=TTL
-            )
-            sender = tasks.create_task(service.send_mails())
-            yield {"service": service}
-            sender.cancel()
+        async with limit:
+            yield
+    except TimeoutError:
+        if not limit.expired():
+            raise
+    finally:
+        polling.cancel()
+
+
+@asynccontextmanager
+async def lifespan(_: FastAPI) -> AsyncGenerator[dict[str, Service], None]:
+    state: dict[str, Service] = {}
+    try:
+        async with AsyncExitStack() as stack:
+            async with until_shutdown():  # the wait for the other processes has no limit
+                state["service"] = await stack.enter_async_context(open_service())
+            yield state
     except Exception:
         # uvicorn would keep serving after the member has stopped, for example after its removal.
         signal.raise_signal(signal.SIGTERM)

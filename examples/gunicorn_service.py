@@ -5,6 +5,7 @@ ETCD_URL=http://127.0.0.1:2379 gunicorn --preload --workers 4 \
 """
 
 import json
+import math
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -22,7 +23,8 @@ class Config:
 
 
 client = trioetcd.blocking.open_client(os.environ.get("ETCD_URL", "http://127.0.0.1:2379"))
-settings = client.settings("service/config/", Config).__enter__()  # opens again in each worker
+# The settings open again in each worker.
+settings = client.settings("service/config/", Config, wait=math.inf, fallback=Config()).__enter__()
 
 
 def app(environ: object, start: Callable[[str, list[tuple[str, str]]], object]) -> list[bytes]:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import json
 import os
 import signal
+import socket
 import subprocess
 import sys
 from contextlib import closing, suppress
 from http.client import HTTPConnection, HTTPException
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
 import pytest
 
@@ -29,6 +30,10 @@ class Service:
         self.processes = {}
 
     def start(self, *names):
+        self.launch(*names)
+        until(lambda: all(self.request(name, "GET", "/mails") for name in names))
+
+    def launch(self, *names):
         founders = ",".join(f"{name}={url}" for name, (url,) in self.founders.items())
         command = [sys.executable, "-m", "uvicorn", "examples.fastapi_cluster:app"]
         for name in names:
@@ -46,7 +51,6 @@ class Service:
                     stdout=output,
                     stderr=output,
                 )
-        until(lambda: all(self.request(name, "GET", "/mails") for name in names))
 
     def end(self, name, number=signal.SIGKILL):
         self.processes[name].send_signal(number)
@@ -100,7 +104,7 @@ def service(tmp_path):
     yield service
     for name in list(service.processes):
         service.end(name)
-    print(*map(service.output, NAMES), sep="\n")
+    print(*(path.read_text() for path in sorted(tmp_path.glob("?"))), sep="\n")
 
 
 @pytest.mark.slow
@@ -153,6 +157,32 @@ def test_the_processes_share_their_work_despite_failing_items_and_kills(service)
 
     periods = service.words("report")
     assert len(periods) == len(set(periods))
+
+
+@pytest.mark.realtime
+def test_a_process_starts_despite_an_invalid_key_and_can_correct_it(service):
+    service.founders = {"a": service.founders["a"]}
+    settings = NodeSettings(
+        name="a", founders=service.founders, data_dir=service.directory / "a.etcd"
+    )
+    with blocking.open_node(settings) as node, node.client() as client:
+        client.put("config/send_seconds", "soon")
+    service.start("a")
+    assert "'config/send_seconds' is not a valid float" in service.output("a")
+    service.configure("a", send_seconds=2)
+
+
+@pytest.mark.realtime
+@pytest.mark.parametrize(("number", "is_early"), [(signal.SIGTERM, False), (signal.SIGINT, True)])
+def test_a_signal_ends_a_process_that_waits_for_the_others(service, number, is_early):
+    def member_listens():
+        with socket.socket() as peer:
+            return peer.connect_ex(("127.0.0.1", urlsplit(service.founders["a"][0]).port)) == 0
+
+    service.launch("a")
+    until(lambda: "Started server process" in service.output("a") if is_early else member_listens())
+    service.end("a", number)
+    assert "Traceback" not in service.output("a")
 
 
 def try_to_remove(client, member_id):
