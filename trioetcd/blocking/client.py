@@ -49,7 +49,7 @@ from trioetcd.wire.net.proxy import check_proxy, with_proxy
 from trioetcd.wire.support import portability
 
 READS = {"Cache.get", "Cache.text"}  # thread-safe: called without the loop
-STATELESS_RECIPES = {"queue", "priority_queue", "barrier", "double_barrier"}
+STATELESS_RECIPES = {"queue", "priority_queue", "barrier", "double_barrier", "schedule_control"}
 T = TypeVar("T")
 
 

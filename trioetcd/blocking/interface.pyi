@@ -15,6 +15,7 @@ from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, Sa
 from trioetcd.client.recipes.background import JobFunction, ScheduledJob
 from trioetcd.client.recipes.cache import Change
 from trioetcd.client.recipes.queue_store.failures import DeadLetter
+from trioetcd.client.recipes.schedule_control import ScheduleStatus
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
 from trioetcd.client.txn import AnyCondition, Deleted, Operation, Order, Put, Txn
@@ -474,6 +475,7 @@ class Client:
         offset: float | timedelta = 0,
         ttl: float = 10,
         clock: Callable[[], float] | None = None,
+        max_lateness: float | timedelta | None = None,
     ) -> ScheduledJob:
         """Run a function on a `schedule` in the background, until the client closes.
 
@@ -504,6 +506,7 @@ class Client:
         offset: float | timedelta = 0,
         ttl: float = 10,
         clock: Callable[[], float] | None = None,
+        max_lateness: float | timedelta | None = None,
     ) -> Schedule:
         """Iterate over the runs of a periodic job.  Each run goes to only one of the workers.
 
@@ -525,15 +528,34 @@ class Client:
         is not repeated if its block raises or its worker dies, and missed periods are skipped.  The
         next `Run` reports both events.  A dead worker delays the next run by at most `ttl` seconds.
 
+        The most recent missed period runs however late it is, unless you give `max_lateness`.  A
+        period is then skipped if its run would start more than that many seconds after its time.
+
         If the worker loses its lease, the block is cancelled.  A lost lease and a `NoAnswer` in the
         block are logged, and the loop continues, even through an outage.  The schedule uses the
-        keys `name/last` and `name/running`.
+        keys `name/last` and `name/running`, and keeps its records below `name/~meta/`.
 
         Raises:
             NoAnswer: no server responded to the first request.
             EtcdError: the server rejected a request.
             ValueError: the times or the time zone are invalid.
             RuntimeError: the previous item of the loop was not entered with `with`.
+        """
+    def schedule_control(self, name: Data) -> ScheduleControl:
+        """Return an object with which any program can inspect, pause, resume or run a schedule.
+
+        report = client.schedule_control("jobs/report")
+        if report.status() is not None:
+            report.run_now()
+        """
+    def schedules(self) -> list[ScheduleStatus]:
+        """Return the status of each schedule in this client's namespace, ordered by name.
+
+            for status in client.schedules():
+                print(status.name, status.next_run, [run.outcome for run in status.runs])
+
+        Workers enter their schedules below `__directory/schedules/`, if their role allows it.  The
+        list omits the schedules that this user may not read.
         """
     def settings(
         self, prefix: Data, kind: type[T], *, wait: float | timedelta = 0, fallback: T | None = None
@@ -1042,6 +1064,7 @@ class Run:
     token: int
     key: bytes
     lease: Lease
+    is_requested: bool
     @property
     def is_lost(self) -> bool:
         """Whether the lease has expired or may expire soon: stop the work that depends on it."""
@@ -1080,6 +1103,24 @@ class Schedule:
     """The endless iterator of `Client.schedule`.  Entering an item waits for this worker's run."""
     def __iter__(self) -> Self: ...
     def __next__(self) -> AbstractContextManager[Run]: ...
+
+class ScheduleControl:
+    """Inspects and steers a schedule, as returned by `Client.schedule_control`.
+
+    `pause`, `resume` and `run_now` raise `LookupError` if no worker has ever started the schedule.
+    """
+    def pause(self) -> None:
+        """Let no further period begin until `resume`.  A run in progress continues."""
+    def resume(self) -> None:
+        """End a pause.  If periods were missed, the most recent one is due at once."""
+    def run_now(self) -> None:
+        """Ask for a run as soon as possible, even if the schedule is paused.
+
+        The call does not wait for the run.  The request is kept until a worker is available and any
+        run in progress has ended.  One run serves all requests that are waiting when it begins.
+        """
+    def status(self) -> ScheduleStatus | None:
+        """Return the schedule's times and last runs, or None if there is no such schedule."""
 
 class Settings(Generic[T]):
     """The result of `Client.settings`, whose `current` object is replaced when the keys change.

@@ -75,6 +75,8 @@ if TYPE_CHECKING:
     from trioetcd.client.recipes.queue import Job, PriorityQueue, Queue
     from trioetcd.client.recipes.queue_store.failures import DeadLetter
     from trioetcd.client.recipes.schedule import Run, Schedule
+    from trioetcd.client.recipes.schedule_control import ScheduleControl, ScheduleStatus
+    from trioetcd.client.recipes.schedule_store.records import RunRecord
     from trioetcd.client.recipes.settings import Settings
 
 _HOMES = {
@@ -88,6 +90,8 @@ _HOMES = {
     **dict.fromkeys(("Job", "PriorityQueue", "Queue"), "recipes.queue"),
     **dict.fromkeys(("Quota", "SavedSnapshot", "SnapshotChunks"), "maintenance"),
     **dict.fromkeys(("Run", "Schedule"), "recipes.schedule"),
+    "RunRecord": "recipes.schedule_store.records",
+    **dict.fromkeys(("ScheduleControl", "ScheduleStatus"), "recipes.schedule_control"),
     "Settings": "recipes.settings",
     "Terms": "recipes.lock",
 }
@@ -138,8 +142,11 @@ __all__ = [
     "Quota",
     "Retry",
     "Run",
+    "RunRecord",
     "SavedSnapshot",
     "Schedule",
+    "ScheduleControl",
+    "ScheduleStatus",
     "ScheduledJob",
     "Settings",
     "SnapshotChunks",

@@ -51,6 +51,7 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.queue import PriorityQueue, Queue
     from trioetcd.client.recipes.queue_store.search import OldestItems
     from trioetcd.client.recipes.schedule import Schedule
+    from trioetcd.client.recipes.schedule_control import ScheduleControl, ScheduleStatus
     from trioetcd.client.recipes.settings import Settings
 
 PRESENCE_TTL = 10  # seconds
@@ -206,6 +207,7 @@ class Client(BaseClient):
         offset: float | timedelta = 0,
         ttl: float = PRESENCE_TTL,
         clock: Callable[[], float] | None = None,
+        max_lateness: float | timedelta | None = None,
     ) -> Schedule:
         """Iterate over the runs of a periodic job.  Each run goes to only one of the workers.
 
@@ -227,9 +229,12 @@ class Client(BaseClient):
         is not repeated if its block raises or its worker dies, and missed periods are skipped.  The
         next `Run` reports both events.  A dead worker delays the next run by at most `ttl` seconds.
 
+        The most recent missed period runs however late it is, unless you give `max_lateness`.  A
+        period is then skipped if its run would start more than that many seconds after its time.
+
         If the worker loses its lease, the block is cancelled.  A lost lease and a `NoAnswer` in the
         block are logged, and the loop continues, even through an outage.  The schedule uses the
-        keys `name/last` and `name/running`.
+        keys `name/last` and `name/running`, and keeps its records below `name/~meta/`.
 
         Raises:
             NoAnswer: no server responded to the first request.
@@ -239,7 +244,9 @@ class Client(BaseClient):
         """
         from trioetcd.client.recipes.schedule import Schedule
 
-        return Schedule(self, self._locks, name, every, offset, ttl, clock, cron, timezone)
+        return Schedule(
+            self, self._locks, name, every, offset, ttl, clock, cron, timezone, max_lateness
+        )
 
     def run_on_schedule(
         self,
@@ -252,6 +259,7 @@ class Client(BaseClient):
         offset: float | timedelta = 0,
         ttl: float = PRESENCE_TTL,
         clock: Callable[[], float] | None = None,
+        max_lateness: float | timedelta | None = None,
     ) -> ScheduledJob:
         """Run a function on a `schedule` in the background, until the client closes.
 
@@ -273,9 +281,40 @@ class Client(BaseClient):
             TypeError: the function cannot be called as described above.
         """
         schedule = self.schedule(
-            name, every, cron=cron, timezone=timezone, offset=offset, ttl=ttl, clock=clock
+            name,
+            every,
+            cron=cron,
+            timezone=timezone,
+            offset=offset,
+            ttl=ttl,
+            clock=clock,
+            max_lateness=max_lateness,
         )
         return self._jobs.start(schedule, async_job(function, trio.to_thread.run_sync))
+
+    async def schedules(self) -> list[ScheduleStatus]:
+        """Return the status of each schedule in this client's namespace, ordered by name.
+
+            for status in await client.schedules():
+                print(status.name, status.next_run, [run.outcome for run in status.runs])
+
+        Workers enter their schedules below `__directory/schedules/`, if their role allows it.  The
+        list omits the schedules that this user may not read.
+        """
+        from trioetcd.client.recipes.schedule_control import list_schedules
+
+        return await list_schedules(self)
+
+    def schedule_control(self, name: Data) -> ScheduleControl:
+        """Return an object with which any program can inspect, pause, resume or run a schedule.
+
+        report = client.schedule_control("jobs/report")
+        if await report.status() is not None:
+            await report.run_now()
+        """
+        from trioetcd.client.recipes.schedule_control import ScheduleControl
+
+        return ScheduleControl(self, name)
 
     async def leader(self, name: Data) -> KeyValue | None:
         """Return the key and value of an election's current leader, or None if there is none."""

@@ -42,11 +42,9 @@ async def test_the_last_run_is_kept_in_the_store(client):
     assert run.due % 86400 == 3600
     assert 0 <= time.time() - run.due < 86500
     assert (run.missed, run.previous_finished) == (0, True)
-    [record] = await client.get_prefix("")
-    assert (record.key, json.loads(record.value)) == (
-        b"job/last",
-        {"due": run.due, "finished": True},
-    )
+    last = json.loads(await client.text("job/last"))
+    assert (last["due"], last["finished"]) == (run.due, True)
+    assert await client.get("job/running") is None
     assert await client.leases() == []
 
 
@@ -97,7 +95,7 @@ async def test_a_claim_without_a_response_still_runs(local, autojump_clock, monk
 
     async def txn(when=(), then=(), otherwise=()):
         done = await send(when, then, otherwise)
-        if when and not lost:
+        if otherwise and not lost:
             lost.append(done)
             raise MaybeApplied(Status.UNAVAILABLE, "lost")
         return done
@@ -131,7 +129,15 @@ async def test_a_run_from_the_future_is_reported_and_can_be_deleted(local, autoj
 
 
 @pytest.mark.parametrize(
-    "given", [{"every": 0}, {"every": "60"}, {"every": float("nan")}, {"offset": None}, {"ttl": 0}]
+    "given",
+    [
+        {"every": 0},
+        {"every": "60"},
+        {"every": float("nan")},
+        {"offset": None},
+        {"ttl": 0},
+        {"max_lateness": 0},
+    ],
 )
 async def test_wrong_arguments_are_refused_at_once(local, given):
     with pytest.raises(ValueError, match="number of seconds"):

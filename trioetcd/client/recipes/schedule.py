@@ -6,43 +6,89 @@
 `NAME/last` records the last period that was claimed, and only ever moves forward.  A worker claims
 a period in one transaction, before the job begins, so no period is run twice.  `NAME/running`
 exists under that worker's lease, and keeps the next run from overlapping.  Clocks only decide when
-a worker tries.
+a worker tries.  `schedule_store` describes the other keys, which let operators see and steer it.
 """
 
 from __future__ import annotations
 
-import json
+import os
+import platform
 import warnings
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
+from contextlib import (
+    AbstractAsyncContextManager,
+    AbstractContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    nullcontext,
+    suppress,
+)
 from dataclasses import dataclass
 from datetime import timedelta, tzinfo
-from typing import NamedTuple, Self, TypeVar
+from functools import partial
+from typing import Self, TypeAlias
 
 import trio
+import trio.testing
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.errors import LeaseLost, MaybeApplied, NotApplied, log, shown
+from trioetcd.client.errors import LeaseLost, log, shown
 from trioetcd.client.lease import Lease, lease_seconds
 from trioetcd.client.recipes.blocks import BlockSequence
+from trioetcd.client.recipes.causes import describe_failure
 from trioetcd.client.recipes.clock import MILLISECONDS, wall_clock
 from trioetcd.client.recipes.lock import Locks, ends_term
+from trioetcd.client.recipes.schedule_store.claim import Claim
+from trioetcd.client.recipes.schedule_store.directory import DirectoryEntry
+from trioetcd.client.recipes.schedule_store.records import (
+    FAILED,
+    INTERRUPTED,
+    RUNNING,
+    SKIPPED,
+    SUCCEEDED,
+    LastPeriod,
+    Moment,
+    RunRecord,
+    Times,
+    decode,
+    encode,
+)
+from trioetcd.client.recipes.schedule_store.state import (
+    PAUSE_MARKER,
+    ScheduleKeys,
+    ScheduleState,
+    read_state,
+)
+from trioetcd.client.recipes.settle import settle
 from trioetcd.client.recipes.timetable import timetable
 from trioetcd.client.transport.calls import retry_forever
-from trioetcd.client.txn import Txn, delete, get, key, put
-from trioetcd.client.values import Data, KeyValue, to_bytes
-from trioetcd.wire.errors import LeaseNotFound, NoAnswer
+from trioetcd.client.txn import Operation, key, put
+from trioetcd.client.values import Data, to_bytes
+from trioetcd.wire.errors import (
+    EtcdError,
+    LeaseNotFound,
+    NoAnswer,
+    NoSpace,
+    PermissionDenied,
+    QuotaExceeded,
+)
 
 MAX_SLEEP_SECONDS = 60.0  # then a worker looks again: its clock may have been set meanwhile
 CLOCK_TOLERANCE_SECONDS = 60.0  # by which the last run may lie in the future without a warning
-T = TypeVar("T")
+FAILURE_SECONDS = 15.0  # for which recording a run's exception may delay that exception
+CANCELLED_SECONDS = 2.0  # for which a last write may delay a cancellation
+
+# Makes a context manager around the wait for a run, through which the caller can end that wait.
+Waiting: TypeAlias = Callable[[], AbstractContextManager[object]]
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
     """One run of a scheduled job, which this worker has claimed."""
 
-    due: float  # The beginning of the run's period, in seconds since 1970 (UTC).
+    # The beginning of the run's period, in seconds since 1970 (UTC).  For an extra run that
+    # `run_now` has requested, it is the time at which the run was claimed.
+    due: float
     missed: int  # The number of periods that were skipped since the previous run.
     # False if the previous run raised an exception, or if its worker died or lost its lease.
     previous_finished: bool
@@ -50,28 +96,7 @@ class Run:
     # A key that exists while this worker has the run.  Its `create_revision` is `token`.
     key: bytes
     lease: Lease  # The lease to which `key` is attached.
-
-
-class _Record(NamedTuple):
-    """The value of `NAME/last`."""
-
-    due: int  # milliseconds since 1970
-    finished: bool
-
-    def encode(self) -> str:
-        return json.dumps({"due": self.due / MILLISECONDS, "finished": self.finished})
-
-    @classmethod
-    def decode(cls, kv: KeyValue) -> _Record:
-        """Raises ValueError."""
-        try:
-            fields = json.loads(kv.value)
-            return cls(round(float(fields["due"]) * MILLISECONDS), fields["finished"] is True)
-        except (ValueError, TypeError, KeyError, OverflowError) as error:
-            raise ValueError(
-                f"the key {shown(kv.key)!r} is not the record of a schedule: delete it, or give "
-                "the schedule another name"
-            ) from error
+    is_requested: bool = False  # Whether the run serves a call of `run_now`.
 
 
 class Schedule:
@@ -88,18 +113,24 @@ class Schedule:
         clock: Callable[[], float] | None,
         cron: str | None = None,
         timezone: str | tzinfo | None = None,
+        max_lateness: float | timedelta | None = None,
     ) -> None:
-        self._times = timetable(every, offset, cron, timezone)
+        self._timetable = timetable(every, offset, cron, timezone)
+        self._times = Times.of(every, offset, cron, timezone, max_lateness)
         self._client = client
         self._endpoints = client._endpoints
         self._locks = locks
         self._name = shown(to_bytes(name))
-        self._last, self._running = to_bytes(name) + b"/last", to_bytes(name) + b"/running"
+        self._keys = ScheduleKeys(to_bytes(name))
+        self._last = self._keys.last
+        self._entry = DirectoryEntry(client, self._keys.name)
         self._ttl = lease_seconds(ttl)
         self._clock = clock or wall_clock
         # A new cron schedule skips the times before this one; an interval begins at once.
         self._not_before = None if cron is None else self._now()
         self._has_begun = False  # a server has answered once; later outages are waited out
+        self._has_published_times = False
+        self._has_warned_of_role = False
         self._blocks = BlockSequence(f"a run of {self._name!r}", client._nursery)
         self._warned_of = 0  # the `due` of a record from the future
 
@@ -111,75 +142,176 @@ class Schedule:
         return self._blocks.next(self._run)
 
     @asynccontextmanager
-    async def _run(self) -> AsyncIterator[Run]:
-        run: Run | None = None
+    async def _run(self, waiting: Waiting = nullcontext) -> AsyncIterator[Run]:
+        claim: Claim | None = None
         try:
             async with AsyncExitStack() as stack:
-                run = await self._next_run(stack)
-                async with self._locks.guard(run.key, run.token, run.lease):
-                    yield run
-                await self._finish(run)
+                try:
+                    claim = await self._next_claim(stack, waiting, has_meta=True)
+                except PermissionDenied:
+                    claim = await self._next_claim(stack, waiting, has_meta=False)
+                    self._warn_of_role()
+                guard = self._locks.guard(self._keys.running, claim.token, claim.lease)
+                async with _recording_outcome(claim), guard:
+                    yield Run(
+                        claim.record.due,
+                        claim.missed,
+                        claim.before.finished,
+                        claim.token,
+                        self._keys.running,
+                        claim.lease,
+                        claim.record.is_requested,
+                    )
         except Exception as error:
-            if run is None or not ends_term(error):
+            if claim is None or not ends_term(error):
                 raise
             log.warning(
                 "a run of %r was interrupted, and will not be retried: %r", self._name, error
             )
 
-    async def _next_run(self, stack: AsyncExitStack) -> Run:
+    async def _next_claim(
+        self, stack: AsyncExitStack, waiting: Waiting, *, has_meta: bool
+    ) -> Claim:
         """Wait until this worker has claimed a run; its lease is left on the `stack`."""
         while True:
-            last, due = await self._wait_until_due()
-            with suppress(LeaseLost, LeaseNotFound, NoAnswer):
-                async with AsyncExitStack() as attempt:
-                    lease = await attempt.enter_async_context(self._client.lease(self._ttl))
-                    if (run := await self._claim(last, due, lease)) is not None:
-                        stack.push_async_exit(attempt.pop_all())
-                        return run
-            await self._pause()
+            with waiting():
+                state, now = await self._wait_until_due(has_meta)
+            if (claim := await self._try_to_claim(stack, state, now)) is not None:
+                return claim
+            await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
 
-    async def _wait_until_due(self) -> tuple[KeyValue | None, int]:
-        """Wait until the current period has no run, and no earlier run continues.
-
-        Returns the record of the last run, and the beginning of the period.
-        """
+    async def _wait_until_due(self, has_meta: bool) -> tuple[ScheduleState, int]:
+        """Wait until a run may be claimed, and return the state and the time that allow it."""
         while True:
-            state = await self._read()
-            last = state.get(self._last)
-            now = self._now()
-            due = self._times.latest(now)
+            state = await self._read(has_meta)
+            if has_meta:
+                await self._publish(state)
+            last, now = state.last_period(), self._now()
+            due = self._timetable.latest(now)
             if last is None and self._not_before is not None and due < self._not_before:
                 await self._record_start(due)
-            elif last is not None and (last_due := _Record.decode(last).due) >= due:
-                self._warn_of_clocks(last_due, now)
-                remaining = (self._times.following(now) - now) / MILLISECONDS
-                await trio.sleep(min(remaining, MAX_SLEEP_SECONDS))
-            elif state.get(self._running) is not None:
-                after = state.revision + 1
-                watch = self._client.watch(self._running, start_revision=after, relist=True)
-                with trio.move_on_after(MAX_SLEEP_SECONDS):  # a restored store has lower revisions
-                    await watch.once()
-            else:
-                return last, due
+                continue
+            is_wanted = self._is_open(state, due) or state.is_set(self._keys.requested)
+            if is_wanted and not state.is_occupied:
+                return state, now
+            if last is not None:
+                self._warn_of_clocks(last.due, now)
+            remaining = (self._timetable.following(now) - now) / MILLISECONDS
+            await self._wait_for_change(state, remaining)
 
     def _now(self) -> int:
         return int(self._clock() * MILLISECONDS)
 
-    async def _record_start(self, skipped: int) -> None:
-        """Record a new schedule, so that its first run is made up for if no worker is up then."""
-        record = _Record(skipped, finished=True).encode()
-        try:
-            await self._client.txn(when=[key(self._last).is_absent], then=[put(self._last, record)])
-        except NoAnswer:
-            await self._pause()
+    def _is_open(self, state: ScheduleState, due: int) -> bool:
+        """Whether this period still needs a run."""
+        last = state.last_period()
+        return (last is None or last.due < due) and not state.is_set(self._keys.paused)
 
-    async def _read(self) -> Txn:
-        def read() -> Awaitable[Txn]:
-            return self._client.txn(then=[get(self._last), get(self._running)])
-
+    async def _read(self, has_meta: bool) -> ScheduleState:
+        read = partial(read_state, self._client, self._keys, has_meta=has_meta)
         state = await (retry_forever(self._endpoints, read) if self._has_begun else read())
         self._has_begun = True
         return state
+
+    async def _wait_for_change(self, state: ScheduleState, until_next_period: float) -> None:
+        """Wait for the end of the current run, or else for the next period or an operator."""
+        watch = partial(self._client.watch, start_revision=state.revision + 1, relist=True)
+        with trio.move_on_after(MAX_SLEEP_SECONDS):  # also since a restore lowers the revisions
+            if state.is_occupied:
+                await watch(self._keys.running).once()
+            elif state.has_meta:
+                with trio.move_on_after(until_next_period):
+                    await watch(prefix=self._keys.meta).once()
+            else:
+                await trio.sleep(until_next_period)
+
+    async def _record_start(self, skipped: int) -> None:
+        """Record a new schedule, so that its first run is made up for if no worker is up then."""
+        start = LastPeriod(skipped, finished=True, has_run=False).encode()
+        await settle(self._client, [key(self._last).is_absent], [put(self._last, start)])
+
+    async def _publish(self, state: ScheduleState) -> None:
+        """Write what only other programs need: the name, the times and the marker of a pause."""
+        keys = self._keys
+        await self._entry.ensure()
+        with suppress(QuotaExceeded, NoSpace):
+            if state.is_set(keys.paused) and state.get(keys.running) is None:
+                when = [state.is_unchanged(keys.paused), state.is_unchanged(keys.running)]
+                await settle(self._client, when, [put(keys.running, PAUSE_MARKER)])
+            # Only once, or workers with different times would keep waking each other.
+            if not self._has_published_times or state.get(keys.times) is None:
+                if writes := self._times_writes(state):
+                    await settle(self._client, [state.is_unchanged(keys.times)], writes)
+                self._has_published_times = True
+
+    def _times_writes(self, state: ScheduleState) -> list[Operation]:
+        """The writes that record this worker's times, unless they are recorded already."""
+        if not state.has_meta or decode(Times, state.get(self._keys.times)) == self._times:
+            return []
+        now = self._now()
+        runs_at_once = self._times.cron is None and self._times.max_lateness is None
+        first_due = now if runs_at_once else self._timetable.following(now)
+        return [
+            put(self._keys.times, encode(self._times)),
+            put(self._keys.first_due, encode(Moment(first_due / MILLISECONDS))),
+        ]
+
+    async def _try_to_claim(
+        self, stack: AsyncExitStack, state: ScheduleState, now: int
+    ) -> Claim | None:
+        """None if another worker was faster, if the period was skipped, or in an outage."""
+        unused: Claim | None = None  # a claim that may be stored, although its run will not begin
+        try:
+            with suppress(LeaseLost, LeaseNotFound, NoAnswer):
+                async with AsyncExitStack() as attempt:
+                    lease = await attempt.enter_async_context(self._client.lease(self._ttl))
+                    unused = claim = self._new_claim(state, now, lease)
+                    is_won = await claim.acquire(also=self._times_writes(state))
+                    if lease.remaining:  # a pause of the process may have used up the lease
+                        unused = None
+                        if is_won and not await self._skip_if_late(claim):
+                            stack.push_async_exit(attempt.pop_all())
+                            return claim
+        except trio.Cancelled:
+            await _withdraw(unused)
+            raise
+        await _withdraw(unused)
+        return None
+
+    def _new_claim(self, state: ScheduleState, now: int, lease: Lease) -> Claim:
+        period = self._timetable.latest(now)
+        before = state.last_period() or LastPeriod(period - 1, finished=True, has_run=False)
+        if self._is_open(state, period):
+            due, missed = period, before.missed + self._timetable.count_between(before.due, period)
+        else:  # an extra run, which uses up no period
+            due, missed, period = now, before.missed, before.due
+        record = RunRecord(
+            due / MILLISECONDS,
+            RUNNING,
+            _worker_name(),
+            started=self._now() / MILLISECONDS,
+            is_requested=state.is_set(self._keys.requested),
+        )
+        return Claim(self._client, state, lease, record, before=before, due=period, missed=missed)
+
+    async def _skip_if_late(self, claim: Claim) -> bool:
+        """Skip a period that is too late.  This follows the claim, which an outage can delay."""
+        lateness = self._clock() - claim.record.due
+        if claim.record.is_requested or not self._times.is_too_late(lateness):
+            return False
+        reason = f"it would have started {lateness:.1f} s late, which exceeds `max_lateness`"
+        log.warning("a run of %r is skipped: %s", self._name, reason)
+        await _despite_cancellation(partial(claim.finish, SKIPPED, reason, 0.0))
+        return True
+
+    def _warn_of_role(self) -> None:
+        if not self._has_warned_of_role:
+            self._has_warned_of_role = True
+            log.warning(
+                "the schedule %r records no runs and ignores `run_now`, because this user may not "
+                "read and write the prefix %r",
+                *(self._name, shown(self._endpoints.prefix + self._keys.meta)),
+            )
 
     def _warn_of_clocks(self, last_due: int, now: int) -> None:
         ahead = (last_due - now) / MILLISECONDS
@@ -194,45 +326,48 @@ class Schedule:
                 stacklevel=2,
             )
 
-    async def _claim(self, last: KeyValue | None, due: int, lease: Lease) -> Run | None:
-        """None if another worker was faster.  Can be repeated: the lease tells whose claim won."""
-        state = await self._until_answered(
-            lambda: self._client.txn(
-                when=[
-                    key(self._last).mod_revision == (0 if last is None else last.mod_revision),
-                    key(self._running).is_absent,
-                ],
-                then=[
-                    put(self._last, _Record(due, finished=False).encode()),
-                    put(self._running, b"", lease=lease),
-                    get(self._running),
-                ],
-                otherwise=[get(self._running)],
-            )
-        )
-        running = state.get(self._running)
-        if running is None or running.lease_id != lease.id:
-            return None
-        before = _Record(due - 1, finished=True) if last is None else _Record.decode(last)
-        missed = self._times.count_between(before.due, due)
-        token = running.create_revision
-        return Run(due / MILLISECONDS, missed, before.finished, token, self._running, lease)
 
-    async def _finish(self, run: Run) -> None:
-        record = _Record(round(run.due * MILLISECONDS), finished=True)
-        await self._until_answered(
-            lambda: self._client.txn(
-                when=[key(run.key).create_revision == run.token],
-                then=[put(self._last, record.encode()), delete(run.key)],
-            )
-        )
+@asynccontextmanager
+async def _recording_outcome(claim: Claim) -> AsyncIterator[None]:
+    """Finish the claim with the outcome of the block, whose exception propagates."""
+    began = trio.current_time()
 
-    async def _until_answered(self, write: Callable[[], Awaitable[T]]) -> T:
-        """Repeat a conditional write; the loss of the lease around the call ends the attempts."""
-        while True:
-            with suppress(NotApplied, MaybeApplied):
-                return await write()
-            await self._pause()
+    async def finish(outcome: str, error: str) -> None:
+        if not claim.lease.lost_because:
+            duration = trio.current_time() - began
+            await _despite_cancellation(partial(claim.finish, outcome, error, duration))
 
-    async def _pause(self) -> None:
-        await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
+    try:
+        yield
+    except GeneratorExit:  # the task may be gone, so nothing can be awaited
+        raise
+    except BaseException as error:
+        has_failed = isinstance(error, Exception)
+        # A cancellation must not replace the exception.  It is raised again at the next await.
+        with trio.move_on_after(FAILURE_SECONDS if has_failed else 0):
+            with suppress(EtcdError, trio.Cancelled):
+                await finish(FAILED if has_failed else INTERRUPTED, describe_failure(error))
+        raise
+    await finish(SUCCEEDED, "")
+
+
+async def _withdraw(claim: Claim | None) -> None:
+    if claim is not None:
+        with suppress(EtcdError):
+            await _despite_cancellation(claim.withdraw)
+
+
+async def _despite_cancellation(write: Callable[[], Awaitable[None]]) -> None:
+    """Make a write that can be repeated.  If it is cancelled, try once more for a short time."""
+    try:
+        await write()
+    except trio.Cancelled:
+        with trio.move_on_after(CANCELLED_SECONDS, shield=True), suppress(EtcdError):
+            await write()
+        raise
+
+
+def _worker_name() -> str:
+    if isinstance(trio.lowlevel.current_clock(), trio.testing.MockClock):
+        return "simulated"  # what a simulation sends must follow from its seed
+    return f"{platform.node()}, pid {os.getpid()}"

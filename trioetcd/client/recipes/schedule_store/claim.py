@@ -1,0 +1,140 @@
+"""The transactions of one run: its claim, and then its end or the withdrawal of the claim."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from trioetcd.client.kv import KV
+from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.schedule_store.records import (
+    SKIPPED,
+    SUCCEEDED,
+    LastPeriod,
+    Moment,
+    RunRecord,
+    encode,
+)
+from trioetcd.client.recipes.schedule_store.state import CLEARED, ScheduleState
+from trioetcd.client.recipes.settle import settle
+from trioetcd.client.txn import Operation, any_of, delete, get, key, put
+from trioetcd.wire.errors import QuotaExceeded
+
+KEPT_RUNS = 10  # records of each schedule
+NO_SPACE_FOR_ERROR = "(the error exceeds the quota)"
+
+
+class Claim:
+    """A worker's claim on a run, which succeeds only if the schedule is still in `state`.
+
+    The claim moves `NAME/last` from `before` to the period `due`.  For a run that was only
+    requested, the period stays the same.
+    """
+
+    def __init__(
+        self,
+        client: KV,
+        state: ScheduleState,
+        lease: Lease,
+        record: RunRecord,
+        *,
+        before: LastPeriod,
+        due: int,
+        missed: int,
+    ) -> None:
+        self.lease = lease
+        self.record = record
+        self.before = before
+        self.missed = missed
+        self.token = 0  # until the claim has succeeded
+        self._client = client
+        self._state = state
+        self._keys = state.keys
+        self._last = LastPeriod(due, False, claim=f"{lease.id:x}" if state.has_meta else "")
+        self._record_key = b""
+        self._meta_changes: dict[bytes, bytes | None] = {}  # None deletes a key
+        if state.has_meta:
+            self._prepare_meta_changes()
+
+    def _prepare_meta_changes(self) -> None:
+        keys, changes = self._keys, self._meta_changes
+        records = [self.record]
+        if (previous := self._state.unrecorded_run()) is not None:
+            records.insert(0, previous)
+            if previous.outcome == SUCCEEDED:
+                changes[keys.success] = encode(Moment(previous.due))
+        numbers = self._state.run_numbers()
+        for number in numbers[: len(records) - KEPT_RUNS]:
+            changes[keys.run(number)] = None
+        for number, record in enumerate(records, start=max(numbers, default=0) + 1):
+            self._record_key = keys.run(number)
+            changes[self._record_key] = encode(record)
+        if self.record.is_requested:
+            changes[keys.requested] = CLEARED
+
+    async def acquire(self, also: list[Operation]) -> bool:
+        """Write the claim together with `also`.  False if the schedule has changed meanwhile."""
+        keys = self._keys
+        compared = [keys.last, keys.running]
+        if self._state.has_meta:
+            compared += [keys.paused, keys.requested]
+        done, _ = await settle(
+            self._client,
+            when=[self._state.is_unchanged(name) for name in compared],
+            then=[
+                put(keys.last, self._last.encode()),
+                put(keys.running, encode(self.record), lease=self.lease),
+                *(_write(name, value) for name, value in self._meta_changes.items()),
+                *also,
+                get(keys.running),
+            ],
+            otherwise=[get(keys.running)],
+        )
+        running = done.get(keys.running)
+        if running is not None and running.lease_id == self.lease.id:
+            self.token = running.create_revision
+        return self.token != 0
+
+    async def withdraw(self) -> None:
+        """Give back a run that has not begun, whether or not `acquire` was applied.
+
+        If the claim is still on its way, rewriting `NAME/last` makes it fail.
+        """
+        if not self._state.has_meta:  # `NAME/last` does not say whose claim it is
+            return
+        last = self._keys.last
+        await settle(
+            self._client,
+            when=[any_of(key(last).value == self._last.encode(), self._state.is_unchanged(last))],
+            then=[
+                put(last, self.before.encode()),
+                *(_write(name, self._state.value(name)) for name in self._meta_changes),
+            ],
+        )
+
+    async def finish(self, outcome: str, error: str, duration: float) -> None:
+        """Record the end of the run, and let the next run begin, unless the claim is lost."""
+        record = replace(self.record, outcome=outcome, error=error, duration=round(duration, 3))
+        is_held = [key(self._keys.running).create_revision == self.token]
+        try:
+            await settle(self._client, is_held, self._ending(record))
+        except QuotaExceeded:  # without a long error, the transaction frees more than it adds
+            shorter = replace(record, error=error and NO_SPACE_FOR_ERROR)
+            await settle(self._client, is_held, self._ending(shorter))
+
+    def _ending(self, record: RunRecord) -> list[Operation]:
+        keys, last = self._keys, self._last._replace(finished=record.outcome == SUCCEEDED)
+        if record.outcome == SKIPPED:
+            finished, missed = self.before.finished, self.missed + 1
+            last = last._replace(finished=finished, has_run=False, missed=missed)
+        writes = [delete(keys.running), put(keys.last, last.encode())]
+        if self._state.has_meta:
+            writes.append(put(self._record_key, encode(record)))
+            if record.outcome == SUCCEEDED:
+                assert record.started is not None
+                assert record.duration is not None
+                writes.append(put(keys.success, encode(Moment(record.started + record.duration))))
+        return writes
+
+
+def _write(name: bytes, value: bytes | None) -> Operation:
+    return delete(name) if value is None else put(name, value)

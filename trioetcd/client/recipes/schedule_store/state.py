@@ -1,0 +1,130 @@
+"""The keys of a schedule, and what they say at one revision.
+
+    NAME/last               the last period that was claimed
+    NAME/running            exists during a run, under the worker's lease
+    NAME/~meta/times        when the job is due
+    NAME/~meta/first-due    when the first run with these times is expected
+    NAME/~meta/run-NUMBER   the record of one of the last runs
+    NAME/~meta/success      when the last successful run ended
+    NAME/~meta/paused       a flag: no period may begin
+    NAME/~meta/requested    a flag: `run_now` waits for a worker
+
+Workers of releases 0.4 and 0.5 use only the first two keys, and so do workers whose role allows no
+more.  To make these workers wait too, a paused schedule occupies `NAME/running` with a marker.
+
+A flag is cleared by a put, never by a delete.  Its revision therefore never repeats, and a delayed
+copy of a write cannot set the flag a second time.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from trioetcd.client.kv import KV
+from trioetcd.client.recipes.clock import MILLISECONDS
+from trioetcd.client.recipes.schedule_store.records import (
+    FAILED,
+    INTERRUPTED,
+    RUNNING,
+    SUCCEEDED,
+    LastPeriod,
+    RunRecord,
+    decode,
+)
+from trioetcd.client.txn import Condition, Txn, get, get_prefix, key
+from trioetcd.client.values import KeyValue
+
+SET, CLEARED = b"true", b"false"  # the values of a flag
+PAUSE_MARKER = b"paused"
+CRASHED = "the worker crashed or lost its lease"
+NOT_RECORDED = "the run did not finish, and its worker does not record errors"
+
+
+class ScheduleKeys:
+    """The keys of one schedule."""
+
+    def __init__(self, name: bytes) -> None:
+        self.name = name
+        self.last = name + b"/last"
+        self.running = name + b"/running"
+        self.meta = name + b"/~meta/"
+        self.times = self.meta + b"times"
+        self.first_due = self.meta + b"first-due"
+        self.runs = self.meta + b"run-"
+        self.success = self.meta + b"success"
+        self.paused = self.meta + b"paused"
+        self.requested = self.meta + b"requested"
+
+    def run(self, number: int) -> bytes:
+        return self.runs + b"%012d" % number
+
+
+class ScheduleState:
+    """A schedule's keys at one revision.  Without `has_meta`, only the first two were read."""
+
+    def __init__(self, keys: ScheduleKeys, read: Txn, *, has_meta: bool) -> None:
+        self.keys = keys
+        self.revision = read.revision
+        self.has_meta = has_meta
+        self._found = {kv.key: kv for listing in read.listings for kv in listing}
+
+    def get(self, name: bytes) -> KeyValue | None:
+        return self._found.get(name)
+
+    def value(self, name: bytes) -> bytes | None:
+        return None if (kv := self.get(name)) is None else kv.value
+
+    def is_set(self, flag: bytes) -> bool:
+        return self.value(flag) == SET
+
+    def is_unchanged(self, name: bytes) -> Condition:
+        """The condition that a key is still as it was read."""
+        return key(name).mod_revision == (0 if (kv := self.get(name)) is None else kv.mod_revision)
+
+    @property
+    def exists(self) -> bool:
+        return self.keys.last in self._found or self.keys.times in self._found
+
+    @property
+    def is_occupied(self) -> bool:
+        """Whether a worker has to wait until `NAME/running` is deleted."""
+        value = self.value(self.keys.running)
+        return value is not None and not (self.has_meta and value == PAUSE_MARKER)
+
+    def last_period(self) -> LastPeriod | None:
+        """Raises ValueError if the key holds something else."""
+        return None if (kv := self.get(self.keys.last)) is None else LastPeriod.decode(kv)
+
+    def run_numbers(self) -> list[int]:
+        """The numbers of the recorded runs, in ascending order."""
+        endings = (name.removeprefix(self.keys.runs) for name in self._found)
+        return [int(ending) for ending in endings if ending.isdigit()]
+
+    def recorded_runs(self) -> list[RunRecord]:
+        """The recorded runs, oldest first.  `NAME/running` has a copy of a live run's record."""
+        runs = []
+        for name in map(self.keys.run, self.run_numbers()):
+            if (run := decode(RunRecord, self.get(name))) is not None:
+                if run.outcome == RUNNING and self.value(name) != self.value(self.keys.running):
+                    run = replace(run, outcome=INTERRUPTED, error=CRASHED)
+                runs.append(run)
+        return runs
+
+    def unrecorded_run(self) -> RunRecord | None:
+        """The latest run, if its worker has written only `NAME/last`.  Raises ValueError."""
+        last = self.last_period()
+        if last is None or last.claim or not last.has_run:
+            return None
+        due = last.due / MILLISECONDS
+        if last.finished:
+            return RunRecord(due, SUCCEEDED)
+        if self.is_occupied:
+            return RunRecord(due, RUNNING)
+        return RunRecord(due, FAILED, error=NOT_RECORDED)
+
+
+async def read_state(client: KV, keys: ScheduleKeys, *, has_meta: bool = True) -> ScheduleState:
+    reads = [get(keys.last), get(keys.running)]
+    if has_meta:
+        reads.append(get_prefix(keys.meta))
+    return ScheduleState(keys, await client.txn(then=reads), has_meta=has_meta)
