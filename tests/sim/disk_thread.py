@@ -11,11 +11,13 @@ import outcome
 import trio
 
 from tests.sim.process import PausableProcess
+from trioetcd.actors.kernel.worker import StillRunning
 from trioetcd.testing.machine import Mount
 
 T = TypeVar("T")
 
 SWITCH_SECONDS = 0.001  # on average, for a job to reach the thread, and for its result to return
+LOOK_SECONDS = 0.25  # within which a hung job notices that the hang or the process has ended
 
 
 class DiskThread:
@@ -31,6 +33,8 @@ class DiskThread:
         self._process = process
         self._turn = trio.StrictFIFOLock()
         self._has_synced: dict[str, bool] = {}  # by the name of a function
+        self.hangs_until = 0.0  # no job begins before this time, as on a hung disk of its own
+        self.delayed_jobs = 0
 
     async def run(self, function: Callable[..., T], *args: object) -> T:
         async with self._turn:
@@ -38,9 +42,21 @@ class DiskThread:
                 result = await self._run(partial(function, *args))
         return result.unwrap()
 
+    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+        """Block the process for a job with one sync.  Raises StillRunning if that takes longer."""
+        hangs = max(0.0, self._mount.hangs_until - trio.current_time())
+        if self._turn.locked() or self._mount.sync_seconds + hangs > seconds:
+            self._process.block(seconds)
+            self._has_synced[_name_of(partial(function))] = True
+            raise StillRunning(partial(self.run, function))
+        return function()
+
     async def _run(self, job: partial[T]) -> outcome.Outcome[T]:
-        mount, name = self._mount, getattr(job.func, "__qualname__", "")
+        mount, name = self._mount, _name_of(job)
         await trio.sleep(self._rng.expovariate(1 / SWITCH_SECONDS))
+        while trio.current_time() < self.hangs_until and not mount.is_gone:
+            self.delayed_jobs += 1
+            await trio.sleep(LOOK_SECONDS)
         began = trio.current_time()
         if mount.hangs_until > began or (mount.sync_seconds and self._has_synced.get(name)):
             await mount.answer()
@@ -52,3 +68,7 @@ class DiskThread:
         ended = max(ended, trio.current_time())
         await trio.sleep_until(ended + self._rng.expovariate(1 / SWITCH_SECONDS))
         return result
+
+
+def _name_of(job: partial[T]) -> str:
+    return getattr(job.func, "__qualname__", "")

@@ -28,6 +28,7 @@ class FaultyMember(Member):
     """A member whose disk fails or hangs, whose process pauses, and which can be replaced."""
 
     _process: PausableProcess
+    database_thread: DiskThread  # of the latest boot
 
     def __init__(
         self,
@@ -97,6 +98,10 @@ class FaultyMember(Member):
     def new_worker(self, mount: Mount) -> DiskThread:
         return DiskThread(self._rng, mount, self._process)
 
+    def new_database_worker(self, mount: Mount) -> DiskThread:
+        self.database_thread = self.new_worker(mount)
+        return self.database_thread
+
     def new_disk(self) -> SimulatedDisk:
         if self._directory is None:
             return super().new_disk()
@@ -151,6 +156,11 @@ class FaultyMember(Member):
         if self._mount is not None and not self._mount.is_gone:
             self._note(f"has a disk that hangs for {seconds:.3f} s")
             self._mount.hangs_until = trio.current_time() + seconds
+
+    def hang_database(self, seconds: float) -> None:
+        """Let no commit of the database return for so long, while the log's disk works."""
+        self._note(f"has a database disk that hangs for {seconds:.3f} s")
+        self.database_thread.hangs_until = trio.current_time() + seconds
 
     def slow_disk(self, sync_seconds: float) -> None:
         """Let each sync take so long."""

@@ -254,3 +254,7 @@ class SlowWorker:
             result = self._process.on_thread(trio.current_time() - began, function, *args)
             await trio.sleep(self._rng.expovariate(1 / self._mean_seconds))
         return result.unwrap()
+
+    def run_within(self, seconds: float, function: Callable[[], T]) -> T:
+        """The disk of this worker is always quick enough."""
+        return function()

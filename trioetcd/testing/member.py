@@ -88,6 +88,10 @@ class Member:
         """Return a thread for the disk work of one boot."""
         return SlowWorker(self._rng, SYNC_SECONDS, mount, self._process)
 
+    def new_database_worker(self, mount: Mount) -> Worker:
+        """Return the thread that commits the database."""
+        return self.new_worker(mount)
+
     def is_explained(self, error: Exception) -> bool:
         """Whether a fault explains the error with which the member has exited."""
         is_joining = self.settings.joins or self.settings.join  # a fault may hit the one it asks
@@ -194,7 +198,7 @@ class Member:
             None,
             mount,
             self.new_worker(mount),
-            self.new_worker(mount),
+            self.new_database_worker(mount),
             InlineWorker(),
             self._rng,
             self._rng,
