@@ -15,6 +15,7 @@ from trioetcd.client.maintenance import Alarm, KeysHash, MemberStatus, Quota, Sa
 from trioetcd.client.recipes.background import JobFunction, ScheduledJob
 from trioetcd.client.recipes.cache import Change
 from trioetcd.client.recipes.queue_store.failures import DeadLetter
+from trioetcd.client.recipes.queue_store.status import QueueStatus
 from trioetcd.client.recipes.schedule_control import ScheduleStatus
 from trioetcd.client.recipes.stm import Isolation
 from trioetcd.client.transport.endpoints import Kind, Retry
@@ -382,6 +383,7 @@ class Client:
         max_attempts: int | None = None,
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
+        ordered: bool = False,
     ) -> PriorityQueue:
         """Return a queue that delivers the item with the lowest priority number first.
 
@@ -425,6 +427,7 @@ class Client:
         max_attempts: int | None = None,
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
+        ordered: bool = False,
     ) -> Queue:
         """Return a first-in, first-out queue, which gives each item to one worker.
 
@@ -438,7 +441,19 @@ class Client:
         `max_attempts` failures, the item moves to the queue's `dead_letters`.  Without that limit,
         it is retried forever.
 
+        With `ordered=True`, a failed item keeps its place, and no item behind it is started while
+        it waits for its retry.
+
         The store does not record these arguments, so give all workers the same values.
+        """
+    def queues(self) -> list[str]:
+        """Return the sorted names of the queues that have items, workers or dead letters.
+
+            for name in client.queues():
+                print(client.queue(name).status())
+
+        The call reads only keys that begin with `__`, in this client's namespace.  If a queue's
+        items all come from plain puts or older releases, it is found only while it has workers.
         """
     def range(
         self,
@@ -762,7 +777,7 @@ class Hold:
         """Whether the lease has expired or may expire soon: stop the work that depends on it."""
 
 class Job:
-    """A queue item that this worker has claimed with `Queue.take`."""
+    """A queue item that this worker has claimed with `Queue.take` or `Queue.run_worker`."""
 
     value: bytes
     token: int
@@ -976,9 +991,25 @@ class PriorityQueue:
             MaybeApplied: no server responded.  An item may have been removed, and is then lost.
         """
     def length(self) -> int:
-        """Return the number of items, including those that are claimed or waiting for a retry."""
-    def put(self, value: Value, priority: int = 0) -> None:
-        """Add an item.  Priorities range from 0, which is delivered first, to 65,535.
+        """Return the number of items, including those that are claimed or delayed."""
+    def prepare_put(
+        self,
+        value: Value,
+        priority: int = 0,
+        *,
+        delay: float | timedelta = 0,
+        id: Data | None = None,
+    ) -> Operation:
+        """Like `Queue.prepare_put`, with a priority."""
+    def put(
+        self,
+        value: Value,
+        priority: int = 0,
+        *,
+        delay: float | timedelta = 0,
+        id: Data | None = None,
+    ) -> bool:
+        """Like `Queue.put`.  Priorities range from 0, which is delivered first, to 65,535.
 
         Raises:
             MaybeApplied: no server responded, and the item may or may not have been added.
@@ -989,6 +1020,11 @@ class PriorityQueue:
         Its attempts are counted from 1 again.  Returns False if the letter does not exist, so the
         call is safe to repeat.
         """
+    def status(self) -> QueueStatus:
+        """Count the waiting, running, delayed and dead items, and find the age of the oldest.
+
+        The result is also right for a priority queue that was opened with `Client.queue`.
+        """
     def take(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Job]:
         """Wait for the next unclaimed item, and claim it during the `with` block.
 
@@ -996,6 +1032,8 @@ class PriorityQueue:
         exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
         again after a delay, unless the item has reached `max_attempts`.  The block's exception
         propagates.
+
+        Once the client has reached this queue, the wait continues through outages.
 
         Raises:
             NotAcquired: no item became available within `wait` seconds.
@@ -1028,9 +1066,24 @@ class Queue:
             MaybeApplied: no server responded.  An item may have been removed, and is then lost.
         """
     def length(self) -> int:
-        """Return the number of items, including those that are claimed or waiting for a retry."""
-    def put(self, value: Value) -> None:
-        """Add an item at the end of the queue.
+        """Return the number of items, including those that are claimed or delayed."""
+    def prepare_put(
+        self, value: Value, *, delay: float | timedelta = 0, id: Data | None = None
+    ) -> Operation:
+        """Return an operation that adds an item, for `Client.txn` or `STM.add`.
+
+            send_mail = client.queue("mails").prepare_put("order 17")
+            client.txn(then=[op.put("orders/17", "paid"), send_mail])
+
+        The arguments are those of `put`.  The item's place and its delay count from this call.  Use
+        the operation once, with a client of the queue's namespace.  Its result is a `Txn`, which is
+        false if the `id` was in use.
+        """
+    def put(self, value: Value, *, delay: float | timedelta = 0, id: Data | None = None) -> bool:
+        """Add an item at the end of the queue, and return whether it was added.
+
+        No worker gets the item until `delay` seconds have passed.  If you give an `id`, the put has
+        no effect while the queue has a waiting, delayed or running item with the same id.
 
         Raises:
             MaybeApplied: no server responded, and the item may or may not have been added.
@@ -1041,6 +1094,11 @@ class Queue:
         Its attempts are counted from 1 again.  Returns False if the letter does not exist, so the
         call is safe to repeat.
         """
+    def status(self) -> QueueStatus:
+        """Count the waiting, running, delayed and dead items, and find the age of the oldest.
+
+        The result is also right for a priority queue that was opened with `Client.queue`.
+        """
     def take(self, *, ttl: float = 30, wait: float = ...) -> AbstractContextManager[Job]:
         """Wait for the next unclaimed item, and claim it during the `with` block.
 
@@ -1048,6 +1106,8 @@ class Queue:
         exception or is cancelled, or if the claim's lease is lost.  A worker then gets the item
         again after a delay, unless the item has reached `max_attempts`.  The block's exception
         propagates.
+
+        Once the client has reached this queue, the wait continues through outages.
 
         Raises:
             NotAcquired: no item became available within `wait` seconds.

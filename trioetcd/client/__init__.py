@@ -72,8 +72,10 @@ if TYPE_CHECKING:
     from trioetcd.client.recipes.cache import Cache, Change
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
-    from trioetcd.client.recipes.queue import Job, PriorityQueue, Queue
+    from trioetcd.client.recipes.queue import PriorityQueue, Queue
+    from trioetcd.client.recipes.queue_store.claims import Job
     from trioetcd.client.recipes.queue_store.failures import DeadLetter
+    from trioetcd.client.recipes.queue_store.status import QueueStatus
     from trioetcd.client.recipes.schedule import Run, Schedule
     from trioetcd.client.recipes.schedule_control import ScheduleControl, ScheduleStatus
     from trioetcd.client.recipes.schedule_store.records import RunRecord
@@ -87,7 +89,9 @@ _HOMES = {
     **dict.fromkeys(("Alarm", "KeysHash", "Maintenance", "MemberStatus"), "maintenance"),
     "DeadLetter": "recipes.queue_store.failures",
     "Presence": "recipes.presence",
-    **dict.fromkeys(("Job", "PriorityQueue", "Queue"), "recipes.queue"),
+    "Job": "recipes.queue_store.claims",
+    "QueueStatus": "recipes.queue_store.status",
+    **dict.fromkeys(("PriorityQueue", "Queue"), "recipes.queue"),
     **dict.fromkeys(("Quota", "SavedSnapshot", "SnapshotChunks"), "maintenance"),
     **dict.fromkeys(("Run", "Schedule"), "recipes.schedule"),
     "RunRecord": "recipes.schedule_store.records",
@@ -139,6 +143,7 @@ __all__ = [
     "PriorityQueue",
     "Put",
     "Queue",
+    "QueueStatus",
     "Quota",
     "Retry",
     "Run",

@@ -49,7 +49,7 @@ if TYPE_CHECKING:  # loaded on first use
     from trioetcd.client.recipes.lock import Terms
     from trioetcd.client.recipes.presence import Presence
     from trioetcd.client.recipes.queue import PriorityQueue, Queue
-    from trioetcd.client.recipes.queue_store.search import OldestItems
+    from trioetcd.client.recipes.queue_store.memory import QueueMemories
     from trioetcd.client.recipes.schedule import Schedule
     from trioetcd.client.recipes.schedule_control import ScheduleControl, ScheduleStatus
     from trioetcd.client.recipes.settings import Settings
@@ -76,7 +76,7 @@ class Client(BaseClient):
         self._locks = Locks(endpoints, self, self, nursery)
         self._turns = Turns()
         self._jobs = BackgroundJobs(nursery)
-        self._oldest_items: OldestItems = {}
+        self._queue_memories: QueueMemories = {}
 
     @cached_property
     def auth(self) -> Auth:
@@ -125,7 +125,7 @@ class Client(BaseClient):
         view = Client(self._endpoints.view(prefix, timeout), self._nursery)
         view._locks.held, view._lease_pool = self._locks.held, self._lease_pool
         view._shared_stream = self._shared_stream
-        view._jobs, view._oldest_items = self._jobs, self._oldest_items
+        view._jobs, view._queue_memories = self._jobs, self._queue_memories
         return view
 
     async def log_in(self) -> None:
@@ -380,6 +380,7 @@ class Client(BaseClient):
         max_attempts: int | None = None,
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
+        ordered: bool = False,
     ) -> Queue:
         """Return a first-in, first-out queue, which gives each item to one worker.
 
@@ -393,13 +394,16 @@ class Client(BaseClient):
         `max_attempts` failures, the item moves to the queue's `dead_letters`.  Without that limit,
         it is retried forever.
 
+        With `ordered=True`, a failed item keeps its place, and no item behind it is started while
+        it waits for its retry.
+
         The store does not record these arguments, so give all workers the same values.
         """
         from trioetcd.client.recipes.queue import Queue
         from trioetcd.client.recipes.queue_store.failures import RetryPolicy
 
-        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay)
-        return Queue(self, self._locks, name, self._endpoints.rng, policy, self._oldest_items)
+        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered)
+        return Queue(self, self._locks, name, self._endpoints.rng, policy, self._queue_memories)
 
     def priority_queue(
         self,
@@ -408,6 +412,7 @@ class Client(BaseClient):
         max_attempts: int | None = None,
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
+        ordered: bool = False,
     ) -> PriorityQueue:
         """Return a queue that delivers the item with the lowest priority number first.
 
@@ -419,10 +424,23 @@ class Client(BaseClient):
         from trioetcd.client.recipes.queue import PriorityQueue
         from trioetcd.client.recipes.queue_store.failures import RetryPolicy
 
-        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay)
+        policy = RetryPolicy(max_attempts, retry_delay, max_retry_delay, ordered)
         return PriorityQueue(
-            self, self._locks, name, self._endpoints.rng, policy, self._oldest_items
+            self, self._locks, name, self._endpoints.rng, policy, self._queue_memories
         )
+
+    async def queues(self) -> list[str]:
+        """Return the sorted names of the queues that have items, workers or dead letters.
+
+            for name in await client.queues():
+                print(await client.queue(name).status())
+
+        The call reads only keys that begin with `__`, in this client's namespace.  If a queue's
+        items all come from plain puts or older releases, it is found only while it has workers.
+        """
+        from trioetcd.client.recipes.queue_store.status import queue_names
+
+        return await queue_names(self)
 
     def cache(self, prefix: Data) -> AbstractAsyncContextManager[Cache]:
         """Keep a local copy of all keys with a prefix for the duration of the `async with` block.

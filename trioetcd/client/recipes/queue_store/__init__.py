@@ -1,1 +1,1 @@
-"""How a queue is kept in the store: its keys, the search for items, and failed attempts."""
+"""How a queue is kept in the store.  docs/internals/queue.md explains the protocol."""

@@ -1,7 +1,7 @@
-"""Moves a queue's failed items out of the way: to wait for a retry, or to the dead letters.
+"""Settles failed attempts: the item waits for a retry, or becomes a dead letter.
 
-A worker records its attempt together with its claim.  If the job fails, the worker moves the item
-itself.  If the worker crashes, the record outlives the claim, and the next worker moves the item.
+A worker records its attempt together with its claim.  If the job fails, the worker settles the
+attempt itself.  If the worker crashes, the record outlives the claim, and the next worker does it.
 """
 
 from __future__ import annotations
@@ -9,22 +9,35 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass
 from datetime import timedelta
-from traceback import format_exception_only
-from typing import NamedTuple
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import log, shown
+from trioetcd.client.recipes.causes import describe_failure
 from trioetcd.client.recipes.clock import duration_seconds, wall_clock
-from trioetcd.client.recipes.queue_store.keys import QueueKeys, attempt_key, claim_key
-from trioetcd.client.recipes.queue_store.search import Claims
-from trioetcd.client.txn import Condition, delete, get, key, put
+from trioetcd.client.recipes.queue_store.keys import (
+    Attempt,
+    Item,
+    QueueKeys,
+    attempt_key,
+    claim_key,
+)
+from trioetcd.client.recipes.queue_store.memory import Failure, QueueMemory
+from trioetcd.client.recipes.queue_store.refusals import (
+    advice,
+    asks_too_much,
+    is_too_large,
+    keep_reserve,
+    settle_first_accepted,
+)
+from trioetcd.client.recipes.queue_store.search import View
+from trioetcd.client.recipes.settle import settle
+from trioetcd.client.txn import Condition, Operation, delete, get, key, put
 from trioetcd.client.values import KeyValue
-from trioetcd.wire.errors import RequestTooLarge
+from trioetcd.wire.errors import EtcdError, PermissionDenied
 
-ERROR_CHARACTERS = 500  # of an exception's text that a dead letter keeps
 MAX_DOUBLINGS = 64  # of the delay, so that the number cannot overflow
+REFUSED_LETTER_SECONDS = 1.0  # at least, until a refused dead letter is written again
 CRASHED = "the worker crashed or lost its lease"
-CANCELLED = "the job was cancelled"
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,9 +72,11 @@ class RetryPolicy:
         max_attempts: int | None = None,
         retry_delay: float | timedelta = 1.0,
         max_retry_delay: float | timedelta = 300.0,
+        is_ordered: bool = False,
     ) -> None:
         if max_attempts is not None and (type(max_attempts) is not int or max_attempts < 1):
             raise ValueError(f"`max_attempts` must be None, or 1 or more, not {max_attempts!r}")
+        self.is_ordered = is_ordered
         self._max_attempts = max_attempts
         self._first = duration_seconds("retry_delay", retry_delay, 0)
         self._longest = duration_seconds("max_retry_delay", max_retry_delay, 0)
@@ -79,99 +94,161 @@ class RetryPolicy:
         return min(self._first * 2.0 ** min(attempts - 1, MAX_DOUBLINGS), self._longest)
 
 
-class Attempt(NamedTuple):
-    """The value of an attempt record."""
-
-    number: int
-    started: float  # seconds since 1970
-    is_settled: bool = False  # the attempt has failed, and the item has stayed under its key
-
-    def encode(self) -> str:
-        return json.dumps(self._asdict())
-
-    @classmethod
-    def decode(cls, kv: KeyValue) -> Attempt:
-        fields = json.loads(kv.value)
-        return cls(fields["number"], fields["started"], fields["is_settled"])
-
-
 class Failures:
-    """Applies a retry policy to the items of one queue."""
+    """Applies a retry policy to the items of one queue.
 
-    def __init__(self, client: BaseClient, keys: QueueKeys, policy: RetryPolicy) -> None:
+    Unanswered writes are repeated until `deadline`, in Trio's clock.
+    """
+
+    def __init__(
+        self,
+        client: BaseClient,
+        keys: QueueKeys,
+        memory: QueueMemory,
+        policy: RetryPolicy,
+        deadline: float,
+    ) -> None:
         self._client = client
         self._keys = keys
+        self._memory = memory
         self._policy = policy
+        self._deadline = deadline
 
-    async def settle_own(self, item_key: bytes, token: int, error: BaseException) -> None:
-        """Move the item of a job that has raised, unless its claim is lost."""
-        text = "".join(format_exception_only(error)) if isinstance(error, Exception) else CANCELLED
-        await self._settle(item_key, token, text.strip()[:ERROR_CHARACTERS])
-
-    async def settle_abandoned(self, claims: Claims) -> bool:
-        """Move the items whose workers have crashed, and return whether there were any."""
-        abandoned = [
-            item_key
-            for item_key, record in claims.attempts.items()
-            if item_key not in claims.held and not Attempt.decode(record).is_settled
-        ]
-        for item_key in abandoned:
-            await self._settle(item_key, 0, CRASHED)
-        return bool(abandoned)
-
-    async def _settle(self, item_key: bytes, token: int, error: str) -> None:
-        """`token` is the revision of the caller's claim, or 0 if the item must have no claim."""
-        read = await self._client.txn(then=[get(item_key), get(attempt_key(item_key))])
-        kv, record = read.get(item_key), read.get(attempt_key(item_key))
-        if record is None:
-            return
-        unchanged = [
-            key(claim_key(item_key)).create_revision == token,
-            key(record.key).mod_revision == record.mod_revision,
-            key(item_key).mod_revision == (kv.mod_revision if kv else 0),
-        ]
-        if kv is None or kv.create_revision > record.mod_revision:
-            # A program that knows no attempt records has removed the item.
-            await self._client.txn(when=unchanged, then=[delete(record.key)])
-            return
-        attempt = Attempt.decode(record)
-        # After a crash, the wait for the lease to expire counts towards the delay.
-        due = (wall_clock() if token else attempt.started) + self._policy.delay(attempt.number)
-        try:
-            await self._move(kv, record, due, error, unchanged)
-        except RequestTooLarge:
-            await self._delay_in_place(item_key, attempt, unchanged)
-
-    async def _move(
-        self, kv: KeyValue, record: KeyValue, due: float, error: str, when: list[Condition]
+    async def settle_own(
+        self, item_key: bytes, token: int, attempt: Attempt, error: BaseException
     ) -> None:
-        item, attempts = self._keys.parse(kv), Attempt.decode(record).number
-        is_dead = self._policy.is_exhausted(attempts)
-        if is_dead:
-            header = json.dumps({"attempts": attempts, "error": error, "priority": item.priority})
-            target = self._keys.dead + b"%016x" % record.mod_revision
-            write = put(target, header.encode() + b"\n" + kv.value)
-        else:
-            target = self._keys.retry_key(item, attempts, due)
-            write = put(target, kv.value, lease_id=kv.lease_id)
-        removals = map(delete, (kv.key, record.key, claim_key(kv.key)))
-        moved = await self._client.txn(when=when, then=[write, *removals])
-        if moved and is_dead:
+        """Settle the attempt of a job that has raised, unless its claim is lost."""
+        failure = Failure(self._ended(attempt, wall_clock(), describe_failure(error)), token)
+        is_ours = key(claim_key(item_key)).create_revision == token
+        await self._settle(item_key, failure, [is_ours])
+
+    async def settle_abandoned(self, view: View) -> bool:
+        """Settle the attempts of crashed workers, and return whether the view is outdated."""
+        is_outdated, missing = False, set(view.missing(view.failures))
+        for item_key, (attempt, revision) in view.failures.items():
+            if not attempt.is_settled or item_key in missing:
+                # After a crash, the wait for the lease to expire counts towards the delay.
+                failure = Failure(self._ended(attempt, attempt.started, CRASHED), revision)
+                await self._settle(item_key, failure, is_unclaimed(item_key, view))
+                is_outdated = True
+        return is_outdated
+
+    async def settle_dead(self, item: Item, view: View) -> None:
+        """Try again to write a dead letter that the server has refused."""
+        now = wall_clock()
+        attempt = self._ended(Attempt(item.attempts, now), now, item.fatal_error)
+        await self._settle(item.key, Failure(attempt, view.revision), is_unclaimed(item.key, view))
+
+    def _ended(self, attempt: Attempt, at: float, error: str) -> Attempt:
+        return attempt._replace(
+            is_settled=True,
+            lease_id=0,
+            due=at + self._policy.delay(attempt.number),
+            fatal_error=error if self._policy.is_exhausted(attempt.number) else "",
+        )
+
+    async def _settle(self, item_key: bytes, failure: Failure, when: list[Condition]) -> None:
+        """Release the item, if and as long as the conditions hold."""
+        is_done = False
+        while not is_done:
+            read, _ = await settle(self._client, when, [get(item_key)], deadline=self._deadline)
+            if not read.succeeded:
+                return
+            kv = read.get(item_key)
+            unchanged = [*when, key(item_key).mod_revision == (kv.mod_revision if kv else 0)]
+            if kv is None or kv.create_revision > failure.revision:
+                # A program that knows no attempt records has removed the item.
+                is_done = await self._write(unchanged, _release(item_key))
+            else:
+                is_done = await self._place(kv, Failure(failure.attempt, read.revision), unchanged)
+
+    async def _place(self, kv: KeyValue, failure: Failure, when: list[Condition]) -> bool:
+        """Move the item out of the way, unless it keeps its place or the server refuses."""
+        attempt = failure.attempt
+        if self._policy.is_ordered and not attempt.fatal_error:
+            return await self._leave_in_place(kv.key, failure, when)
+        try:
+            move = self._move_to_dead_letters if attempt.fatal_error else self._move_to_retries
+            return await move(kv, failure, when)
+        except EtcdError as error:
+            if not asks_too_much(error):
+                raise
+            failure = failure._replace(attempt=self._after_refusal(kv.key, attempt, error))
+            is_done = await self._leave_in_place(kv.key, failure, when)
+            if isinstance(error, PermissionDenied):  # which does not pass as the queue drains
+                raise
+            return is_done
+
+    def _after_refusal(self, item_key: bytes, attempt: Attempt, error: EtcdError) -> Attempt:
+        if is_too_large(error):  # its value fitted into a put, but only just
+            log.warning(
+                "the failed item %r is too large to move, and stays queued", shown(item_key)
+            )
+            return attempt._replace(fatal_error="")
+        if not attempt.fatal_error:
+            return attempt
+        log.warning(
+            "the item %r stays queued until its dead letter can be written: %s.  %s",
+            *(shown(item_key), error, advice(error, self._keys, self._client._endpoints.prefix)),
+        )
+        return attempt._replace(due=max(attempt.due, wall_clock() + REFUSED_LETTER_SECONDS))
+
+    async def _move_to_retries(self, kv: KeyValue, failure: Failure, when: list[Condition]) -> bool:
+        item, attempt = self._keys.parse(kv), failure.attempt
+        target = self._keys.retry_key(item.original_key, item.priority, attempt.number, attempt.due)
+        move = [put(target, kv.value, lease_id=kv.lease_id), delete(kv.key)]
+        return await self._write(when, [*move, *_release(kv.key), keep_reserve(self._keys)])
+
+    async def _move_to_dead_letters(
+        self, kv: KeyValue, failure: Failure, when: list[Condition]
+    ) -> bool:
+        keys, attempts, error = self._keys, failure.attempt.number, failure.attempt.fatal_error
+        header = {"attempts": attempts, "error": error, "priority": keys.parse(kv).priority}
+        # Several jobs can fail at the same revision.
+        random = self._client._endpoints.rng.getrandbits(32)
+        target = keys.dead + b"%016x-%08x" % (failure.revision, random)
+        letter = put(target, json.dumps(header).encode() + b"\n" + kv.value)
+        removals = [*map(delete, (kv.key, *keys.id_keys(kv.key))), *_release(kv.key)]
+        is_moved = await self._write(
+            [*when, key(target).is_absent], [letter, *removals, keep_reserve(keys)]
+        )
+        if is_moved:
             log.warning(
                 "an item of the queue %r has failed %d times, and was moved to the dead letter "
                 "key %r: %s",
-                *(shown(self._keys.name), attempts, shown(target), error),
+                *(shown(keys.name), attempts, shown(target), error),
             )
+        return is_moved
 
-    async def _delay_in_place(
-        self, item_key: bytes, attempt: Attempt, when: list[Condition]
-    ) -> None:
-        """Delay an item by a claim that expires.  Its value fitted into a put, but only just."""
-        log.warning("the failed item %r is too large to move, and stays queued", shown(item_key))
-        await self._client.txn(
-            when=when,
-            then=[
-                put(claim_key(item_key), b"", ttl=max(self._policy.delay(attempt.number), 1)),
-                put(attempt_key(item_key), attempt._replace(is_settled=True).encode()),
-            ],
-        )
+    async def _leave_in_place(
+        self, item_key: bytes, failure: Failure, when: list[Condition]
+    ) -> bool:
+        """Note the failure in the item's record or, if even that is refused, only in memory."""
+        reserve = keep_reserve(self._keys)
+        record = [delete(claim_key(item_key)), put(attempt_key(item_key), failure.attempt.encode())]
+        # The record may use up the reserve only if its item is the next one to be claimed.
+        choices = [[*record, reserve], *([record] if self._policy.is_ordered else [])]
+        try:
+            return await self._write(when, *choices)
+        except EtcdError as error:
+            if not asks_too_much(error):
+                raise
+        self._memory.unrecorded[item_key.removeprefix(self._keys.items)] = failure
+        return await self._write(when, [*_release(item_key), reserve], _release(item_key))
+
+    async def _write(self, when: list[Condition], *choices: list[Operation]) -> bool:
+        done, _ = await settle_first_accepted(self._client, when, choices, self._deadline)
+        return done.succeeded
+
+
+def is_unclaimed(item_key: bytes, view: View) -> list[Condition]:
+    """The conditions that no worker has claimed the item since the view was read."""
+    record = view.records.get(item_key)
+    return [
+        key(claim_key(item_key)).is_absent,
+        key(attempt_key(item_key)).mod_revision == (record.mod_revision if record else 0),
+    ]
+
+
+def _release(item_key: bytes) -> list[Operation]:
+    return [delete(claim_key(item_key)), delete(attempt_key(item_key))]

@@ -1,12 +1,18 @@
-"""The keys of a queue.
+"""The keys of a queue, and the record of an attempt.
 
-    NAME/~seq-REVISION-RANDOM              an item of `Queue.put`
-    NAME/PRIORITY/NUMBER                   an item of `PriorityQueue.put`
-    NAME/ANYTHING                          an item of release 0.4, Go's recipe, or a plain put
-    NAME/~retry-PRIORITY-DUE-ATTEMPTS-ID   the item NAME/ID, while it waits for its next attempt
-    __claims/NAME/ID                       a worker's claim, under the worker's lease
-    __claims/NAME/ID~attempt               the claim's attempt number, which outlives a crash
-    __NAME/dead/REVISION                   a dead letter
+    NAME/~seq-REVISION-STAMP                an item of `Queue.put`
+    NAME/PRIORITY/NUMBER-STAMP/NUMBER       an item of `PriorityQueue.put`
+    NAME/ANYTHING                           an item of an older release, Go's recipe, or a plain put
+    NAME/~retry-PRIORITY-DUE-ATTEMPTS-ITEM  the item NAME/ITEM, while it is delayed
+    __claims/NAME/ITEM                      a worker's claim, under the worker's lease
+    __claims/NAME/ITEM~attempt              the claim's attempt record, which outlives a crash
+    __claims/NAME/~ticket-RANDOM            a worker's place in the line
+    __claims/NAME/~reserve-N                space for one claim, in case a quota becomes full
+    __NAME/PRIORITY                         the guard of Go's priority queue
+    __NAME/dead/REVISION-RANDOM             a dead letter
+    __NAME/ids/DIGEST                       the key of the item that was put with an id
+
+A STAMP is TIME-RANDOM, or TIME-RANDOM-DIGEST for an item with an id.
 
 Every key below `NAME/` is an item with its unchanged value, so Go's recipe and release 0.4 find all
 items, and nothing else.  The keys with `~` are in the order in which workers need them, so that
@@ -15,6 +21,7 @@ the server reads only the first few, however long the queue is.
 
 from __future__ import annotations
 
+import json
 import re
 from typing import NamedTuple
 
@@ -24,20 +31,43 @@ from trioetcd.client.values import KeyValue
 CLAIMS = b"__claims/"
 ATTEMPT = b"~attempt"
 SEQUENCE = b"~seq-"
+MICROSECONDS = 1_000_000  # in a second; the unit of a stamp's time
 _RETRY = re.compile(rb"~retry-\d{5}-(\d+)-(\d+)-(.*)", re.DOTALL)
 _PRIORITY = re.compile(rb"(\d{5})/")
+_STAMP = re.compile(rb"-(?P<time>\d{16})-[0-9a-f]{8}(?:-(?P<digest>[0-9a-f]{32}))?(?:/\d+)?\Z")
 
 
 class Item(NamedTuple):
-    """What the key of an item says about it."""
+    """What the key of an item, and the record of its last attempt, say about the item."""
 
     key: bytes
     mod_revision: int
-    original_key: bytes  # differs from `key` while the item waits for a retry
+    original_key: bytes  # differs from `key` while the item is delayed
     priority: int
+    place: int  # a revision, which orders items of equal priority
     attempts: int  # that have failed
     due: float  # the earliest time of the next attempt, in seconds since 1970
     lease_id: int
+    fatal_error: str = ""  # see `Attempt`
+
+
+class Attempt(NamedTuple):
+    """The value of an attempt record.  Release 0.5 knows the first three fields."""
+
+    number: int
+    started: float  # seconds since 1970
+    is_settled: bool = False  # the attempt has ended, and the item has stayed under its key
+    lease_id: int = 0  # of the claim, by which a worker recognizes its own record
+    due: float = 0.0  # of the next attempt, if this one has failed
+    fatal_error: str = ""  # set if the item is dead, but its dead letter could not be written
+
+    def encode(self) -> str:
+        required = self._fields[:3]
+        return json.dumps({name: v for name, v in self._asdict().items() if v or name in required})
+
+    @classmethod
+    def decode(cls, kv: KeyValue) -> Attempt:
+        return cls(**{name: v for name, v in json.loads(kv.value).items() if name in cls._fields})
 
 
 class QueueKeys:
@@ -49,25 +79,56 @@ class QueueKeys:
         self.items = name + b"/"
         self.retries = self.items + b"~retry-"
         self.claims = CLAIMS + self.items
-        self.dead = b"__" + name + b"/dead/"
+        self.tickets = self.claims + b"~ticket-"
+        self.reserve = self.claims + b"~reserve-"
+        self.private = b"__" + self.items
+        self.dead = self.private + b"dead/"
+        self.ids = self.private + b"ids/"
 
     def parse(self, kv: KeyValue) -> Item:
-        item_id, attempts, due = kv.key.removeprefix(self.items), 0, 0.0
-        if retry := _RETRY.fullmatch(item_id):
-            item_id, attempts, due = retry[3], int(retry[2]), int(retry[1]) / MILLISECONDS
-        found = _PRIORITY.match(item_id) if self.has_priorities else None
-        priority = int(found[1]) if found else 0
+        name, attempts, due = kv.key.removeprefix(self.items), 0, 0.0
+        if retry := _RETRY.fullmatch(name):
+            name, attempts, due = retry[3], int(retry[2]), int(retry[1]) / MILLISECONDS
+        found = _PRIORITY.match(name) if self.has_priorities else None
+        priority, revision = int(found[1]) if found else 0, kv.mod_revision
         return Item(
-            kv.key, kv.mod_revision, self.items + item_id, priority, attempts, due, kv.lease_id
+            kv.key, revision, self.items + name, priority, revision, attempts, due, kv.lease_id
         )
 
+    def original_key(self, item_key: bytes) -> bytes:
+        """The key that an item has while it is not delayed."""
+        retry = _RETRY.fullmatch(item_key.removeprefix(self.items))
+        return self.items + retry[3] if retry else item_key
+
     def retries_of(self, priority: int) -> bytes:
-        """The prefix of the items with this priority that wait for a retry."""
+        """The prefix of the delayed items with this priority."""
         return self.retries + b"%05d-" % priority
 
-    def retry_key(self, item: Item, attempts: int, due: float) -> bytes:
-        fields = int(due * MILLISECONDS), attempts, item.original_key.removeprefix(self.items)
-        return self.retries_of(item.priority) + b"%014d-%d-%b" % fields
+    def retries_after(self, priority: int, time: float) -> bytes:
+        """The key before all delayed items of this priority that are not due at this time."""
+        return self.retries_of(priority) + b"%014d" % (int(time * MILLISECONDS) + 1)
+
+    def retry_key(self, original_key: bytes, priority: int, attempts: int, due: float) -> bytes:
+        fields = int(due * MILLISECONDS), attempts, original_key.removeprefix(self.items)
+        return self.retries_of(priority) + b"%014d-%d-%b" % fields
+
+    def guard(self, priority: int) -> bytes:
+        return self.private + b"%05d" % priority
+
+    def id_keys(self, item_key: bytes) -> list[bytes]:
+        """The key that reserves the item's id, or nothing if the item has no id."""
+        found = _STAMP.search(item_key)
+        return [self.ids + found["digest"]] if found and found["digest"] else []
+
+
+def stamp(microseconds: int, random: int, digest: bytes) -> bytes:
+    return b"%016d-%08x" % (microseconds, random) + (b"-" + digest if digest else b"")
+
+
+def put_time(item_key: bytes) -> float | None:
+    """When the item was put, in seconds since 1970, or None if its key has no stamp."""
+    found = _STAMP.search(item_key)
+    return int(found["time"]) / MICROSECONDS if found else None
 
 
 def claim_key(item_key: bytes) -> bytes:

@@ -2,137 +2,221 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from heapq import merge
-from itertools import islice
+from itertools import chain, islice, takewhile
 from math import inf
 from operator import attrgetter
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.recipes.clock import wall_clock
-from trioetcd.client.recipes.queue_store.keys import ATTEMPT, CLAIMS, Item, QueueKeys
-from trioetcd.client.txn import Operation
+from trioetcd.client.recipes.queue_store.keys import ATTEMPT, CLAIMS, Attempt, Item, QueueKeys
+from trioetcd.client.recipes.queue_store.memory import Failure, QueueMemory
+from trioetcd.client.txn import Operation, get_prefix, get_range
 from trioetcd.client.values import KeyValue, Listing, prefix_end
-from trioetcd.wire.pb import etcdserverpb
+from trioetcd.wire.errors import Compacted
 
 SORTED_KEYS = 256  # that a client remembers at least, after the server has sorted a queue by age
 SORTS_PER_QUEUE = 32  # it remembers this share of a longer queue, so the cost per item is constant
-CHECKED_KEYS = 16  # of the remembered keys, read again in one transaction
+CHECKED_KEYS = 128  # of the remembered keys, read again in one transaction; etcd's limit
+SPARE_KEYS = 4  # read beyond what the previous search needed, in case more items are claimed now
+_ORDER = attrgetter("priority", "place")
 
-# The oldest items whose keys say nothing about their age, by the queue's full prefix and their id.
-OldestItems: TypeAlias = dict[bytes, dict[bytes, KeyValue]]
+
+class View:
+    """The claims, the line and the first item keys of a queue, at one revision."""
+
+    def __init__(self, keys: QueueKeys, listings: Sequence[Listing], revision: int) -> None:
+        claims, *self.heads = listings  # of the plain, the delayed and the sequenced items
+        self.revision = revision
+        self.length = sum(head.count for head in self.heads)
+        self.held: set[bytes] = set()  # the keys of the claimed items
+        self.records: dict[bytes, KeyValue] = {}  # the attempt records, by the keys of their items
+        self.line: list[KeyValue] = []  # the tickets, the oldest first
+        self.has_reserve = False
+        for kv in claims:
+            if kv.key.startswith(keys.tickets):
+                self.line.append(kv)
+            elif kv.key.startswith(keys.reserve):
+                self.has_reserve = True
+            elif kv.lease_id or not kv.key.endswith(ATTEMPT):
+                self.held.add(kv.key.removeprefix(CLAIMS))
+            else:
+                self.records[kv.key.removeprefix(CLAIMS).removesuffix(ATTEMPT)] = kv
+        self.line.sort(key=attrgetter("create_revision"))
+        # The last attempts of the items that have a record and no claim.
+        self.failures = {
+            item_key: Failure(Attempt.decode(record), record.mod_revision)
+            for item_key, record in self.records.items()
+            if item_key not in self.held
+        }
+
+    def missing(self, item_keys: Iterable[bytes]) -> list[bytes]:
+        """Those of the keys that have certainly left the queue."""
+        if any(head.more for head in self.heads):
+            return []
+        present = {kv.key for kv in chain(*self.heads)}
+        return [item_key for item_key in item_keys if item_key not in present]
 
 
-class Claims(NamedTuple):
-    """The items of a queue that workers have taken."""
+class Available(NamedTuple):
+    """The result of a search."""
 
-    held: set[bytes]  # keys of items
-    attempts: dict[bytes, KeyValue]  # the attempt records, by the keys of their items
-    revision: int  # of the store
+    items: list[Item]  # in the order of their delivery
+    next_due: float  # when another item becomes available, in seconds since 1970
 
 
 class QueueSearch:
     """Reads the head of one queue."""
 
-    def __init__(self, client: BaseClient, keys: QueueKeys, oldest: OldestItems) -> None:
+    def __init__(
+        self, client: BaseClient, keys: QueueKeys, memory: QueueMemory, *, is_ordered: bool
+    ) -> None:
         self._client = client
         self._keys = keys
-        self._oldest = oldest
+        self._memory = memory
+        self._is_ordered = is_ordered
 
-    async def claims(self) -> Claims:
-        listing = await self._client.get_prefix(self._keys.claims)
-        claims = Claims(set(), {}, listing.revision)
-        for kv in listing:
-            if kv.lease_id or not kv.key.endswith(ATTEMPT):
-                claims.held.add(kv.key.removeprefix(CLAIMS))
-            else:
-                claims.attempts[kv.key.removeprefix(CLAIMS).removesuffix(ATTEMPT)] = kv
-        return claims
+    def reads(self) -> list[Operation]:
+        """The operations whose results make a `View`."""
+        keys, limit = self._keys, self._memory.head_keys + SPARE_KEYS
+        after_retries = prefix_end(keys.retries)
+        return [
+            get_prefix(keys.claims),
+            get_range(keys.items, keys.retries, limit=limit, keys_only=True),
+            get_range(keys.retries, after_retries, limit=limit, keys_only=True),
+            get_range(after_retries, prefix_end(keys.items), limit=limit, keys_only=True),
+        ]
 
-    async def next_items(self, held: set[bytes], count: int) -> tuple[list[Item], float]:
-        """Return up to `count` available items in order, and the time when a retry becomes due.
+    async def available(self, view: View, count: int) -> Available | None:
+        """Find the first `count` available items.  Returns None if that takes a new view."""
+        failures = self._unrecorded(view) | view.failures
+        needed = len(view.held) + len(failures) + count
+        self._memory.head_keys = max(needed, self._memory.head_keys - 1)
+        if any(head.more and len(head) < needed for head in view.heads):
+            return None
+        plain, _, sequenced = view.heads
+        now = wall_clock()
+        try:
+            aged = plain if self._keys.has_priorities else await self.by_age(view, needed)
+            delayed = await self._first_delayed(view, needed, now)
+        except Compacted:
+            return None
+        items = self._in_order([aged, sequenced, delayed], view.held, failures, now)
+        next_due = min((item.due for item in items if item.due > now), default=inf)
+        if self._is_ordered:
+            items = list(takewhile(lambda item: item.due <= now or item.key not in failures, items))
+        return Available([item for item in items if item.due <= now][:count], next_due)
 
-        A failed item was written again when it failed, so it follows the items that were waiting
-        then.  Thus neither retries nor new items can keep the others from being taken.
+    def _unrecorded(self, view: View) -> dict[bytes, Failure]:
+        prefix, unrecorded = self._keys.items, self._memory.unrecorded
+        for item_key in view.missing(prefix + name for name in unrecorded):
+            del unrecorded[item_key.removeprefix(prefix)]
+        return {prefix + name: failure for name, failure in unrecorded.items()}
+
+    def _in_order(
+        self,
+        runs: list[Iterable[KeyValue]],
+        held: set[bytes],
+        failures: dict[bytes, Failure],
+        now: float,
+    ) -> list[Item]:
+        """Merge the unclaimed items of sorted runs.  Items under a key that is not due come last.
+
+        A failed item follows the items that were waiting when it failed, unless the queue is
+        ordered.  Thus neither retries nor new items can keep the others from being taken.
         """
-        keys, limit = self._keys, len(held) + count
-        heads = await self._client.txn(
-            then=[
-                _first_keys(keys.items, keys.retries, limit),
-                _first_keys(keys.retries, prefix_end(keys.retries), limit),
-                _first_keys(prefix_end(keys.retries), prefix_end(keys.items), limit),
-            ]
+        ready: list[list[Item]] = []
+        failed, later = [], []
+        for run in runs:
+            ready.append([])
+            for kv in run:
+                if kv.key in held:
+                    continue
+                item, failure = self._keys.parse(kv), failures.get(kv.key)
+                if failure is not None and kv.create_revision <= failure.revision:
+                    failed.append(self._after(failure, item))
+                elif item.due > now:
+                    later.append(item)
+                else:
+                    ready[-1].append(item)
+        return [*merge(sorted(failed, key=_ORDER), *ready, key=_ORDER), *later]
+
+    def _after(self, failure: Failure, item: Item) -> Item:
+        attempt = failure.attempt
+        keeps_place = self._is_ordered or not attempt.due  # a hand-back sets no due time
+        return item._replace(
+            place=0 if keeps_place else failure.revision,
+            attempts=attempt.number,
+            due=attempt.due,
+            fatal_error=attempt.fatal_error,
         )
-        plain, retries, sequenced = heads.listings
-        ordered = plain if keys.has_priorities else await self._by_age(plain, held)
-        new = _in_order(self._free(ordered, held), self._free(sequenced, held))
-        due, next_due = await self._due_retries(retries, held, new[0].priority if new else inf)
-        return _in_order(new, due)[:count], next_due
 
-    def _free(self, found: Iterable[KeyValue], held: set[bytes]) -> list[Item]:
-        return [self._keys.parse(kv) for kv in found if kv.key not in held]
-
-    async def _due_retries(
-        self, page: Listing, held: set[bytes], last_priority: float
-    ) -> tuple[list[Item], float]:
-        """Skip from one priority to the next, until one has retries that are due."""
-        now, next_due = wall_clock(), inf
-        while free := self._free(page, held):
-            if due := [item for item in free if item.due <= now]:
-                return due, now
-            next_due = min(next_due, *(item.due for item in free))
-            if not page.more or free[-1].priority >= last_priority:
+    async def _first_delayed(self, view: View, needed: int, now: float) -> list[KeyValue]:
+        """Read the first delayed items of one priority after another, until enough are due."""
+        keys, (plain, page, _) = self._keys, view.heads
+        found = list(page)
+        while page.more and keys.has_priorities:
+            priority = keys.parse(page[-1]).priority
+            is_behind_enough = len(plain) >= needed and priority >= keys.parse(plain[-1]).priority
+            if is_behind_enough or sum(keys.parse(kv).due <= now for kv in found) >= needed:
                 break
-            start = prefix_end(self._keys.retries_of(free[-1].priority))
-            end = prefix_end(self._keys.retries)
-            page = await self._client.range(start, end, limit=len(page), keys_only=True)
-        return [], next_due
+            page = await self._client.range(
+                prefix_end(keys.retries_of(priority)),
+                prefix_end(keys.retries),
+                limit=needed,
+                revision=view.revision,
+                keys_only=True,
+            )
+            found += page
+        return found
 
-    async def _by_age(self, head: Listing, held: set[bytes]) -> list[KeyValue]:
-        """Return the oldest items with arbitrary keys, of which `head` has the first by key.
+    async def by_age(self, view: View, needed: int) -> list[KeyValue]:
+        """Return the oldest items with arbitrary keys, of which the view has the first by key.
 
         The server has to sort all of them for that, so the client remembers the result.  It stays
         valid apart from deletions, because whatever is written later is younger.
         """
-        keys = self._keys
-        queue = self._client._endpoints.prefix + keys.items
+        keys, head = self._keys, view.heads[0]
         if not head.more:
-            self._oldest.pop(queue, None)
+            self._memory.oldest = {}
             return sorted(head, key=attrgetter("mod_revision"))
-        if remaining := await self._first_unchanged(self._oldest.get(queue, {}), held):
+        if len(remaining := await self._first_unchanged(view, needed)) >= needed:
             return remaining
-        limit = len(held) + max(SORTED_KEYS, head.count // SORTS_PER_QUEUE)
         found = await self._client.range(
-            keys.items, keys.retries, limit=limit, keys_only=True, order_by="mod"
+            keys.items,
+            keys.retries,
+            limit=needed + max(SORTED_KEYS, head.count // SORTS_PER_QUEUE),
+            revision=view.revision,
+            keys_only=True,
+            order_by="mod",
         )
-        self._oldest[queue] = {kv.key.removeprefix(keys.items): kv for kv in found}
-        return list(found)
+        self._memory.oldest = {kv.key.removeprefix(keys.items): kv for kv in found}
+        return list(found[:needed])
 
-    async def _first_unchanged(
-        self, known: dict[bytes, KeyValue], held: set[bytes]
-    ) -> list[KeyValue]:
-        """Return the first free items of `known`, and forget those that have left the queue."""
-        prefix = self._keys.items
-        while batch := dict(
-            islice((pair for pair in known.items() if prefix + pair[0] not in held), CHECKED_KEYS)
-        ):
-            read = await self._client.txn(then=[_first_keys(prefix + one, b"", 1) for one in batch])
-            unchanged = []
-            for (item_id, before), found in zip(batch.items(), read.listings, strict=True):
+    async def _first_unchanged(self, view: View, needed: int) -> list[KeyValue]:
+        """Return the first remembered items, and forget those that have left the queue."""
+        prefix, known = self._keys.items, self._memory.oldest
+        size = min(2 * (needed + SPARE_KEYS), CHECKED_KEYS)
+        unchanged: dict[bytes, KeyValue] = {}
+        while len(unchanged) < needed:
+            unchecked = (
+                (name, kv)
+                for name, kv in known.items()
+                if name not in unchanged and kv.mod_revision <= view.revision
+            )
+            if not (batch := dict(islice(unchecked, size))):
+                break
+            read = await self._client.txn(
+                then=[
+                    get_range(prefix + name, b"", revision=view.revision, keys_only=True)
+                    for name in batch
+                ]
+            )
+            for (name, before), found in zip(batch.items(), read.listings, strict=True):
                 if found and found[0].mod_revision == before.mod_revision:
-                    unchanged.append(found[0])
+                    unchanged[name] = found[0]
                 else:
-                    known.pop(item_id, None)
-            if unchanged:
-                return unchanged
-        return []
-
-
-def _in_order(first: list[Item], second: list[Item]) -> list[Item]:
-    return list(merge(first, second, key=attrgetter("priority", "mod_revision")))
-
-
-def _first_keys(start: bytes, end: bytes, limit: int) -> Operation:
-    request = etcdserverpb.RangeRequest(key=start, range_end=end, limit=limit, keys_only=True)
-    return etcdserverpb.RequestOp(request_range=request)
+                    known.pop(name, None)
+        return list(unchanged.values())

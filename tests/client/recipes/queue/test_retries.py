@@ -9,50 +9,14 @@ from itertools import pairwise
 import pytest
 import trio
 
-from trioetcd import LeaseLost, MaybeApplied, op, open_node
+from tests.client.recipes.queue.conftest import both_kinds, cancel, crash, fail, finish
+from trioetcd import LeaseLost, MaybeApplied, op
 from trioetcd.actors.mvcc.index import KeyIndex
 from trioetcd.client import NotAcquired
 from trioetcd.client.recipes.queue_store import search
 from trioetcd.client.recipes.queue_store.keys import claim_key
 from trioetcd.wire.errors import RequestTooLarge, Status
 from trioetcd.wire.support.tasks import background_tasks
-
-both_kinds = pytest.mark.parametrize("kind", ["queue", "priority_queue"])
-
-
-@pytest.fixture
-async def local():
-    async with open_node() as node, node.client() as client:
-        yield client
-
-
-async def finish(queue, **options):
-    async with queue.take(**options) as job:
-        return job
-
-
-async def fail(queue):
-    with suppress(KeyError):
-        async with queue.take() as job:
-            raise KeyError("broken")
-    return job
-
-
-async def cancel(queue):
-    with trio.CancelScope() as scope:
-        async with queue.take() as job:
-            scope.cancel()
-            await trio.sleep_forever()
-    return job
-
-
-async def crash(queue):
-    """Leave the keys that a killed worker leaves once its lease has expired."""
-    with suppress(LeaseLost):
-        async with queue.take() as job:
-            job.lease.lose("killed")
-            await trio.sleep_forever()
-    return job
 
 
 @pytest.mark.slow
@@ -193,8 +157,8 @@ async def test_a_claim_without_a_response_costs_no_attempt(local, autojump_clock
     queue, send = local.queue("jobs", max_attempts=1), local.txn
     await queue.put("a")
 
-    async def txn(when=(), then=()):
-        done = await send(when, then)
+    async def txn(when=(), then=(), otherwise=()):
+        done = await send(when, then, otherwise)
         if when:
             monkeypatch.undo()
             raise MaybeApplied(Status.UNAVAILABLE, "lost")
@@ -292,9 +256,9 @@ async def test_a_claim_without_a_response_does_not_adopt_that_of_another_worker(
     await queue.put("b")
     contested = (await local.get_prefix("jobs/"))[0].key
 
-    async def txn(when=(), then=()):
+    async def txn(when=(), then=(), otherwise=()):
         if not when:
-            return await send(when, then)
+            return await send(when, then, otherwise)
         monkeypatch.undo()
         await local.put(claim_key(contested), "", lease=rival)
         raise MaybeApplied(Status.UNAVAILABLE, "lost")
@@ -312,12 +276,12 @@ async def test_a_worker_that_has_lost_its_claim_does_not_remove_the_item(
     await queue.put("a")
     claim = claim_key((await local.get_prefix("jobs/"))[0].key)
 
-    async def delayed_txn(when, then):
+    async def delayed_txn(when, then, otherwise):
         monkeypatch.undo()
         await local.delete(claim)
         if is_claimed_again:
             await local.put(claim, "")
-        return await send(when, then)
+        return await send(when, then, otherwise)
 
     with pytest.raises(LeaseLost):
         async with queue.take():

@@ -1,0 +1,57 @@
+"""A client of a node in this process, and the ways in which an attempt can end."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import pytest
+import trio
+
+from trioetcd import LeaseLost, open_node
+from trioetcd.client import NotAcquired
+
+both_kinds = pytest.mark.parametrize("kind", ["queue", "priority_queue"])
+
+
+@pytest.fixture
+async def local():
+    async with open_node() as node, node.client() as client:
+        yield client
+
+
+async def finish(queue, **options):
+    async with queue.take(**options) as job:
+        return job
+
+
+async def fail(queue):
+    with suppress(KeyError):
+        async with queue.take() as job:
+            raise KeyError("broken")
+    return job
+
+
+async def cancel(queue):
+    with trio.CancelScope() as scope:
+        async with queue.take() as job:
+            scope.cancel()
+            await trio.sleep_forever()
+    return job
+
+
+async def crash(queue):
+    """Leave the keys that a killed worker leaves once its lease has expired."""
+    with suppress(LeaseLost):
+        async with queue.take() as job:
+            job.lease.lose("killed")
+            await trio.sleep_forever()
+    return job
+
+
+async def drain(queue, wait=0):
+    """Finish all available items, and return their texts."""
+    texts = []
+    with suppress(NotAcquired):
+        while True:
+            texts.append((await finish(queue, wait=wait)).text)
+    return texts

@@ -1,0 +1,367 @@
+"""The claiming protocol, which `get`, `take` and `run_worker` share.
+
+A consumer alternates between two transactions.  The first sends the outcomes of its jobs, updates
+its ticket and reads a view.  The second claims the items that the view assigns to this consumer,
+and removes the ticket.  If there are no such items, the consumer waits in the line.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from math import inf
+
+import trio
+
+from trioetcd.client import op
+from trioetcd.client.base import BaseClient
+from trioetcd.client.errors import LeaseLost, NotAcquired, log, shown
+from trioetcd.client.lease import Lease
+from trioetcd.client.recipes.clock import wall_clock
+from trioetcd.client.recipes.queue_store.claims import Claim, Job
+from trioetcd.client.recipes.queue_store.failures import Failures, RetryPolicy, is_unclaimed
+from trioetcd.client.recipes.queue_store.keys import (
+    SEQUENCE,
+    Attempt,
+    Item,
+    QueueKeys,
+    attempt_key,
+    claim_key,
+)
+from trioetcd.client.recipes.queue_store.line import Ticket
+from trioetcd.client.recipes.queue_store.memory import QueueMemory
+from trioetcd.client.recipes.queue_store.outcomes import Outcomes
+from trioetcd.client.recipes.queue_store.refusals import (
+    asks_too_much,
+    is_too_large,
+    release_reserve,
+)
+from trioetcd.client.recipes.queue_store.search import QueueSearch, View
+from trioetcd.client.recipes.settle import is_client_closed, settle
+from trioetcd.client.transport.calls import is_resumable
+from trioetcd.client.txn import Condition, Key, Operation
+from trioetcd.client.values import KeyValue, prefix_end
+from trioetcd.wire.errors import (
+    EtcdError,
+    LeaseNotFound,
+    NoAnswer,
+    PermissionDenied,
+    QuotaExceeded,
+)
+
+CLAIM_BATCH = 24  # items; each takes up to 5 of the 128 operations that etcd allows a transaction
+CONTENTION_SECONDS = 5.0  # after meeting other workers, in which a client lines up before it claims
+DOUBT_SECONDS = 5.0  # to learn the fate of an unanswered claim, even after the deadline
+FULL_QUOTA_SECONDS = 1.0  # between claims that a quota refuses, unless a job ends earlier
+CLEANUP_SECONDS = 2.0  # for the last writes of a cancelled call; otherwise the leases expire
+
+
+class Consumer:
+    """One call of `get` or `take`, or one worker.  One task at a time may look for items.
+
+    `deadline`, in Trio's clock, limits the wait for items and for servers.
+    """
+
+    _view: View  # the latest
+
+    def __init__(
+        self,
+        client: BaseClient,
+        keys: QueueKeys,
+        memory: QueueMemory,
+        policy: RetryPolicy,
+        deadline: float = inf,
+    ) -> None:
+        self.outcomes = Outcomes(client, keys)
+        self._client = client
+        self._keys = keys
+        self._memory = memory
+        self._policy = policy
+        self._deadline = deadline
+        self._ticket = Ticket(client, keys, memory)
+        self._search = QueueSearch(client, keys, memory, is_ordered=policy.is_ordered)
+        self._next_due = inf
+        self._outage_rounds = 0
+        self._has_written = False  # in a way that may have left the queue unused
+        # After a refusal, the consumer claims one item, without a ticket, and from the reserve.
+        self._is_frugal = False
+        self._awaits_space = False  # even that was refused, because another job has the reserve
+
+    # -- Finding items
+
+    async def next_item(self, *, counts_attempts: bool = True) -> Item:
+        """Wait until an item is assigned to this consumer, also through an outage.
+
+        Raises:
+            NotAcquired: the deadline has passed.
+        """
+        while True:
+            try:
+                is_last_try = trio.current_time() >= self._deadline
+                if items := await self.look(1, counts_attempts=counts_attempts):
+                    return items[0]
+                if is_last_try:
+                    break
+                with trio.CancelScope(deadline=self._deadline):
+                    await self.wait()
+            except EtcdError as error:
+                await self.pause_after(error)
+        raise NotAcquired(self._keys.name, "the queue has no available items")
+
+    async def pause_after(self, error: EtcdError) -> None:
+        """Pause if the error is due to an outage that should be waited out, or else raise it."""
+        passes = isinstance(error, NoAnswer | LeaseLost | LeaseNotFound) or is_resumable(error)
+        has_time = self._memory.has_responded and trio.current_time() < self._deadline
+        if not passes or not has_time or is_client_closed(error):
+            raise error
+        endpoints = self._client._endpoints
+        await trio.sleep(endpoints.retry.pause(self._outage_rounds, endpoints.rng))
+        self._outage_rounds += 1
+
+    async def look(self, wanted: int, *, counts_attempts: bool = True) -> list[Item]:
+        """Return up to `wanted` items to claim.  If there are none, the caller should `wait`."""
+        if self._awaits_space:
+            return []
+        failures = self._failures(self._deadline)
+        lines_up = self._ticket.may_exist or trio.current_time() < self._memory.contended_until
+        while True:
+            view = await self._read_view(wanted if lines_up else 0)
+            if counts_attempts and await failures.settle_abandoned(view):
+                self._has_written = True
+                continue
+            if (items := await self._assigned_items(wanted)) is None:
+                continue
+            if counts_attempts and (dead := [item for item in items if item.fatal_error]):
+                await failures.settle_dead(dead[0], view)
+                continue
+            lines_up = lines_up or (not items and trio.current_time() < self._deadline)
+            if not lines_up or self._is_frugal or self._ticket.is_current(wanted):
+                return items
+            try:
+                await self._ticket.find_lease()
+            except EtcdError as error:
+                self._become_frugal(error)
+
+    async def wait(self) -> None:
+        """Wait until another `look` may find items."""
+        self._is_frugal = self._awaits_space = False
+        await self._ticket.wait(self._view.revision, self._next_due)
+
+    async def _read_view(self, wanted: int) -> View:
+        """Send the outcomes, make the ticket ask for `wanted` items, and read a view."""
+        while True:
+            had_ticket = self._ticket.may_exist
+            writes = self._ticket.writes(0 if self._is_frugal else wanted)
+            deadline = self._deadline if self._memory.has_responded else -inf
+            try:
+                done = await self.outcomes.send([*writes, *self._search.reads()], deadline)
+                break
+            except LeaseNotFound:
+                self._ticket.forget_lease()
+            except EtcdError as error:
+                self._become_frugal(error)
+                self._ticket.may_exist = had_ticket
+        view = self._view = View(self._keys, done.listings, done.revision)
+        self._ticket.observe(view)
+        self.outcomes.restores_reserve = not view.has_reserve and view.length > 1
+        self._memory.has_responded, self._outage_rounds = True, 0
+        return view
+
+    async def _assigned_items(self, wanted: int) -> list[Item] | None:
+        """The available items after those of the workers ahead; None if that takes a new view."""
+        ahead, now = self._ticket.items_ahead, trio.current_time()
+        wanted = 1 if self._is_frugal else wanted
+        if (found := await self._search.available(self._view, ahead + wanted)) is None:
+            return None
+        self._next_due = found.next_due
+        if ahead and found.items[ahead:] and not self._policy.is_ordered:
+            self._note_contention()
+            return found.items[ahead:]
+        # A caller that cannot wait competes with the workers ahead, which may be dead.
+        return found.items[:wanted] if not ahead or now >= self._deadline else []
+
+    def _note_contention(self) -> None:
+        self._memory.contended_until = trio.current_time() + CONTENTION_SECONDS
+
+    def _become_frugal(self, error: EtcdError) -> None:
+        """Raises the error if asking for less cannot help."""
+        if self._is_frugal or not asks_too_much(error):
+            raise error
+        self._is_frugal = True
+
+    # -- Taking items
+
+    async def remove(self, item: Item) -> bytes | None:
+        """Remove an item and return its value, or None if another worker was faster.
+
+        The write is not repeated, because nothing would show which worker has removed the item.
+        """
+        keys, view, when = self._keys, self._view, self._are_free([item])
+        then = [op.delete(item.key, previous=True), *self._ticket.writes(0)]
+        if item.key in view.records:
+            then.append(op.delete(attempt_key(item.key)))
+        cleanup = [op.delete(one) for one in keys.id_keys(item.key)]
+        if view.has_reserve and view.length == 1:
+            is_last = op.keys(keys.items).mod_revision == item.mod_revision
+            cleanup.append(op.txn([is_last], [release_reserve(keys)]))
+        try:
+            done = await self._client.txn(when, then + cleanup)
+        except PermissionDenied:  # a role that only uses `get` need not write the other prefixes
+            done = await self._client.txn(when, then)
+        self._note_result([item], done.succeeded)
+        return done.deletes[0].previous[0].value if done.succeeded else None
+
+    async def claim(self, items: Sequence[Item], lease: Lease) -> list[tuple[Claim, Job]]:
+        """Claim all of the items, or none.  In that case, the caller should `look` again."""
+        try:
+            moved = await self._movable(items)
+            try:
+                return await self._claim(items, moved, lease)
+            except EtcdError as error:
+                if len(items) > 1 or not is_too_large(error):
+                    raise
+            return await self._claim(items, {}, lease)
+        except EtcdError as error:
+            if self._is_frugal and isinstance(error, QuotaExceeded) and self._view.held:
+                self._awaits_space, self._next_due = True, wall_clock() + FULL_QUOTA_SECONDS
+            else:
+                self._become_frugal(error)
+            return []
+
+    async def _movable(self, items: Sequence[Item]) -> dict[bytes, KeyValue]:
+        """Read the delayed items that can get their original keys back, by their present keys.
+
+        Jobs may recognize earlier attempts by the key.
+        """
+        view = self._view
+        delayed = [
+            item
+            for item in items
+            if item.original_key != item.key
+            and item.key not in view.records
+            and item.original_key not in view.held
+        ]
+        if not delayed:
+            return {}
+        names = [name for item in delayed for name in (item.key, item.original_key)]
+        read = await self._client.txn(then=[op.get(name) for name in names])
+        found = {kv.key: kv for listing in read.listings for kv in listing}
+        return {
+            item.key: found[item.key]
+            for item in delayed
+            if item.key in found and item.original_key not in found
+        }
+
+    async def _claim(
+        self, items: Sequence[Item], moved: dict[bytes, KeyValue], lease: Lease
+    ) -> list[tuple[Claim, Job]]:
+        when, then, claims, now = self._are_free(items), self._ticket.writes(0), [], wall_clock()
+        for item in items:
+            item_key = item.key
+            if (kv := moved.get(item.key)) is not None:
+                item_key = item.original_key
+                when += [op.key(item_key).is_absent, op.key(claim_key(item_key)).is_absent]
+                then += [op.delete(item.key), op.put(item_key, kv.value, lease_id=kv.lease_id)]
+            claims.append(Claim(item_key, Attempt(item.attempts + 1, now, lease_id=lease.id)))
+            then += claims[-1].writes()
+        if self._is_frugal:
+            then.append(release_reserve(self._keys))
+            self.outcomes.restores_reserve = True
+        with self.outcomes.handing_back_if_unknown(claims):
+            token, values = await self._write_claims(claims, when, then)
+        self._has_written = True
+        self._note_result(items, bool(values))
+        return [
+            (claim, Job(values[claim.item_key], token, claim.item_key, lease, claim.attempt.number))
+            for claim in claims
+            if claim.item_key in values
+        ]
+
+    async def _write_claims(
+        self, claims: list[Claim], when: list[Condition], then: list[Operation]
+    ) -> tuple[int, dict[bytes, bytes]]:
+        """Return the revision of the claims and the values of their items, or no values."""
+        client, reads = self._client, [op.get(claim.item_key) for claim in claims]
+        deadline = max(self._deadline, trio.current_time() + DOUBT_SECONDS)
+        done, was_in_doubt = await settle(client, when, then + reads, deadline=deadline)
+        token, listings = done.revision, done.listings
+        if not done.succeeded and was_in_doubt:
+            first = claim_key(claims[0].item_key)
+            is_ours = op.key(first).lease_id == claims[0].attempt.lease_id
+            done, _ = await settle(client, [is_ours], [op.get(first), *reads], deadline=deadline)
+            if done.succeeded:
+                token, listings = done.listings[0][0].create_revision, done.listings[1:]
+        return token, {kv.key: kv.value for listing in listings for kv in listing}
+
+    def _are_free(self, items: Sequence[Item]) -> list[Condition]:
+        """The conditions that no worker has touched the items since the view was read."""
+        keys, view = self._keys, self._view
+        when = [op.key(item.key).mod_revision == item.mod_revision for item in items]
+        when += [condition for item in items for condition in is_unclaimed(item.key, view)]
+        if self._policy.is_ordered:  # nor may an earlier item have failed since then
+            before_tickets = Key(keys.claims, keys.tickets)
+            after_tickets = Key(prefix_end(keys.tickets), prefix_end(keys.claims))
+            when += [
+                one.mod_revision < view.revision + 1 for one in (before_tickets, after_tickets)
+            ]
+        return when
+
+    def _note_result(self, items: Sequence[Item], are_taken: bool) -> None:
+        if not are_taken:
+            self._note_contention()
+            return
+        self._is_frugal = False
+        self._ticket.note_removal()
+        for item in items:
+            self._memory.unrecorded.pop(item.key.removeprefix(self._keys.items), None)
+            _warn_if_foreign(self._keys.name, item)
+
+    # -- Ending
+
+    async def fail(self, claim: Claim, job: Job, error: BaseException) -> None:
+        """Settle the attempt of a job that has raised, also through an outage."""
+        await self._failures(inf).settle_own(job.key, job.token, claim.attempt, error)
+        self._has_written = True
+
+    def _failures(self, deadline: float) -> Failures:
+        return Failures(self._client, self._keys, self._memory, self._policy, deadline)
+
+    async def leave(self) -> None:
+        """Send the outcomes and leave the line.  The last worker of an empty queue cleans up."""
+        if not (self.outcomes or self._ticket.may_exist or self._has_written):
+            return
+        keys, was_waiting = self._keys, self._ticket.may_exist
+        prefixes = keys.items, keys.tickets, keys.reserve
+        reads = [op.get_prefix(prefix, limit=1, keys_only=True) for prefix in prefixes]
+        done = await self.outcomes.send([*self._ticket.writes(0), *reads], inf)
+        self._ticket.note_removal()
+        self._has_written = False
+        items, tickets, reserve = done.listings
+        with trio.move_on_after(CLEANUP_SECONDS), suppress(EtcdError):
+            if reserve and not items and not tickets:
+                await self._client.txn([op.keys(keys.items).is_absent], [release_reserve(keys)])
+            if was_waiting and not tickets:
+                await self._ticket.revoke_lease()
+
+    async def leave_quickly(self) -> None:
+        """Like `leave`, for a caller that may be cancelled.  It gives up without an error."""
+        with trio.move_on_after(CLEANUP_SECONDS, shield=True), suppress(EtcdError):
+            await self.leave()
+
+
+def _warn_if_foreign(queue: bytes, item: Item) -> None:
+    """Warn if the key seems to belong to another recipe."""
+    folder, _, name = item.original_key.rpartition(b"/")
+    if name.startswith(SEQUENCE) and folder != queue:
+        what = "an item of the queue"
+    elif name in (b"last", b"running"):
+        what = "a key of the schedule"
+    elif name == b"%x" % item.lease_id and item.lease_id:
+        what = "a key of the lock"
+    else:
+        return
+    log.warning(
+        "the queue %r has taken %s %r, because every key under a queue's prefix counts as an "
+        "item: choose names that do not overlap",
+        *(shown(queue), what, shown(folder)),
+    )

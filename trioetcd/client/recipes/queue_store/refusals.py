@@ -1,0 +1,96 @@
+"""Keeps a queue working when the server refuses writes, and explains the refusals that remain.
+
+A claim adds two keys, so a full quota would refuse the very write that leads to free space.
+Producers therefore keep a reserve of that size, which a worker can trade for one claim.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from trioetcd.client.errors import shown
+from trioetcd.client.kv import KV
+from trioetcd.client.recipes.queue_store.keys import QueueKeys
+from trioetcd.client.recipes.settle import Settled, settle
+from trioetcd.client.txn import Condition, Operation, delete_prefix, key, put, txn
+from trioetcd.wire.errors import (
+    DuplicateKey,
+    EtcdError,
+    NoSpace,
+    PermissionDenied,
+    QuotaExceeded,
+    RequestTooLarge,
+    Status,
+    TooManyOperations,
+)
+
+RESERVE_BYTES = 200  # in each of two keys; enough for the claim of the longest key that `put` makes
+
+
+def asks_too_much(error: EtcdError) -> bool:
+    """Whether the server might accept a transaction that does less than the refused one."""
+    kinds = QuotaExceeded, NoSpace, PermissionDenied, TooManyOperations, DuplicateKey
+    return isinstance(error, kinds) or is_too_large(error)
+
+
+def is_too_large(error: EtcdError) -> bool:
+    """Whether a request has exceeded etcd's size limit, or the slightly higher limit of gRPC."""
+    is_grpc = error.status is Status.RESOURCE_EXHAUSTED and "larger than max" in str(error)
+    return is_grpc or isinstance(error, RequestTooLarge)
+
+
+async def settle_first_accepted(
+    client: KV, when: Sequence[Condition], choices: Sequence[Sequence[Operation]], deadline: float
+) -> Settled:
+    """Like `settle`, with the first list of operations that does not ask too much."""
+    for then in choices[:-1]:
+        try:
+            return await settle(client, when, then, deadline=deadline)
+        except EtcdError as error:
+            if not asks_too_much(error):
+                raise
+    return await settle(client, when, choices[-1], deadline=deadline)
+
+
+def keep_reserve(keys: QueueKeys) -> Operation:
+    """The operation that writes the reserve if it is missing."""
+    names = keys.reserve + b"1", keys.reserve + b"2"
+    return txn([key(names[0]).is_absent], [put(name, b"." * RESERVE_BYTES) for name in names])
+
+
+def release_reserve(keys: QueueKeys) -> Operation:
+    return delete_prefix(keys.reserve)
+
+
+@contextmanager
+def explained(keys: QueueKeys, namespace: bytes) -> Iterator[None]:
+    """Add the way out to a refusal.  It is a note, because programs compare the message."""
+    try:
+        yield
+    except EtcdError as error:
+        note = advice(error, keys, namespace)
+        if note and note not in getattr(error, "__notes__", ()):
+            error.add_note(note)
+        raise
+
+
+def advice(error: EtcdError, keys: QueueKeys, namespace: bytes) -> str:
+    if isinstance(error, PermissionDenied):
+        prefixes = (shown(namespace + one) for one in (keys.items, keys.claims, keys.private))
+        return "The queue needs to read and write the prefixes {!r}, {!r} and {!r}.".format(
+            *prefixes
+        )
+    if isinstance(error, NoSpace):
+        return (
+            "The database is full, and finished items use space until they are compacted.  Run "
+            "`trioetcd ctl compaction REVISION`, `trioetcd ctl defrag --cluster` and `trioetcd ctl "
+            "alarm disarm`.  If waiting items fill the database, first raise --quota-backend-bytes "
+            "or remove some with the queue's `get`."
+        )
+    if isinstance(error, QuotaExceeded):
+        return (
+            "Workers free space as they finish items.  If they are refused too, raise the quota "
+            "with `trioetcd ctl quota set`, or remove a few items with the queue's `get`."
+        )
+    return ""
