@@ -5,11 +5,14 @@
     python scripts/simulate.py --faults full-disk,kill    # these faults, with random features
     python scripts/simulate.py --features backup,quotas   # these features, with random faults
     python scripts/simulate.py --bulk                     # thousands of keys, much at once
+    python scripts/simulate.py --recipes                  # the client's recipes, with its faults
+    python scripts/simulate.py --recipes lock,stm --recipe-faults client-pause,lost-response
     python scripts/simulate.py --seed 48213 --trace       # one seed again, line by line
 
 It prints the seeds that break a promise (see tests/sim/simulation.py), and exits with status 1 if
 there are any.  A final table shows in how many of the passing seeds each feature and fault was
 chosen, in how many it took effect, and how many times in all.
+Without any option that selects a scenario, every fifth seed runs half of the recipes.
 A seed means the same run only with the same code and the same options.
 """
 
@@ -28,12 +31,17 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from tests.sim.bulk import Bulk, simulate_bulk
 from tests.sim.faults import FAULTS
 from tests.sim.features import FEATURES
+from tests.sim.recipes.faults import RECIPE_FAULTS
+from tests.sim.recipes.simulation import RecipeScenario, simulate_recipes
+from tests.sim.recipes.workloads import RECIPES
 from tests.sim.scenario import Scenario
 from tests.sim.simulation import Outcome, simulate
 from trioetcd.testing.trace import Trace
 
 REPORT_EVERY = 100  # seeds
 MESSAGE_CHARACTERS = 1000  # that are shown of a failure
+RECIPES_EVERY = 5  # seeds of the default simulation
+AnyScenario = Scenario | Bulk | RecipeScenario
 
 
 def arguments() -> argparse.Namespace:
@@ -46,6 +54,12 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--trace", action="store_true", help="with --seed: show what happens")
     parser.add_argument("--bulk", action="store_true", help="see tests/sim/bulk.py")
     parser.add_argument("--actions", help="with --bulk: what clients do, as in list,compact")
+    parser.add_argument(
+        "--recipes", nargs="?", const=(), type=partial(names_in, RECIPES), help=", ".join(RECIPES)
+    )
+    parser.add_argument(
+        "--recipe-faults", type=partial(names_in, RECIPE_FAULTS), help=", ".join(RECIPE_FAULTS)
+    )
     chosen = parser.add_argument_group("chosen by the seed unless given")
     chosen.add_argument("--members", type=int, help="voters")
     chosen.add_argument("--features", type=partial(names_in, FEATURES), help=", ".join(FEATURES))
@@ -63,7 +77,13 @@ def names_in(known: Collection[str], text: str) -> tuple[str, ...]:
     return names
 
 
-def scenario_of(options: argparse.Namespace) -> Scenario | Bulk:
+def scenario_of(options: argparse.Namespace) -> AnyScenario:
+    if options.recipes is not None or options.recipe_faults is not None:
+        if options.bulk or options.features or options.faults:
+            sys.exit("--recipes cannot be combined with --bulk, --features or --faults")
+        return RecipeScenario(
+            members=options.members, recipes=options.recipes or None, faults=options.recipe_faults
+        )
     if options.bulk:
         kinds = tuple(options.actions.split(",")) if options.actions else ()
         return Bulk(members=options.members or 3, kinds=kinds, faults=options.faults or Bulk.faults)
@@ -76,13 +96,17 @@ def scenario_of(options: argparse.Namespace) -> Scenario | Bulk:
     )
 
 
-def run(seed: int, scenario: Scenario | Bulk, trace: Trace | None = None) -> Outcome:
+def run(seed: int, scenario: AnyScenario, trace: Trace | None = None) -> Outcome:
+    if scenario == Scenario() and (seed + 1) % RECIPES_EVERY == 0:
+        scenario = RecipeScenario(size=len(RECIPES) // 2)  # costs as much as another seed
+    if isinstance(scenario, RecipeScenario):
+        return simulate_recipes(seed, scenario, trace)
     if isinstance(scenario, Bulk):
         return simulate_bulk(seed, scenario, trace)
     return simulate(seed, scenario, trace)
 
 
-def attempt(seed: int, scenario: Scenario | Bulk) -> Outcome | str:
+def attempt(seed: int, scenario: AnyScenario) -> Outcome | str:
     """The outcome, or what is wrong, in words."""
     try:
         return run(seed, scenario)
@@ -97,9 +121,7 @@ def in_short(error: BaseException) -> str:
     return "\n    ".join([message, *getattr(error, "__notes__", ())])
 
 
-def campaign(
-    seeds: range, scenario: Scenario | Bulk, jobs: int, until: str | None
-) -> list[Outcome]:
+def campaign(seeds: range, scenario: AnyScenario, jobs: int, until: str | None) -> list[Outcome]:
     """Run the seeds, up to a failure of the kind `until`.  Return the passing outcomes."""
     started = time.monotonic()
     passed: list[Outcome] = []
@@ -138,9 +160,14 @@ def main() -> None:
         return
     seeds = range(options.first, options.first + options.seeds)
     passed = campaign(seeds, scenario, options.jobs, options.until)
-    if not options.bulk:
-        print_coverage("feature", FEATURES, [one.features for one in passed])
-    print_coverage("fault", scenario.faults or FAULTS, [one.faults for one in passed])
+    features, faults = [one.features for one in passed], [one.faults for one in passed]
+    if isinstance(scenario, Scenario):
+        print_coverage("feature", FEATURES, features)
+    if not isinstance(scenario, RecipeScenario):
+        print_coverage("fault", scenario.faults or FAULTS, faults)
+    if isinstance(scenario, RecipeScenario) or scenario == Scenario():
+        print_coverage("recipe", RECIPES, features)
+        print_coverage("fault of recipes", RECIPE_FAULTS, faults)
     sys.exit(0 if len(passed) == options.seeds else 1)
 
 

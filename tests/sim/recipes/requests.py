@@ -1,0 +1,90 @@
+"""Faults of single requests, injected between a real client and its connections."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from contextlib import suppress
+
+import trio
+
+from tests.sim.recipes.world import TTL, World
+from trioetcd import Client, EtcdError
+from trioetcd.client.transport.channels import Connection, ServerChannel
+from trioetcd.wire.errors import RequestTimeout
+from trioetcd.wire.grpc.client.errors import Unavailable
+from trioetcd.wire.http2.headers import Headers
+
+MAX_LOSSES = 2  # of one task's requests in a row; more would be an outage
+
+
+class RequestFaults:
+    """Loses responses to a client's unary calls, and delivers requests after they have failed."""
+
+    def __init__(self, world: World, name: str) -> None:
+        self.on_message: Callable[[], None] = lambda: None  # called at each request and response
+        self._world = world
+        self._name = name
+        self._rng = world.cluster.generator()
+        self._chance = self._rng.choice((0.05, 0.2))
+        self._losses = Counter[trio.lowlevel.Task]()
+
+    def install(self, client: Client) -> None:
+        channels = client._endpoints.channels
+        channels[:] = [_Channel(channel, self) for channel in channels]
+
+    async def call(self, real: Connection, path: str, request: bytes, metadata: Headers) -> bytes:
+        self.on_message()
+        what = f"{path.rpartition('/')[2]} of {self._name}"
+        if self._strikes("late-request", what):
+            self._world.nursery.start_soon(self._deliver_late, path, request, what)
+            await trio.lowlevel.checkpoint()
+            raise RequestTimeout
+        response = await real.call(path, request, metadata)
+        self.on_message()
+        if self._strikes("lost-response", what):
+            raise Unavailable("the response was lost", maybe_sent=True)
+        self._losses.pop(trio.lowlevel.current_task(), None)
+        return response
+
+    def _strikes(self, fault: str, what: str) -> bool:
+        task = trio.lowlevel.current_task()
+        if not self._world.has_fault(fault) or self._losses[task] == MAX_LOSSES:
+            return False
+        if self._rng.random() >= self._chance:
+            return False
+        self._losses[task] += 1
+        self._world.note_fault(fault, what)
+        return True
+
+    async def _deliver_late(self, path: str, request: bytes, what: str) -> None:
+        """Act as a member that has timed a write out, and whose proposal commits afterwards."""
+        await trio.sleep(self._rng.uniform(0, self._rng.choice((0.1, 0.5, TTL / 2))))
+        self._world.cluster.trace.note("fault", f"late-request: {what} arrives")
+        with suppress(EtcdError), trio.move_on_after(1):
+            await self._rng.choice(self._world.admin._endpoints.channels).unary(path, request)
+
+
+class _Channel:
+    def __init__(self, real: ServerChannel, faults: RequestFaults) -> None:
+        self._real = real
+        self._faults = faults
+
+    def __getattr__(self, name: str):
+        return getattr(self._real, name)
+
+    def free_connection(self) -> Connection | None:
+        found = self._real.free_connection()
+        return found and _Connection(found, self._faults)
+
+    async def usable_connection(self) -> Connection:
+        return _Connection(await self._real.usable_connection(), self._faults)
+
+
+class _Connection:
+    def __init__(self, real: Connection, faults: RequestFaults) -> None:
+        self._real = real
+        self._faults = faults
+
+    async def call(self, path: str, request: bytes, metadata: Headers) -> bytes:
+        return await self._faults.call(self._real, path, request, metadata)
