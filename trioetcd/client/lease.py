@@ -23,7 +23,7 @@ from trioetcd.client.errors import LeaseLost, MaybeApplied, NotApplied
 from trioetcd.client.transport.endpoints import LOCAL, READ, WRITE, Endpoints, decoded, may_repeat
 from trioetcd.client.transport.lifetime import Lifetime
 from trioetcd.client.values import AnyLease, lease_id_of
-from trioetcd.wire.errors import EtcdError, LeaseExists, LeaseNotFound, Status, Unanswered
+from trioetcd.wire.errors import EtcdError, LeaseNotFound, Status, Unanswered
 from trioetcd.wire.grpc.client.calls import ClientStreamingCall
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.pb import etcdserverpb
@@ -263,39 +263,34 @@ class Leases:
             raise lease.loss()
 
     async def _granted(self, ttl: float) -> Lease:
-        """Grant a lease under an id chosen here, so that the request can be repeated or undone."""
-        lease_id = self._endpoints.rng.randrange(1, 1 << 63)
-        try:
-            return await self._grant_with_retries(ttl, lease_id)
-        except (trio.Cancelled, MaybeApplied):
-            with suppress(RuntimeError):  # the client is closed: the lease will expire
-                self._nursery.start_soon(self._revoke_cancelled_grant, lease_id)
-            raise
-
-    async def _grant_with_retries(self, ttl: float, lease_id: int) -> Lease:
         """Repeat the grant until a server has answered it, for at most `Retry.seconds`."""
         rng, retry = self._endpoints.rng, self._endpoints.retry
         until = trio.current_time() + min(retry.seconds, self._endpoints.timeout)
         for tries in range(retry.rounds):
-            sent_at = trio.current_time()
             try:
-                return Lease(lease_id, await self._grant_or_renew(ttl, lease_id), sent_at)
+                return await self._grant_once(ttl)
             except NotApplied:
                 raise
             except EtcdError as error:
-                may_exist = isinstance(error, MaybeApplied) or may_repeat(error, False)
+                is_transient = isinstance(error, MaybeApplied) or may_repeat(error, False)
                 is_last = tries == retry.rounds - 1 or trio.current_time() >= until
-                if is_last or not may_exist:
+                if is_last or not is_transient:
                     raise
             await trio.sleep(retry.pause(tries, rng))
         raise AssertionError("unreachable")
 
-    async def _grant_or_renew(self, ttl: float, lease_id: int) -> int:
-        """Grant the lease and return its TTL; renew it if an unanswered grant was applied."""
+    async def _grant_once(self, ttl: float) -> Lease:
+        """Grant a lease under an id chosen here, so that an unanswered request can be undone.
+
+        No id is requested twice, because a delayed request could bring a revoked lease back.
+        """
+        lease_id, sent_at = self._endpoints.rng.randrange(1, 1 << 63), trio.current_time()
         try:
-            return (await self.grant_lease(ttl, lease_id)).ttl
-        except LeaseExists:
-            return await self.keep_alive_once(lease_id)
+            return Lease(lease_id, (await self.grant_lease(ttl, lease_id)).ttl, sent_at)
+        except (trio.Cancelled, MaybeApplied):
+            with suppress(RuntimeError):  # the client is closed: the lease will expire
+                self._nursery.start_soon(self._revoke_cancelled_grant, lease_id)
+            raise
 
     async def _revoke_cancelled_grant(self, lease_id: int) -> None:
         """Revoke a lease whose grant was cancelled, and may be applied later than the revoke."""
