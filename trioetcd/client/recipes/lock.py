@@ -20,10 +20,11 @@ from typing import NamedTuple, Self
 import trio
 
 from trioetcd.client import txn
-from trioetcd.client.errors import LeaseLost, MaybeApplied, NotAcquired, NotApplied, log, shown
+from trioetcd.client.errors import LeaseLost, NotAcquired, log, shown
 from trioetcd.client.kv import KV
 from trioetcd.client.lease import Lease, Leases
 from trioetcd.client.recipes.blocks import BlockSequence, RequiredBlock
+from trioetcd.client.recipes.leased_keys import KEY_IS_GONE, create_key, until_deleted
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.transport.endpoints import Endpoints
 from trioetcd.client.values import Data, KeyValue, Listing, Value, prefix_range, to_bytes
@@ -33,7 +34,6 @@ from trioetcd.wire.grpc.client.errors import Unavailable
 
 DEFAULT_TTL = 60  # seconds, etcd's for a session
 ANSWER_SECONDS = 5.0  # for the server's answer, after the time in `wait`
-KEY_IS_GONE = "its key was deleted, or the lease revoked"
 # The asyncio task or blocking caller on whose behalf a Trio task runs.
 asking_task = ContextVar[object]("asking_task")
 # The values that `asking_task` had for the blocks that a blocking caller is in.
@@ -114,7 +114,8 @@ class Locks:
         with trio.CancelScope(deadline=deadline + ANSWER_SECONDS) as asking:
             async with self._leases.lease(ttl) as lease:
                 key = prefix + b"%x" % lease.id
-                token = await self._create_key(key, value, lease, deadline)
+                token = await create_key(self._kv, key, value, lease, asking.deadline)
+                assert token is not None  # the key is named after the lease
                 await self._wait_for_turn(prefix, token, deadline)
                 if await retry_forever(self._endpoints, lambda: self._kv.get(key)) is None:
                     raise LeaseLost(lease.id, KEY_IS_GONE, key)
@@ -148,32 +149,12 @@ class Locks:
         finally:
             stop.cancel()
 
-    async def _create_key(self, key: bytes, value: Value, lease: Lease, deadline: float) -> int:
-        """Create the key and return its revision.  Can be repeated: the lease names the key."""
-        while True:
-            try:
-                done = await self._kv.txn(
-                    when=[txn.key(key).is_absent],
-                    then=[txn.put(key, value, lease_id=lease.id)],
-                    otherwise=[txn.get(key)],
-                )
-            except (NotApplied, MaybeApplied):
-                if trio.current_time() >= deadline:
-                    raise
-                await trio.sleep(self._endpoints.retry.pause(0, self._endpoints.rng))
-                continue
-            found = done.results[0]
-            return found.items[0].create_revision if isinstance(found, Listing) else done.revision
-
     async def _wait_for_turn(self, prefix: bytes, token: int, deadline: float) -> None:
         """Wait until all older keys are deleted, also through outages; a lost lease cancels it."""
         while (before := await self._last_before(prefix, token)) is not None:
             self._warn_of(before, prefix)
-            wanted = WatchRange(
-                before.key, start_revision=before.revision + 1, puts=False, relist=True
-            )
             with trio.CancelScope(deadline=deadline):
-                await Watch(self._endpoints, wanted).once()
+                await until_deleted(self._endpoints, before.key, before.created, before.revision)
                 continue
             raise NotAcquired(prefix[:-1], f"{shown(before.key)} is ahead in the queue")
 
@@ -207,20 +188,18 @@ class Locks:
         found = await retry_forever(self._endpoints, read)
         if not found.items:
             return None
-        return _Predecessor(found[0].key, found[0].lease_id, found.revision)
+        return _Predecessor(
+            found[0].key, found[0].lease_id, found[0].create_revision, found.revision
+        )
 
     async def _watch_own(
         self, key: bytes, token: int, lease: Lease, stop: trio.CancelScope
     ) -> None:
         """Cancel the block at once when the key is deleted, or the lease revoked."""
-        wanted = WatchRange(key, start_revision=token + 1, puts=False, relist=True)
         why = KEY_IS_GONE
         with stop:
             try:
-                async with Watch(self._endpoints, wanted, is_patient=True) as batches:
-                    async for batch in batches:
-                        if batch.listing is None or not batch.listing.items:
-                            break
+                await until_deleted(self._endpoints, key, token, token)
             except EtcdError as error:
                 why = f"its key cannot be watched: {error}"
             lease.lose(why)
@@ -276,6 +255,7 @@ class Leaders(trio.abc.AsyncResource):
 class _Predecessor(NamedTuple):
     key: bytes
     lease_id: int
+    created: int  # the revision
     revision: int  # of the store, when the key was read
 
     @property

@@ -88,6 +88,12 @@ async def _repeat(
         return state
 
 
+def call_deadline(client: KV) -> float:
+    """The `deadline` for a write that should give up as soon as one of the client's calls would."""
+    endpoints = client._endpoints
+    return trio.current_time() + min(endpoints.retry.seconds, endpoints.timeout)
+
+
 def is_client_closed(error: EtcdError) -> bool:
     """Whether a read or a write has failed because its client was closed."""
     return isinstance(error, ChannelClosed) or isinstance(error.__cause__, ChannelClosed)
