@@ -14,12 +14,15 @@ from __future__ import annotations
 import warnings
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from math import inf
 
 import trio
 
 from trioetcd.client.base import BaseClient
 from trioetcd.client.errors import LeaseLost, shown
 from trioetcd.client.lease import KEEP_ALIVES, Lease
+from trioetcd.client.recipes.leased_keys import reporting_loss
+from trioetcd.client.recipes.settle import call_deadline, settle
 from trioetcd.client.transport.calls import retry_forever
 from trioetcd.client.txn import get, key, put
 from trioetcd.client.values import Data, KeyValue, Value, to_bytes, value_bytes
@@ -28,7 +31,7 @@ from trioetcd.wire.errors import EtcdError, LeaseNotFound, NoAnswer
 from trioetcd.wire.grpc.client.errors import ChannelClosed
 from trioetcd.wire.support.tasks import background_tasks
 
-TRANSIENT_ERRORS = (LeaseLost, LeaseNotFound, NoAnswer)
+TRANSIENT_ERRORS = (LeaseLost, NoAnswer)
 
 
 class Presence:
@@ -43,7 +46,7 @@ class Presence:
         self._seen: KeyValue | None = None  # the key as it was last read
         self._revision = 0  # the store's revision at that time
         self._leases: set[int] = set()  # all leases of this presence, also lost ones
-        self._lease_id = 0  # the current lease; 0 if there is none
+        self._lease: Lease | None = None  # the latest lease
         self._has_begun = False
         self._is_closed = False
         self._wakeup = trio.CancelScope()  # cancelled to wake the task that keeps the key
@@ -54,8 +57,10 @@ class Presence:
         """Whether the key is in the store with the right value, as far as the client knows."""
         if self._is_closed or self._client._endpoints.lifetime.has_ended:
             return False
-        seen = self._seen
-        return seen is not None and (seen.lease_id, seen.value) == (self._lease_id, self.value)
+        seen, lease = self._seen, self._lease
+        if seen is None or lease is None or lease.lost_because:
+            return False
+        return (seen.lease_id, seen.value) == (lease.id, self.value)
 
     async def update(self, value: Value) -> None:
         """Change the value, and wait until it has been written.
@@ -99,14 +104,14 @@ class Presence:
                 if self._has_begun:
                     await retry_forever(endpoints, lambda: self._client.get(self.key))
                 async with self._client.lease(self.ttl) as lease:
-                    await self._keep(lease)
+                    with reporting_loss(lease, self.key):
+                        await self._keep(lease)
             except ChannelClosed:
                 raise
             except EtcdError as error:
                 if not self._has_begun:
                     raise
                 pause = self._pause_after(error)
-            self._lease_id = 0
             await trio.sleep(pause)
 
     def _pause_after(self, error: EtcdError) -> float:
@@ -127,7 +132,7 @@ class Presence:
         """Keep the key at its intended value until the lease is lost."""
         lease.key = self.key
         self._leases.add(lease.id)
-        self._lease_id = lease.id
+        self._lease = lease
         wanted = WatchRange(self.key, relist=True)
         async with _ListingWatch(self._client._endpoints, wanted, is_patient=True) as batches:
             self._apply(await anext(batches))
@@ -151,16 +156,19 @@ class Presence:
         return not self._has_begun or self._seen is None or self._seen.lease_id in self._leases
 
     async def _write(self, lease: Lease) -> None:
-        """Write the key if it is still as last read, else read it.  Safe to repeat.
+        """Write the key if it is still as last read, else read it.
 
+        Only the first write is repeated here.  Later failures set `error`, and `_keep` retries.
         If the write is refused, for example because the store is full, key and lease stay.
         """
         value, seen = self.value, self._seen
         try:
-            done = await self._client.txn(
+            done, _ = await settle(
+                self._client,
                 when=[key(self.key).mod_revision == (0 if seen is None else seen.mod_revision)],
                 then=[put(self.key, value, lease=lease), get(self.key)],
                 otherwise=[get(self.key)],
+                deadline=-inf if self._has_begun else call_deadline(self._client),
             )
         except EtcdError as error:
             if not self._has_begun or isinstance(error, LeaseNotFound):
