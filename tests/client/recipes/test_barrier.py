@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import pytest
 import trio
 
+from tests.client.conftest import cut_off
 from trioetcd import open_client, open_node
-from trioetcd.client import BarrierFull, BarrierHeld, NotAcquired
+from trioetcd.client import BarrierFull, BarrierHeld, LeaseLost, NotAcquired
 from trioetcd.server.node.embedded_node import serve_clients
 from trioetcd.wire.net.memory_network import MemoryNetwork
 
@@ -117,3 +120,54 @@ async def test_a_wait_for_the_others_times_out_with_an_error(wait, autojump_cloc
         async with trio.open_nursery() as nursery:
             nursery.start_soon(meet)
             nursery.start_soon(meet)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fails", [False, True])
+async def test_a_double_barrier_keeps_a_loop_in_lockstep(client, fails):
+    meeting, rounds = client.double_barrier("meeting", 3), []
+
+    async def walker(name: int) -> None:
+        for number in range(6):
+            with suppress(KeyError):
+                async with meeting.inside():
+                    rounds.append(number)
+                    if fails and number % 3 == name:
+                        raise KeyError
+
+    with trio.fail_after(60):
+        async with trio.open_nursery() as nursery:
+            for name in range(3):
+                nursery.start_soon(walker, name)
+    assert rounds == sorted([*range(6)] * 3)
+
+
+async def test_a_waiter_continues_although_the_barrier_is_held_again(autojump_clock):
+    async with cut_off() as (direct, client, served), trio.open_nursery() as nursery:
+        gate = direct.barrier("gate")
+        await gate.hold()
+        async with served():
+            nursery.start_soon(client.barrier("gate").wait)
+            await trio.sleep(1)
+        await gate.release()
+        await direct.compact(await gate.hold())
+        async with served():
+            await trio.sleep(5)
+        assert not nursery.child_tasks
+
+
+async def test_a_holder_does_not_take_the_next_holders_key_for_its_own(autojump_clock):
+    async def hold() -> None:
+        with pytest.raises(LeaseLost, match="key was deleted"):
+            async with client.barrier("gate").held():
+                await trio.sleep_forever()
+
+    async with cut_off() as (direct, client, served), trio.open_nursery() as nursery:
+        async with served():
+            nursery.start_soon(hold)
+            await trio.sleep(1)
+        await direct.barrier("gate").release()
+        await direct.compact(await direct.barrier("gate").hold())
+        async with served():
+            await trio.sleep(5)
+        assert not nursery.child_tasks

@@ -1,6 +1,12 @@
 """Barriers: programs wait until one releases them, or until all have arrived.
 
 The keys are those of etcd's recipes, so programs in other languages can take part.
+
+    NAME                 a barrier, while it is held
+    NAME/waiters/LEASE   a participant of a double barrier, until it leaves
+    NAME/ready           written to begin a round, to which all older participants belong
+    NAME/arrived/LEASE   keeps a delayed request from adding a participant again (not in Go)
+
 Source: etcd client/v3/experimental/recipes/barrier.go, double_barrier.go.
 """
 
@@ -8,17 +14,34 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from functools import partial
 from math import inf
 
 import trio
 
 from trioetcd.client.base import BaseClient
-from trioetcd.client.errors import BarrierFull, BarrierHeld, NotAcquired, shown
+from trioetcd.client.errors import (
+    BarrierFull,
+    BarrierHeld,
+    LeaseLost,
+    NotAcquired,
+    NotApplied,
+    shown,
+)
 from trioetcd.client.lease import Lease
 from trioetcd.client.recipes.blocks import RequiredBlock
+from trioetcd.client.recipes.leased_keys import (
+    KEY_IS_GONE,
+    create_key,
+    reporting_loss,
+    until_deleted,
+)
 from trioetcd.client.recipes.lock import Locks, until
-from trioetcd.client.txn import delete, key, put
-from trioetcd.client.values import AnyLease, Data, KeyValue, to_bytes
+from trioetcd.client.recipes.settle import call_deadline, settle
+from trioetcd.client.transport.calls import retry_forever
+from trioetcd.client.txn import Txn, delete, get, get_prefix, key, keys, put
+from trioetcd.client.values import AnyLease, Data, KeyValue, prefix_range, to_bytes
+from trioetcd.wire.errors import NoAnswer
 
 DEFAULT_TTL = 30  # seconds after which the key of a crashed program expires
 
@@ -38,6 +61,8 @@ class Barrier:
 
         Raises:
             BarrierHeld: another program holds the barrier.
+            MaybeApplied: no server responded.  Unlike `held`, this method cannot find out whose
+                request has taken the barrier.
         """
         done = await self._client.txn(
             when=[key(self._key).is_absent],
@@ -49,14 +74,24 @@ class Barrier:
 
     async def release(self) -> None:
         """Release the barrier, so that all waiting programs continue."""
-        await self._client.delete(self._key)
+        deadline = call_deadline(self._client)
+        try:
+            held = await self._client.get(self._key)
+        except NoAnswer as error:  # of a read, whereas callers expect the errors of a write
+            raise NotApplied(error.status, str(error)) from error
+        if held is not None:  # a delayed request must not release the next holder's barrier
+            is_same = key(self._key).create_revision == held.create_revision
+            await settle(self._client, [is_same], [delete(self._key)], deadline=deadline)
 
     async def wait(self) -> None:
-        """Wait until no program holds the barrier."""
-        while (held := await self._client.range(self._key, b"")).items:
-            await self._client.watch(
-                self._key, start_revision=held.revision + 1, puts=False, relist=True
-            ).once()
+        """Wait until the barrier is released, even if it is held again at once.
+
+        After a server has responded, the call waits through outages.
+        """
+        held = await self._client.range(self._key, b"")
+        if held.items:
+            created = held[0].create_revision
+            await until_deleted(self._client._endpoints, self._key, created, held.revision)
 
     def held(self, *, ttl: float = DEFAULT_TTL) -> AbstractAsyncContextManager[Lease]:
         """Hold the barrier for the duration of the `async with` block.
@@ -73,7 +108,10 @@ class Barrier:
     @asynccontextmanager
     async def _held(self, ttl: float) -> AsyncIterator[Lease]:
         async with self._client.lease(ttl) as lease:
-            token = await self.hold(lease=lease)
+            deadline = call_deadline(self._client)
+            token = await create_key(self._client, self._key, b"", lease, deadline)
+            if token is None:
+                raise BarrierHeld(self._key)
             async with self._locks.guard(self._key, token, lease):
                 yield lease
 
@@ -90,6 +128,7 @@ class DoubleBarrier:
         self._waiters = to_bytes(name) + b"/waiters/"
         self._ready = to_bytes(name) + b"/ready"
         self._count = count
+        self._read_state = [get_prefix(self._waiters), get(self._ready)]
 
     def inside(
         self, *, ttl: float = DEFAULT_TTL, wait: float = inf
@@ -97,7 +136,8 @@ class DoubleBarrier:
         """Enter the `async with` block together with the other programs, and leave it together.
 
         The block begins when all `count` programs have arrived.  At its end, each program waits
-        until all have finished.
+        until all have finished or failed.  The barrier can be used round after round: a program
+        that arrives after a round has begun waits for the next round.
 
         Raises:
             BarrierFull: `count` programs have already entered.
@@ -110,53 +150,86 @@ class DoubleBarrier:
     async def _inside(self, ttl: float, wait: float) -> AsyncIterator[Lease]:
         deadline = until(wait)
         async with self._client.lease(ttl) as lease:
-            key = self._waiters + b"%x" % lease.id
-            token = await self._enter(key, lease, deadline)
-            async with self._locks.guard(key, token, lease):
+            own = self._waiters + b"%x" % lease.id
+            token, began = await self._enter(own, lease, deadline)
+            async with self._locks.guard(own, token, lease):
                 yield lease
-            await self._leave(key)
+            await self._leave(own, token, began)
 
-    async def _enter(self, key: bytes, lease: Lease, deadline: float) -> int:
-        """Add this program's key, and return the revision at which it was created."""
-        entered = await self._client.put(key, b"", lease_id=lease.id)
-        waiters = (await self._client.get_prefix(self._waiters, keys_only=True)).items
-        earlier = [one for one in waiters if one.create_revision <= entered.revision]
-        if len(earlier) > self._count:
-            raise BarrierFull(self._count)
-        if len(waiters) >= self._count:
-            await self._client.put(self._ready, b"")
-            return entered.revision
+    async def _enter(self, own: bytes, lease: Lease, deadline: float) -> tuple[int, int]:
+        """Arrive, and wait for the round.  Returns the revisions of the arrival and of `ready`."""
+        write_deadline = max(deadline, call_deadline(self._client))
+        state = await self._arrive(own, lease, write_deadline)
+        while (arrival := state.get(own)) is not None:
+            token, ready = arrival.create_revision, state.get(self._ready)
+            began = 0 if ready is None else ready.mod_revision
+            ahead = [one for one in state.listings[0] if one.create_revision < token]
+            if len(ahead) >= self._count:
+                raise BarrierFull(self._count)
+            if began > token:
+                return token, began
+            if sum(one.create_revision > began for one in ahead) < self._count - 1:
+                return token, await self._until_ready(token, deadline)
+            state = await self._begin_round(arrival, state.revision, write_deadline)
+        raise LeaseLost(lease.id, KEY_IS_GONE, own)
+
+    async def _arrive(self, own: bytes, lease: Lease, deadline: float) -> Txn:
+        """Add this program's key, and read the barrier's keys."""
+        marker = self._name + b"/arrived/%x" % lease.id
+        with reporting_loss(lease, own):
+            state, _ = await settle(
+                self._client,
+                when=[key(marker).is_absent],
+                then=[put(marker, b"", lease=lease), put(own, b"", lease=lease), *self._read_state],
+                otherwise=self._read_state,
+                deadline=deadline,
+            )
+        return state
+
+    async def _begin_round(self, arrival: KeyValue, counted_at: int, deadline: float) -> Txn:
+        """Write `ready`, unless a program has arrived since the count.  Read the barrier's keys."""
+        state, _ = await settle(
+            self._client,
+            when=[
+                key(arrival.key).create_revision == arrival.create_revision,
+                key(self._ready).mod_revision < arrival.create_revision,
+                keys(self._waiters).create_revision < counted_at + 1,
+            ],
+            then=[put(self._ready, b""), *self._read_state],
+            otherwise=self._read_state,
+            deadline=deadline,
+        )
+        return state
+
+    async def _until_ready(self, token: int, deadline: float) -> int:
+        """Wait until `ready` is written after this program's arrival, and return that revision."""
+        seen = token
         with trio.CancelScope(deadline=deadline):
-            await self._until_ready(entered.revision)
-            return entered.revision
+            while True:
+                batch = await self._client.watch(
+                    self._ready, start_revision=seen, deletes=False, relist=True
+                ).once()
+                if batch.listing is None:
+                    return batch.revision
+                if batch.listing.items and batch.listing[0].mod_revision > token:
+                    return batch.listing[0].mod_revision
+                seen = batch.revision
         raise NotAcquired(self._name, f"fewer than {self._count} participants have arrived")
 
-    async def _until_ready(self, revision: int) -> None:
-        async with self._client.watch(
-            self._ready, start_revision=revision, deletes=False, relist=True
-        ) as batches:
-            async for batch in batches:
-                # An older key was left by a group whose programs have all crashed.
-                if batch.listing is None or any(
-                    ready.mod_revision > revision for ready in batch.listing
-                ):
-                    break
-
-    async def _leave(self, key: bytes) -> None:
-        """Delete this program's key.  The one with the oldest key waits for the others first."""
-        while waiters := (await self._client.get_prefix(self._waiters)).items:
-            first = min(waiters, key=lambda one: one.mod_revision)
-            last = max(waiters, key=lambda one: one.mod_revision)
-            if first.key == key and len(waiters) == 1:
-                await self._client.txn(then=[delete(self._ready), delete(key)])
+    async def _leave(self, own: bytes, token: int, began: int) -> None:
+        """Wait until the round has no key left.  As in Go, the oldest key is deleted last."""
+        client, is_own = self._client, [key(own).create_revision == token]
+        start, end = prefix_range(self._waiters)
+        read = partial(client.range, start, end, order_by="create", max_create_revision=began)
+        while (found := await retry_forever(client._endpoints, read)).items:
+            others = [one for one in found if one.key != own]
+            if not others:
+                await settle(client, is_own, [delete(self._ready), delete(own)])
                 return
-            if first.key == key:
-                await self._until_gone(last)
+            if found[0].key == own:
+                awaited = others[-1]
             else:
-                await self._client.delete(key)
-                await self._until_gone(first)
-
-    async def _until_gone(self, waiter: KeyValue) -> None:
-        await self._client.watch(
-            waiter.key, start_revision=waiter.mod_revision + 1, puts=False, relist=True
-        ).once()
+                await settle(client, is_own, [delete(own)])
+                awaited = others[0]
+            created = awaited.create_revision
+            await until_deleted(client._endpoints, awaited.key, created, found.revision)
