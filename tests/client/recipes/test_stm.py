@@ -169,3 +169,52 @@ async def test_leases_go_with_what_is_written(client):
 
     await client.stm(work)
     assert (await client.get("a")).lease_id == lease_id
+
+
+@pytest.mark.parametrize("isolation", ["serializable-snapshot", "serializable", "repeatable-reads"])
+async def test_concurrent_reads_agree(client, isolation, monkeypatch):
+    """Both keys change after every read of the first attempt."""
+    read, turn, changes = client.range, trio.Lock(), [1, 2, 3]
+
+    async def read_and_change(*arguments, **named):
+        async with turn:
+            found = await read(*arguments, **named)
+            if changes:
+                await client.txn(then=[put("a", changes[-1]), put("b", changes.pop())])
+            return found
+
+    async def read_all(stm: STM) -> set[bytes | None]:
+        async def read_one(name: str) -> None:
+            values.add(await stm.get(name))
+
+        values = set()
+        async with trio.open_nursery() as nursery:
+            for name in "aaa" if isolation == "repeatable-reads" else "aab":
+                nursery.start_soon(read_one, name)
+        return values
+
+    monkeypatch.setattr(client, "range", read_and_change)
+    assert await client.stm(read_all, isolation=isolation) == {None}
+
+
+async def test_the_function_runs_again_if_its_revision_is_compacted(client):
+    async def copy(stm: STM) -> None:
+        if not (value := await stm.text("a")):
+            await client.compact((await client.put("a", "new")).revision)
+        async with trio.open_nursery() as nursery:  # which wraps the error
+            nursery.start_soon(stm.get, "b")
+        stm.put("b", value)
+
+    await client.stm(copy)
+    assert await client.text("b") == "new"
+
+
+async def test_an_added_operation_runs_only_with_the_commit(client):
+    async def note(stm: STM) -> None:
+        value = await stm.text("a", "old")
+        stm.add(put(f"notes/{value}", ""))
+        if value == "old":
+            await client.put("a", "new")
+
+    await client.stm(note)
+    assert [kv.key for kv in await client.get_prefix("notes/")] == [b"notes/new"]

@@ -9,7 +9,8 @@
 
 Reads are recorded with their revisions, and writes are kept until the end.  Then one transaction
 checks that no key that was read has changed, and writes.  Otherwise it reads these keys again, and
-the function runs again with their new values.
+the function runs again with their new values.  It also runs again if the revision that it reads is
+compacted meanwhile.
 Source: etcd client/v3/concurrency/stm.go.
 """
 
@@ -36,6 +37,7 @@ from trioetcd.client.values import (
     to_bytes,
     value_bytes,
 )
+from trioetcd.wire.errors import Compacted
 
 Isolation = Literal["serializable-snapshot", "serializable", "repeatable-reads", "read-committed"]
 """The isolation level of `Client.stm` decides when its function has to run again.
@@ -72,6 +74,9 @@ class STM:
         self._written: dict[bytes, Operation] = {}
         self._values: dict[bytes, bytes | None] = {}  # of `_written`; None: deleted
         self._revision = 0  # of the first read
+        self._first_read = trio.Lock()  # concurrent reads wait for the revision that it finds
+        self._added: list[Operation] = []
+        self._is_compacted = False  # `_revision` cannot be read any more
         self._has_ended = False
 
     async def get(self, key: Data) -> bytes | None:
@@ -112,36 +117,53 @@ class STM:
         self._written[name] = delete(name)
         self._values[name] = None
 
+    def add(self, operation: Operation) -> None:
+        """Run an operation of `trioetcd.op`, or a prepared queue item, with the commit.
+
+        `get` does not see the operation's writes, and its keys are not checked for conflicts.
+        """
+        self._require_open()
+        self._added.append(operation)
+
     def _require_open(self) -> None:
         if self._has_ended:
             raise RuntimeError("the function of this STM has returned, so the write would be lost")
 
     async def _found(self, name: bytes) -> KeyValue | None:
         if name not in self._read:
-            self._read[name] = await self._fetch(name)
+            # If concurrent tasks read one key, all get the result that the commit will check.
+            self._read.setdefault(name, await self._fetch(name))
         items = self._read[name].items
         return items[0] if items else None
 
     async def _fetch(self, name: bytes) -> Listing:
-        found = self._known.get(name)
-        if found is None:
-            # The keys of the last attempt were read at one revision, and the others must be, too.
-            known = next((one.revision for one in self._known.values()), 0)
-            at = (self._revision or known) if self._is_snapshot else 0
-            found = await self._client.range(name, b"", revision=at)
-            if at:
-                found = Listing(found.items, found.count, found.more, at)
-        self._revision = self._revision or found.revision
-        return found
+        if not self._is_snapshot:
+            found = self._known.get(name)
+            return await self._client.range(name, b"") if found is None else found
+        async with self._first_read:
+            if self._known:  # the other keys must be read at the same revision as these
+                self._revision = next(iter(self._known.values())).revision
+            elif not self._revision:
+                found = await self._client.range(name, b"")
+                self._revision = found.revision
+                return found
+        if name in self._known:
+            return self._known[name]
+        try:
+            return await self._client.range(name, b"", revision=self._revision)
+        except Compacted:
+            self._is_compacted = True
+            raise
 
     async def commit(self) -> dict[bytes, Listing] | None:
         """Commit.  Returns None on success, else the current state of the keys that were read."""
-        if not self._written and (self._is_snapshot or len(self._read) <= 1):
+        writes = [*self._written.values(), *self._added]
+        if not writes and (self._is_snapshot or len(self._read) <= 1):
             return None  # all reads were of one revision, and there is nothing to write
         names = list(self._read)
         done = await self._client.txn(
             when=self._conditions(),
-            then=list(self._written.values()),
+            then=writes,
             otherwise=[get(name) for name in names],
         )
         if done.succeeded:
@@ -154,7 +176,7 @@ class STM:
 
     def beaten_to(self, changed: dict[bytes, Listing]) -> bytes:
         """The key of a conflict: the first that changed since it was read, or one written."""
-        names = (name for name, found in self._read.items() if found.items != changed[name].items)
+        names = (name for name, found in changed.items() if found.items != self._read[name].items)
         return next(names, None) or next(iter(self._written), b"")
 
     def _conditions(self) -> list[Condition]:
@@ -224,8 +246,16 @@ async def run_stm(
     async with AsyncExitStack() as stack:
         for attempt in range(attempts):
             stm = STM(client, isolation, known)
-            result = await call_async(function, stm)
-            stm._has_ended = True
+            try:
+                result = await call_async(function, stm)
+            except Exception:
+                if not stm._is_compacted:
+                    raise
+            finally:
+                stm._has_ended = True
+            if stm._is_compacted:  # whether the function has raised, wrapped or ignored the error
+                known = {}
+                continue
             changed = await stm.commit()
             if changed is None:
                 return result
