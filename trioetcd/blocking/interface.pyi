@@ -111,11 +111,16 @@ class Barrier:
 
         Raises:
             BarrierHeld: another program holds the barrier.
+            MaybeApplied: no server responded.  Unlike `held`, this method cannot find out whose
+                request has taken the barrier.
         """
     def release(self) -> None:
         """Release the barrier, so that all waiting programs continue."""
     def wait(self) -> None:
-        """Wait until no program holds the barrier."""
+        """Wait until the barrier is released, even if it is held again at once.
+
+        After a server has responded, the call waits through outages.
+        """
 
 class Cache:
     """A local copy of all keys with a prefix, as returned by `Client.cache`.
@@ -747,7 +752,8 @@ class DoubleBarrier:
         """Enter the `with` block together with the other programs, and leave it together.
 
         The block begins when all `count` programs have arrived.  At its end, each program waits
-        until all have finished.
+        until all have finished or failed.  The barrier can be used round after round: a program
+        that arrives after a round has begun waits for the next round.
 
         Raises:
             BarrierFull: `count` programs have already entered.
@@ -1135,6 +1141,11 @@ class STM:
     `get` and `text` read from the server.  `put` and `delete` are buffered, and are committed
     together when the function returns.
     """
+    def add(self, operation: Operation) -> None:
+        """Run an operation of `trioetcd.op`, or a prepared queue item, with the commit.
+
+        `get` does not see the operation's writes, and its keys are not checked for conflicts.
+        """
     def beaten_to(self, changed: dict[bytes, Listing]) -> bytes:
         """The key of a conflict: the first that changed since it was read, or one written."""
     def commit(self) -> dict[bytes, Listing] | None:
